@@ -80,7 +80,7 @@ export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: []
 
 /** Tells whether a declaration has the settings of links. Its first byte says so. */
 export function isOfLinks({ text }: Declared): boolean {
-  return text.charCodeAt(0) === 6;
+  return (text.charCodeAt(0) & ~exactIndexFlag) === 6;
 }
 
 /** Tells whether a cluster has had a link. It stays so. */
@@ -91,7 +91,7 @@ export function hasLinks(catalog: Pick<Catalog, "declarations"> | undefined): bo
 /** Marks an exact index, and the first byte of a declaration about one. On disk: never change. */
 export const exactIndexFlag = 0x40;
 
-/** Returns whether a catalog or its journal has an exact index, which requires peer protocol 14. */
+/** Returns whether a catalog or its journal has an exact index or exact links, which require peer protocol 14. */
 export function hasExactIndexes(catalog: Partial<Catalog> | undefined): boolean {
   const { indexes = [], declarations = [] } = catalog ?? {};
   return indexes.some(({ isExact }) => isExact) ||

@@ -370,7 +370,7 @@ export class ArchiveFollower {
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
     const [protocol, lack] = hasExactIndexes(changes)
-      ? [protocolSince.exactJson, "indexes with exact numbers"]
+      ? [protocolSince.exactJson, "links or indexes with exact numbers"]
       : hasLinks(changes)
       ? [protocolSince.links, "links"]
       : [protocolSince.catalog, "indexes and partitions"];

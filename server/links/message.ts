@@ -72,6 +72,8 @@ export interface Head {
   /** The sum of the sender's directory, and its rows if the receiver may lack some. */
   readonly digest: number;
   readonly rows?: readonly Row[];
+  /** The identities that accept exact writes (`exact_writes.ts`). */
+  readonly exact?: readonly number[];
   /** Set while the sender waits for the outcome of a check, which only the calling side can run. */
   readonly checkId?: number;
 }
@@ -205,6 +207,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     aheadMicros: is.maybe(is.offset),
     digest: is.count,
     rows: is.maybe(rowsShape),
+    exact: is.maybe(is.list(is.identity, 1_024)),
     checkId: is.maybe(is.count),
   })),
   wish: is.maybe(is.oneOf("ask", "bring", "compare", "bye")),

@@ -10,6 +10,7 @@ import { crc32 } from "node:zlib";
 import type { Clock } from "../../storage/env/mod.ts";
 import { answerCheck } from "./comparison.ts";
 import { joinedRows, rangesOf, refusal } from "./directory.ts";
+import { exactIdentities, identitiesAmong } from "./exact_writes.ts";
 import { Giver, type GiverConfig, idleMs, type Wait } from "./giver.ts";
 import { within } from "./knowledge.ts";
 import { type LinkCheck, LinkError, type LinkView } from "./link_admin.ts";
@@ -104,6 +105,7 @@ export class Peer {
       clockMicros: reads.versionNow,
       aheadMicros: isMeasured ? this.clock?.aheadMicros : undefined,
       rows: this.heard?.head.digest === digest && !body.hello ? undefined : rows,
+      exact: exactIdentities(states),
     };
     const bytes = encodeMessage({ ...body, head });
     if (body.page?.position === undefined) this.counts.sentKeys += body.keys?.length ?? 0;
@@ -409,7 +411,9 @@ export class Peer {
   }
 
   /** Returns the states that a head changes. */
-  #learnt({ from, to, terms, rows: theirs }: Head): Parameters<PeerConfig["states"]["commit"]>[0] {
+  #learnt(
+    { from, to, terms, rows: theirs, exact: announced = [] }: Head,
+  ): Parameters<PeerConfig["states"]["commit"]>[0] {
     const { states } = this.#config;
     const { link } = this;
     const { peer, former, terms: own } = link;
@@ -427,10 +431,15 @@ export class Peer {
     };
     if (isLater) this.forgetRate();
     const { directory } = states;
-    const rows = theirs && joinedRows(states.rows[0], [...theirs, ...directory.rows.slice(1)]);
+    const rows = theirs
+      ? joinedRows(states.rows[0], [...theirs, ...directory.rows.slice(1)])
+      : directory.rows;
+    const exact = identitiesAmong(rows, [...directory.exact ?? [], ...announced]);
+    const isNew = exact.some((one) => !directory.exact?.includes(one)) ||
+      (theirs !== undefined && jsonOf(rows) !== jsonOf(directory.rows));
     return {
       ...(next.peer !== peer || isLater || isRepeated) && { book: states.with(next) },
-      ...rows && jsonOf(rows) !== jsonOf(directory.rows) && { directory: { ...directory, rows } },
+      ...isNew && { directory: { ...directory, rows, exact } },
     };
   }
 }

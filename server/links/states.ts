@@ -111,7 +111,12 @@ interface Contents {
     readonly doubted: Seen;
     readonly places: readonly Progress[];
   };
-  directory: { readonly rows: readonly Row[]; readonly mets: readonly Met[] };
+  directory: {
+    readonly rows: readonly Row[];
+    readonly mets: readonly Met[];
+    /** The other identities that accept exact writes (`exact_writes.ts`). */
+    readonly exact?: readonly number[];
+  };
 }
 
 /** Dependencies of {@linkcode States}. */
@@ -140,7 +145,11 @@ const shapes: { [Name in keyof Contents]: is.Shape<Contents[Name]> } = {
     doubted: is.seen,
     places: is.list(is.object<Progress>({ ...placeFields, pair: is.text(256) }), 256),
   }),
-  directory: is.object({ rows: rowsShape, mets: metsShape }),
+  directory: is.object<Contents["directory"]>({
+    rows: rowsShape,
+    mets: metsShape,
+    exact: is.maybe(is.list(is.identity, 1_024)),
+  }),
 };
 
 /** Thrown if a commit has met other states or settings than it has read. */

@@ -12,6 +12,7 @@ import type { Database } from "../../sharding/shard/api/database.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import { Dialer, type DialerConfig } from "./dialer.ts";
 import { metByAll, middleClock } from "./directory.ts";
+import { wantedExactness } from "./exact_writes.ts";
 import type { HoldLimits, LinkHolds } from "./holds.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import { type LinkCaller, LinkError } from "./link_admin.ts";
@@ -33,6 +34,8 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   readonly commandSizeBytesMax: number;
   /** The monotonic time at which this node was opened. */
   readonly startedMs: number;
+  /** Returns why this cluster cannot use exact numbers yet; undefined if it can. */
+  whyInexact(): string | undefined;
   /** Returns names for the recoveries of this cluster. */
   recoveries(): readonly string[];
   /** Writes an event for operators, if the meta group takes it. */
@@ -133,14 +136,16 @@ export class Work {
       await states.copyBook();
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
-      const { correctionMicros: before, prefixes } = states.settings;
+      const { correctionMicros: before, prefixes, isExact } = states.settings;
       // 35 years: whatever a peer says, a rank stays a safe integer.
       const middle = Math.max(-(2 ** 50), Math.min(middleClock(rows) ?? before, 2 ** 50));
       const isOff = Math.abs(middle - before) > skewMicros;
       // Writes are cheaper without a correction.
       const correctionMicros = !isOff ? before : Math.abs(middle) > driftMicros ? middle : 0;
       const scope = this.scopeOf(states.book.links);
-      if (!isOff && jsonOf(scope.prefixes) === jsonOf(prefixes)) return;
+      if (!isOff && scope.isExact === isExact && jsonOf(scope.prefixes) === jsonOf(prefixes)) {
+        return;
+      }
       await states.declare({ ...scope, correctionMicros });
       if (!isOff) return;
       const reason = `conflict timestamps now use this cluster's clock with an offset of ${
@@ -150,12 +155,15 @@ export class Work {
     });
   }
 
-  /** Returns the prefixes of the settings, for some links. */
-  scopeOf(links: readonly Definition[]): { prefixes: string[]; formerPrefixes: string[] } {
+  /** Returns the settings that depend on the links. */
+  scopeOf(
+    links: readonly Definition[],
+  ): { prefixes: string[]; formerPrefixes: string[]; isExact?: boolean } {
     const prefixes = [...new Set(links.flatMap((link) => link.prefixes))].sort();
     const { prefixes: before = [], formerPrefixes = [] } = this.states.links ?? {};
     const former = [...before, ...formerPrefixes].filter((one) => !prefixes.includes(one));
-    return { prefixes, formerPrefixes: former.sort() };
+    const isExact = wantedExactness(this.states, this.config.whyInexact() === undefined);
+    return { prefixes, formerPrefixes: former.sort(), isExact };
   }
 
   async #run(): Promise<void> {

@@ -51,7 +51,11 @@ export function openLinkData(
 
 /** From now on the node works for links whenever it leads the first shard. */
 export function openLinks(
-  config: NodeConfig & LinkData & { readonly parts: NodeParts; readonly database: LocalDatabase },
+  config: NodeConfig & LinkData & {
+    readonly parts: NodeParts;
+    readonly database: LocalDatabase;
+    whyInexact(): string | undefined;
+  },
   opened: AsyncDisposableStack,
 ): Links {
   const { parts, database, reads, holds, clock, logger, options } = config;
@@ -64,6 +68,10 @@ export function openLinks(
     ...config.links,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),
+    whyInexact: () =>
+      parts.machine.state.members.length === 0
+        ? "the members are not known yet"
+        : config.whyInexact(),
     clusterId: identity.clusterId,
     startedMs: parts.startedMs,
     // `recover-quorum` makes a new id.

@@ -163,7 +163,7 @@ export class Node {
     }
     this.cluster = parts.control;
     this.archives = parts.archives;
-    this.links = openLinks({ ...config, ...this.linkData, parts, database }, opened);
+    this.links = openLinks({ ...config, ...this.linkData, parts, database, whyInexact }, opened);
     this.standby = parts.standby;
     this.peers = parts.channel;
   }

@@ -70,7 +70,7 @@ export const ruleBugs: readonly PlantedBug[] = [
   {
     name: "rule: a set forgets what it has met",
     file: "sharding/shard/conflicts/view.ts",
-    find: "write ? [write, ...equals] : none",
+    find: "top ? [run[place], ...equals] : none",
     replace: "none",
     ...inModel,
   },

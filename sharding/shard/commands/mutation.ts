@@ -31,7 +31,8 @@ import {
 import { keySizeBytesMax } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, encodeUserKey, stampedKey } from "../model/key_codec.ts";
-import { type LinkSettings, mayHaveRecord } from "../conflicts/settings.ts";
+import { isSummable } from "../conflicts/count.ts";
+import { isLinked, type LinkSettings, mayHaveRecord } from "../conflicts/settings.ts";
 import { calculate, decimalLengthMax } from "../model/decimal.ts";
 import {
   type ExactNumber,
@@ -441,7 +442,8 @@ function arithmetic(
   current: Uint8Array | undefined,
   { version, writer, links }: MutationContext,
 ): MutationOutcome {
-  const { op, operand, ttlMicros, windowMicros, isExact } = mutation;
+  const { op, operand, ttlMicros, windowMicros } = mutation;
+  const isExact = mutation.isExact || links?.isExact;
   const endOf = (lifeMicros?: number) =>
     lifeMicros === undefined ? undefined : expiryOf(version, lifeMicros);
   if (current === undefined) {
@@ -469,7 +471,7 @@ function arithmetic(
   return numberValue(result, head);
 }
 
-/** Returns undefined for a linked key that doubles can serve: clusters of all releases merge its sums as doubles. */
+/** Returns undefined for a linked key that doubles can serve, while a linked cluster supports nothing else. */
 function exactArithmetic(
   mutation: Arithmetic,
   { current, head, links }: {
@@ -486,9 +488,15 @@ function exactArithmetic(
     stored ?? "0",
     operandText(mutation),
   ] as const;
-  if (links !== undefined && mayHaveRecord(links, key)) {
-    const reason = `Cannot ${op}: a number beyond 2^53 would be rounded under a linked prefix`;
+  if (links !== undefined && !links.isExact && isLinked(links, key)) {
+    const reason =
+      `Cannot ${op}: a number beyond 2^53 would be rounded until all linked clusters are upgraded`;
     return wouldRound(...operation) ? { kind: "invalid", reason } : undefined;
+  }
+  if (op === "add" && links?.isExact && mayHaveRecord(links, key) && !isSummable(operation[2])) {
+    const reason =
+      "Cannot add: under a linked prefix, an increment must be below 1e200 and have at most 713 decimal places";
+    return { kind: "invalid", reason };
   }
   const result = calculate(...operation);
   if (result !== undefined) return numberValue(exactNumberOf(result), head);

@@ -32,7 +32,7 @@ import {
   stampedKey,
   treeKeyOf,
 } from "../model/key_codec.ts";
-import { countOf, plus } from "../conflicts/count.ts";
+import { accumulate, countOf } from "../conflicts/count.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../model/value.ts";
@@ -166,7 +166,11 @@ export const transaction:
       }
       const result = numbers.length === 0 ? answer : { ...answer, numbers };
       if (commit.links === undefined) return { result, writes: overlay };
-      return { result, writes: overlay, intents: intentsOf(command.mutations) };
+      return {
+        result,
+        writes: overlay,
+        intents: intentsOf(command.mutations, commit.links.isExact),
+      };
     },
 
     *apply(command, commit) {
@@ -226,7 +230,10 @@ export function* evaluateReadsInSteps(
 }
 
 /** Returns for each key how its mutations have come to a number; undefined if one has set or deleted it. */
-function intentsOf(mutations: LoggedTransaction["mutations"]): Effects["intents"] {
+function intentsOf(
+  mutations: LoggedTransaction["mutations"],
+  isExact?: boolean,
+): Effects["intents"] {
   const intents = new Map<string, Intent | undefined>();
   for (const mutation of mutations) {
     const { key } = mutation;
@@ -235,7 +242,7 @@ function intentsOf(mutations: LoggedTransaction["mutations"]): Effects["intents"
     if (before === undefined || step === undefined) intents.set(key, undefined);
     else if (step.kind !== "sum") intents.set(key, { ...before, kind: step.kind });
     else if (step.delta === undefined) intents.set(key, before);
-    else intents.set(key, { ...before, delta: plus(before.delta ?? 0, step.delta) });
+    else intents.set(key, { ...before, delta: accumulate(before.delta ?? 0, step.delta, isExact) });
   }
   return intents;
 }
@@ -244,7 +251,7 @@ function intentsOf(mutations: LoggedTransaction["mutations"]): Effects["intents"
 function stepOf(mutation: Mutation<Uint8Array>): Intent | undefined {
   const { op } = mutation;
   if (op === "touch") return { kind: "sum", delta: undefined };
-  if (op === "add") return { kind: "sum", delta: mutation.operand };
+  if (op === "add") return { kind: "sum", delta: mutation.digits ?? mutation.operand };
   if (op === "max" || op === "kv_max") return { kind: "max", delta: undefined };
   if (op === "min" || op === "kv_min") return { kind: "min", delta: undefined };
   const delta = op === "kv_sum" && countOf(mutation.value);

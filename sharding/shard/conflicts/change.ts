@@ -152,6 +152,7 @@ export function writesOver(
     writer,
     correctionMicros,
     isMerging: policyOf(links, write.key)?.kind === "merge",
+    isExact: links.isExact,
   };
   const outcome = written(before.writes, local);
   return treeWrites(write.key, { before, outcome, isLocal: true }, context);

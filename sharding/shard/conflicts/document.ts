@@ -8,6 +8,7 @@
  *
  * @module
  */
+import { documentForm } from "../documents/fields.ts";
 import { isJson } from "../model/numbers.ts";
 import { valueBodyStart, valueContentType } from "../model/value.ts";
 import type { Stamp } from "./write.ts";
@@ -30,18 +31,21 @@ export const fieldCountMax = 2_048;
 const depthMax = 32;
 
 const tokenPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]]+/g;
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const decoder = new TextDecoder("utf-8", { fatal: true });
 const noChildren: Field["children"] = new Map();
 
 /**
  * Reads the document in an envelope; undefined if it has none, or one beyond the bounds.
  *
  * @param stampAt Returns the stamp of a field by its place in {@linkcode fieldsIn}.
+ * @param isExact Also accepts a BOM and `+json` types.
  */
 export function readDocument(
   envelope: Uint8Array,
   stampAt: (place: number) => Stamp,
+  isExact = false,
 ): Field | undefined {
+  if (!isExact && isExtendedJson(envelope)) return undefined;
   const tokens = tokensOf(envelope);
   let next = 0;
   let valueCount = 0;
@@ -76,6 +80,17 @@ export function readDocument(
   return document?.kind === "leaf" ? undefined : document;
 }
 
+/** Returns whether a JSON value has a BOM or a type other than `application/json`. */
+export function isExtendedJson(envelope: Uint8Array): boolean {
+  return hasByteOrderMark(envelope) || !isJson(valueContentType(envelope, 0, envelope.length));
+}
+
+/** Returns whether the value in an envelope starts with a UTF-8 BOM. */
+export function hasByteOrderMark(envelope: Uint8Array): boolean {
+  const start = valueBodyStart(envelope, 0, envelope.length);
+  return envelope[start] === 0xef && envelope[start + 1] === 0xbb && envelope[start + 2] === 0xbf;
+}
+
 /** Returns an object or a set with its text. */
 export function parentOf({ kind, children, stamp }: Omit<Field, "text">): Field {
   const text = kind === "set"
@@ -104,7 +119,8 @@ function plain(token: string): string {
 function tokensOf(envelope: Uint8Array): readonly string[] {
   const body = envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
   if (body.length > documentSizeBytesMax) return [];
-  if (!isJson(valueContentType(envelope, 0, envelope.length))) return [];
+  const contentType = valueContentType(envelope, 0, envelope.length);
+  if (!isJson(contentType) && documentForm(contentType) !== "+json") return [];
   try {
     const text = decoder.decode(body);
     JSON.parse(text);

@@ -20,6 +20,7 @@ import {
   type Field,
   fieldCountMax,
   fieldsIn,
+  hasByteOrderMark,
   parentOf,
   readDocument,
 } from "./document.ts";
@@ -120,11 +121,16 @@ function mergeOfSides(sides: readonly Side[]): Merge | undefined {
  */
 export function fieldsOf(
   write: Stamp & Pick<Write, "envelope">,
-  before: { readonly merge?: Merge; readonly top?: Write; readonly lost: readonly Write[] },
+  before: {
+    readonly merge?: Merge;
+    readonly top?: Write;
+    readonly lost: readonly Write[];
+    readonly isExact?: boolean;
+  },
 ): Fields | undefined {
-  const { merge, top, lost } = before;
+  const { merge, top, lost, isExact } = before;
   const own = { identity: write.identity, version: write.version, rank: write.rank };
-  const document = readDocument(write.envelope, () => own);
+  const document = readDocument(write.envelope, () => own, isExact);
   if (document === undefined) return undefined;
   const stamps: Stamp[] = [];
   const addStamps = (field: Field, old: Field | undefined) => {
@@ -134,7 +140,7 @@ export function fieldsOf(
       addStamps(child, old?.kind === field.kind ? old.children.get(name) : undefined);
     }
   };
-  addStamps(document, merge?.document ?? (top && documentOf(top)));
+  addStamps(document, merge?.document ?? (top && documentOf(isExact ? { ...top, isExact } : top)));
   const open = new Set(lost.flatMap((one) => {
     const field = documentOf(one);
     const leaves = field === undefined ? [] : leavesOf(field, "");
@@ -170,9 +176,9 @@ function isPartly(lost: Write, merge: Merge | undefined): merge is Merge {
 /** Returns the document of a write. One without stamps has changed all its fields. */
 function documentOf(write: Write): Field | undefined {
   if (!documents.has(write)) {
-    const { identity, version, rank, envelope, fields } = write;
+    const { identity, version, rank, envelope, fields, isExact } = write;
     const own = { identity, version, rank };
-    documents.set(write, readDocument(envelope, (place) => fields?.stamps[place] ?? own));
+    documents.set(write, readDocument(envelope, (place) => fields?.stamps[place] ?? own, isExact));
   }
   return documents.get(write);
 }
@@ -200,7 +206,7 @@ function pathOf(parent: string, name: string): string {
 /** Returns an envelope with another body; undefined if that is too large. */
 function withText(envelope: Uint8Array, { text }: Field): Uint8Array | undefined {
   const head = envelope.subarray(0, valueBodyStart(envelope, 0, envelope.length));
-  const body = new TextEncoder().encode(text);
+  const body = new TextEncoder().encode(hasByteOrderMark(envelope) ? `\ufeff${text}` : text);
   if (body.length > documentSizeBytesMax) return undefined;
   return new Uint8Array(Buffer.concat([head, body]));
 }

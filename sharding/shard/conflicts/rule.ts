@@ -9,7 +9,8 @@
  */
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../model/value.ts";
-import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
+import { accumulate, type Count, countEnvelope, countOf, isSameType } from "./count.ts";
+import { isExtendedJson } from "./document.ts";
 import { fieldsOf } from "./merge.ts";
 import {
   byRank,
@@ -48,6 +49,8 @@ export interface LocalWrite {
   readonly correctionMicros: number;
   /** Set under the policy `merge`. */
   readonly isMerging?: boolean;
+  /** Set if all linked clusters accept exact writes. */
+  readonly isExact?: boolean;
 }
 
 /** The state of a key in another cluster. */
@@ -125,9 +128,13 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
   if (!hasPast) return { writes: [...left, top], droppedCount };
   const lost = left.filter(({ isAmount }) => !isAmount);
   const base = { merge: view.merge, top: hasValue(view.top, version) ? view.top : undefined, lost };
-  const fields = local.isMerging && top.kind === "value" ? fieldsOf(top, base) : undefined;
+  const fields = local.isMerging && top.kind === "value"
+    ? fieldsOf(top, { ...base, isExact: local.isExact })
+    : undefined;
   const past = pastOf(before, local.identity);
-  const merging: Write = fields ? { ...top, past, kind: "fields", fields } : { ...top, past };
+  const merging: Write = fields
+    ? { ...top, past, kind: "fields", fields, ...exactIf(isExtendedJson(top.envelope)) }
+    : { ...top, past };
   return { writes: [...left, merging], droppedCount };
 }
 
@@ -148,10 +155,12 @@ function nextAmount(
   const { identity, version, envelope, writer } = local;
   const name = { identity, version, isAmount: true };
   const birth = own?.birth ?? nameText(name);
-  const amount = plus(own ? countOf(own.envelope) ?? 0 : 0, local.delta);
+  const isExact = (local.isExact || own?.isExact) && typeof local.delta !== "bigint";
+  const amount = accumulate(own ? countOf(own.envelope) ?? 0 : 0, local.delta, isExact);
   const deletes = hasValue(top, version) ? [] : ending;
   return {
     ...name,
+    ...exactIf(isExact),
     kind: "add",
     rank: Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1),
     birth,
@@ -176,7 +185,11 @@ function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Writ
   // Whoever has seen a value can replace it.
   const above = (top?.rank ?? 0) + 1;
   const rank = Math.max(version + local.correctionMicros, above);
-  const write = { identity, version, isAmount: false, rank, noted };
+  const count = local.isExact && intent && envelope ? countOf(envelope) : undefined;
+  // An older release would round the notes of exact amounts.
+  const isExact = (count !== undefined && typeof count !== "bigint") ||
+    amounts.some((one) => one.isExact);
+  const write = { identity, version, isAmount: false, rank, noted, ...exactIf(isExact) };
   if (envelope === undefined) return { ...write, kind: "none", envelope: deleteBy(local.writer) };
   if (intent === undefined) return { ...write, kind: "value", envelope };
   if (intent.kind !== "sum") return { ...write, kind: intent.kind, envelope };
@@ -197,6 +210,10 @@ export function deleteBy(writer: string, expiry?: number): Uint8Array {
   const out = new ByteWriter(16 + writer.length);
   encodeHead(out, { contentType: "application/octet-stream", writer, expiry });
   return out.view();
+}
+
+function exactIf(isExact: boolean | undefined): Pick<Write, "isExact"> | undefined {
+  return isExact ? { isExact } : undefined;
 }
 
 function has(names: readonly WriteName[], name: WriteName): boolean {

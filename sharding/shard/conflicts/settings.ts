@@ -43,6 +43,11 @@ export interface LinkSettings {
   /** Prefixes that were linked once. A key there that has a record keeps it up; no key gets a new one. */
   readonly formerPrefixes: readonly string[];
   readonly policies: readonly ConflictPolicy[];
+  /**
+   * True if new writes may be exact (`Write.isExact`); false if this cluster accepts such writes but a linked one may
+   * not. Absent until all members have peer protocol 14.
+   */
+  readonly isExact?: boolean;
   /** The link definitions as base64 of JSON, and the version of the book that had them (`links/states.ts`). */
   readonly bookCopy?: { readonly version: number; readonly text: string };
 }

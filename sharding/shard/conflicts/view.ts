@@ -13,13 +13,25 @@
  *
  * Only counts of one type go together: that of the value on top, or else that of the last amount.
  *
+ * A sum is decimal if one of its writes is exact. An amount that would take it beyond the limits of decimals has lost.
+ *
  * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
 import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../model/value.ts";
-import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
+import {
+  accumulate,
+  type Count,
+  countEnvelope,
+  countOf,
+  extremeOf,
+  isSameType,
+  negated,
+  plus,
+  plusExactly,
+} from "./count.ts";
 import { type Merge, mergeOf } from "./merge.ts";
 import { byRank, hadLost, nameText, type Note, type Write } from "./write.ts";
 
@@ -103,9 +115,25 @@ export function viewOf(writes: readonly Write[], now: number): View {
   }
   const lead = value ?? running.toSorted(byRank)[0];
   const counted: Write[] = [];
-  for (const one of running) (isSameType(one.envelope, lead.envelope) ? counted : lost).push(one);
+  const isExact = [...run, ...equals, ...running].some((one) => one.isExact);
+  // One total for each write of the run.
+  let totals = (run.length === 0 ? [undefined] : run).map((write) => {
+    const start = value && write ? countOf(write.envelope) ?? 0 : 0;
+    return isExact ? start : plus(start, 0);
+  });
+  const add = isExact ? plusExactly : plus;
+  for (const amount of running) {
+    const next = isSameType(amount.envelope, lead.envelope) && totals.map((total, place) => {
+      const rest = add(...termsOf(amount, top ? [run[place], ...equals] : none));
+      return rest === undefined ? undefined : add(total, rest);
+    });
+    if (next && next.every((total) => total !== undefined)) {
+      totals = next;
+      counted.push(amount);
+    } else lost.push(amount);
+  }
   const isPlain = counted.length === 0 && run.length <= 1;
-  const envelope = isPlain ? whole?.envelope : sumOf({ run, equals, value, counted });
+  const envelope = isPlain ? whole?.envelope : sumOf({ totals, value, counted });
   return { envelope, top, ending, shown: [...shown, ...counted], lost, spent, merge };
 }
 
@@ -120,7 +148,12 @@ export function noteOf(amount: Write, ending: readonly Write[]): Note | undefine
 
 /** Returns the part of an amount that none of some writes has met. */
 export function restOf(amount: Write, ending: readonly Write[]): Count {
-  return plus(countOf(amount.envelope) ?? 0, -(noteOf(amount, ending)?.amount ?? 0));
+  return accumulate(...termsOf(amount, ending), amount.isExact);
+}
+
+/** Returns the two counts whose sum is the rest of an amount. */
+function termsOf(amount: Write, ending: readonly Write[]): [Count, Count] {
+  return [countOf(amount.envelope) ?? 0, negated(noteOf(amount, ending)?.amount ?? 0)];
 }
 
 /** Tells whether a cluster that was set back has gone on from an older state of an amount. */
@@ -135,23 +168,16 @@ function isSpent(amount: Write, ending: readonly Write[]): boolean {
 }
 
 function sumOf(
-  { run, equals, value, counted }: {
-    readonly run: readonly Write[];
-    readonly equals: readonly Write[];
+  { totals, value, counted }: {
+    readonly totals: readonly Count[];
     readonly value: Write | undefined;
     readonly counted: readonly Write[];
   },
 ): Uint8Array {
-  const totalOver = (write: Write | undefined) =>
-    counted.reduce(
-      (sum, amount) => plus(sum, restOf(amount, write ? [write, ...equals] : none)),
-      value && write ? countOf(write.envelope) ?? 0 : 0,
-    );
-  const totals = run.length === 0 ? [totalOver(undefined)] : run.map(totalOver);
   const [{ envelope: last }] = [...value ? [value] : [], ...counted].sort(byRank);
   const expiry = Math.max(...(value ? [value] : counted).map(expiryOfWrite));
   const total = totals.reduce((best, one) =>
-    (value?.kind === "min" ? one < best : one > best) ? one : best
+    extremeOf(value?.kind === "min" ? "min" : "max", best, one)
   );
   return countEnvelope(total, {
     contentType: valueContentType(last, 0, last.length),

@@ -3,8 +3,8 @@
  *
  * ```
  * name:  varint identity | varint version × 2, + 1 for an amount
- * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes, 0x40 with a past, 0x80 with a root | [varint rank]
- *        | [varint count: note] | [seen] | fields: stamps | open | add: note, its floor (version 0: none)
+ * write: name | u8 kind, + 8 if exact, 0x10 with a rank, 0x20 with notes, 0x40 with a past, 0x80 with a root
+ *        | [varint rank] | [varint count: note] | [seen] | fields: stamps | open | add: note, its floor (version 0: none)
  *        | [root] | varint length, envelope
  * note:  birth | number | varint version
  * stamps: varint count: varint identity | varint version | varint rank | varint count: varint place among these
@@ -22,6 +22,7 @@ import {
   MalformedBytesError,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
+import { exactNumberOf } from "../model/numbers.ts";
 import type { Count } from "./count.ts";
 
 /** Names a write in all clusters. It is never used twice. */
@@ -81,12 +82,18 @@ export interface Write extends WriteName {
   readonly past?: Seen;
   /** Of `fields`. */
   readonly fields?: Fields;
+  /**
+   * Set if it needs the rules of peer protocol 14: sums that include it are decimal, and its document may have a BOM
+   * or a `+json` type. Older releases reject it, so all clusters that hold a write interpret it identically.
+   */
+  readonly isExact?: true;
 }
 
 /** For each identity, the version up to which its writes are known. One that is known and not held was replaced. */
 export type Seen = ReadonlyMap<number, number>;
 
-const kindMask = 0x0f;
+const kindMask = 0x07;
+const flagExact = 0x08;
 const flagRank = 0x10;
 const flagNoted = 0x20;
 const flagPast = 0x40;
@@ -142,7 +149,9 @@ export function encodeWrite(out: ByteWriter, write: Write): void {
   const { kind, rank, version, noted, past, root } = write;
   encodeName(out, write);
   const flags = (rank === version ? 0 : flagRank) | (noted ? flagNoted : 0) | (past ? flagPast : 0);
-  out.u8(writeKinds.indexOf(kind) | flags | (root ? flagRoot : 0));
+  out.u8(
+    writeKinds.indexOf(kind) | flags | (root ? flagRoot : 0) | (write.isExact ? flagExact : 0),
+  );
   if (rank !== version) out.varint(rank);
   if (noted !== undefined) out.varint(noted.size);
   for (const [birth, note] of noted ?? []) encodeNote(out, birth, note);
@@ -182,6 +191,7 @@ export function decodeWrite(reader: ByteReader): Write {
     root,
     past,
     fields,
+    ...(head & flagExact) !== 0 && { isExact: true },
   };
 }
 
@@ -208,7 +218,7 @@ export function decodeList<Item>(reader: ByteReader, decode: (reader: ByteReader
 
 /** Appends a number as JSON text, whose rounding the language fixes. */
 export function encodeNumber(out: ByteWriter, number: Count): void {
-  out.latin1Prefixed(typeof number === "bigint" ? `${number}n` : JSON.stringify(number));
+  out.latin1Prefixed(typeof number === "bigint" ? `${number}n` : String(number));
 }
 
 /** Reads a finite number. @throws {MalformedBytesError} */
@@ -217,7 +227,7 @@ export function decodeNumber(reader: ByteReader): Count {
   if (/^\d{1,20}n$/.test(text)) return BigInt(text.slice(0, -1));
   const number = Number(text);
   if (!Number.isFinite(number)) throw new MalformedBytesError("A write has an invalid number");
-  return number;
+  return exactNumberOf(text);
 }
 
 function encodeFields(out: ByteWriter, { stamps, open }: Fields): void {

@@ -2,7 +2,8 @@
  * Declarations: the changes of a catalog (`storage/catalog.ts`) that operators order. All functions are pure.
  *
  * ```
- * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) | varint length, prefix of tree keys
+ * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) or exact links (6)
+ *    | varint length, prefix of tree keys
  * 0 create_index:     varint length, fields | u8 1 if unique
  * 1 drop_index:       varint length, fields
  * 2 set_partitions:   u8 unit | varint time to keep in microseconds, or 0
@@ -107,8 +108,10 @@ const actions = [
   "retire_index",
 ] as const;
 
-/** Returns whether a declaration concerns an exact index. */
+/** Returns whether a declaration concerns an exact index, or links that accept exact writes. */
 export function isExactDeclaration(declaration: Declaration): boolean {
+  // Quotes inside JSON strings are escaped, so only the field matches.
+  if (declaration.action === "set_links") return /[{,]"isExact":/.test(declaration.settings);
   return declaration.action === "upgrade_index" || declaration.action === "retire_index" ||
     ("isExact" in declaration && declaration.isExact === true);
 }

@@ -59,7 +59,7 @@ export class Clients {
     if (wish === "decide") return this.#decide(cluster, key);
     const context = cluster.next();
     const before = look(cluster, key);
-    const change = this.#changeOf(wish, before.text);
+    const change = this.#changeOf(wish, before.text, cluster.links.isExact);
     if (change === undefined) return;
     const { text, intent } = change;
     const kept = intent === undefined ? undefined : before.expiry;
@@ -118,6 +118,7 @@ export class Clients {
   #changeOf(
     wish: Wish,
     text: string | undefined,
+    isExact = false,
   ): { text?: string; intent?: Intent & Pick<Deed, "delta"> } | undefined {
     const { draw } = this;
     const word = () => `w${++this.#wordCount}`;
@@ -141,7 +142,8 @@ export class Clients {
     const delta = wish === "max" || wish === "min"
       ? undefined
       : [0, 1, 1, -1, 2, 0.1, 0.7][draw(7)];
-    const sum = delta === undefined ? number : (number ?? 0) + delta;
+    const double = delta === undefined ? number : (number ?? 0) + delta;
+    const sum = isExact && double ? Math.round(10 * double) / 10 : double;
     if (wish === "add") return { text: String(sum), intent: { kind: "sum", delta } };
     const [kind, operand] = [wish === "min" ? "min" : "max", draw(20)] as const;
     return { text: String(Math[kind](sum ?? operand, operand)), intent: { kind, delta } };

@@ -75,6 +75,7 @@ class History {
     this.#plan = {
       shape,
       taste,
+      arithmetic: (["exact", "doubles", "exact", "changing"] as const)[seed % 4],
       keys: allKeys.slice(draw(3)),
       hasExpiry: draw(2) === 0 && taste !== "documents",
       hasRestores: draw(3) === 0 && shape !== "tree",
@@ -94,6 +95,7 @@ class History {
       cluster.links = {
         ...settingsOf(place + 1, { kind: isMerging ? "merge" : "last", keepMicros }),
         correctionMicros: mistake === "clocks are trusted" ? 0 : -cluster.clockError,
+        isExact: this.#plan.arithmetic === "exact",
       };
       return cluster;
     });
@@ -119,6 +121,9 @@ class History {
     const cluster = this.#one(this.#clusters);
     const way = this.#one(this.#ways);
     const choice = draw(100);
+    if (plan.arithmetic === "changing" && choice % 10 === 0) {
+      cluster.links = { ...cluster.links, isExact: !cluster.links.isExact };
+    }
     if (choice < 28) this.#write(cluster);
     else if (choice < 58) {
       if (way === undefined || this.#down.has(way)) return;
@@ -149,6 +154,7 @@ class History {
     const only = taste === "additions" || taste === "documents" ? taste : undefined;
     const calm = {
       isWhole,
+      isExact: this.#plan.arithmetic === "exact",
       isFair: !hasJumps && !hasRestores && !hasRemovals,
       only: hasRemovals ? undefined : only,
     };

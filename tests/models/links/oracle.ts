@@ -37,6 +37,8 @@ export interface Sight {
 export interface Calm {
   /** Nothing expires, and no delete goes before all have met it. */
   readonly isWhole: boolean;
+  /** All clusters have used exact arithmetic from the start. */
+  readonly isExact: boolean;
   /** All ranks go by the true time. */
   readonly isFair: boolean;
   /** There are only additions, which do not expire; or only documents, and no decisions. */
@@ -91,6 +93,8 @@ export class Oracle {
     );
     same(sight.held.filter((name) => replaced.has(name)), [], "A write is held that was replaced");
     this.#judgeWords(deeds, sight, calm);
+    // Operands are tenths, so any further digit is a rounding error.
+    ok(!calm.isExact || !/\.\d\d|e-/.test(sight.text ?? ""), `${sight.text} was rounded`);
     const standing = deeds.flatMap((deed) =>
       deed.made.filter((write) => !write.isAmount && !replaced.has(nameText(write)))
         .map((write) => ({ deed, write }))

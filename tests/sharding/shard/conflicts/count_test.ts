@@ -25,11 +25,11 @@ const add = (operand: number): Step => ({ op: "add", key: "k", operand });
 const remove: Step = { op: "delete", key: "k" };
 
 /** Returns three clusters that apply real commands, on one clock. */
-function clusters() {
+function clusters(isExact?: boolean) {
   let now = 1;
   return [1, 2, 3].map((identity) => {
     const applied = new AppliedStore();
-    const links = settingsOf(identity);
+    const links = { ...settingsOf(identity), isExact };
     const run = (command: Command) => applied.run(now += 10, command)[0].outcome === "committed";
     run(setLinks(links));
     const settingsVersion = now;
@@ -145,6 +145,67 @@ Deno.test(
         total = (total + delta) & minusOne;
       });
       equal(meet(all)[0], total, `seed ${seed}`);
+    }
+  }),
+);
+
+function json(op: "set" | "add" | "min" | "max", digits: string): Step {
+  if (op !== "set") return { op, key: "k", operand: Number(digits), digits, isExact: true };
+  const bytes = new TextEncoder().encode(digits);
+  return { op, key: "k", value: { bytes, contentType: "application/json" } };
+}
+
+const [id, nextId] = ["1234567890123456789", "1234567890123456790"];
+const tiny = "1e-1024";
+const exactCases: typeof cases = {
+  "crosses 2^53": [[], [add(2 ** 52)], [add(2 ** 52 + 1)], "9007199254740993", 0],
+  "adds decimals": [[], [add(0.1), add(0.2)], [add(0.6)], 0.9, 0],
+  "adds to a concurrent ID": [[], [add(1)], [json("set", id)], nextId, 0],
+  "subtracts what a reset has seen": [[json("add", id)], [add(1)], [json("set", "0")], 1, 0],
+  "subtracts what a delete has seen": [[json("add", id)], [add(0.1)], [remove], 0.1, 0],
+  "takes the larger ID": [[], [json("max", nextId)], [json("max", id)], nextId, 0],
+  "takes the smaller ID": [[], [json("min", id)], [json("min", nextId)], id, 0],
+  "lists an increment that does not fit": [[], [add(10)], [json("set", tiny)], tiny, 1],
+};
+for (const [name, [both, east, west, ...sight]] of Object.entries(exactCases)) {
+  Deno.test(`An exact linked counter ${name}`, () => {
+    const all = clusters(true);
+    ok(all[0].run(...both));
+    meet(all);
+    ok(all[0].run(...east) && all[1].run(...west));
+    same(meet(all), sight);
+  });
+}
+
+Deno.test("An exact linked counter rejects increments whose total could overflow", () => {
+  const [one] = clusters(true);
+  for (const operand of ["1e308", "-1e200", "1e-900"]) ok(!one.run(json("add", operand)));
+  same(one.sight(), [undefined, 0]);
+});
+
+Deno.test("A linked counter replays the log of an older release with doubles", () => {
+  const all = clusters();
+  ok(all[0].run(add(0.1)) && all[1].run(add(0.2)));
+  same(meet(all), [0.1 + 0.2, 0]);
+});
+
+// Guarantee: REP-1
+Deno.test(
+  "Exact linked counters agree with integer arithmetic",
+  withShare(5, (share) => {
+    for (const seed of share.of(numbersTo(200))) {
+      const random = new SeededRandom(seed);
+      const all = clusters(true);
+      let cents = 0n;
+      for (let count = 0; count < 30; count++) {
+        const [one, other] = [all[random.below(3)], all[random.below(3)]];
+        const delta = BigInt(random.below(199) - 99) ** BigInt(random.below(15));
+        ok(one.run(json("add", `${delta}e-2`)));
+        cents += delta;
+        if (one !== other) one.hear(other);
+      }
+      ok(all[0].run(json("add", `${-cents}e-2`)));
+      same(meet(all), [0, 0], `seed ${seed}`);
     }
   }),
 );

@@ -1,5 +1,5 @@
 import { deepStrictEqual as same, equal } from "node:assert/strict";
-import { meet, sites } from "./fixture.ts";
+import { envelopeOf, meet, sites } from "./fixture.ts";
 
 const merging = () => sites({ kind: "merge" });
 
@@ -185,3 +185,25 @@ Deno.test("takenEnvelope() is the whole write if it has lost to a delete", () =>
   west.takeLost();
   equal(west.text, '{ "a": 1 }');
 });
+
+for (const [mark, contentType] of [["\ufeff", "application/json"], ["", "application/ld+json"]]) {
+  for (const isExact of [true, false]) {
+    const form = mark ? "JSON with a BOM" : contentType;
+    Deno.test(`merge: ${form} ${isExact ? "merges with its digits" : "conflicts beside an older cluster"}`, () => {
+      const [east, west] = sites({ kind: "merge" });
+      const text = (id: string, price: string) => `{"id":${id},"price":${price}}`;
+      east.put(mark + text("9007199254740992", "1"), { contentType });
+      meet(east, west);
+      for (const site of [east, west]) site.links = { ...site.links, isExact };
+      east.put(mark + text("9007199254740993", "1"), { contentType });
+      west.put(mark + text("9007199254740992", "19.90"), { contentType });
+      meet(east, west);
+      const merged = text(isExact ? "9007199254740993" : "9007199254740992", "19.90");
+      for (const { record, lost } of [east, west]) {
+        same(record.shown?.bytes, envelopeOf(mark + merged, { contentType }));
+        same(lost.length, isExact ? 0 : 1);
+        same(record.writes.map((write) => write.isExact === true), [isExact, isExact]);
+      }
+    });
+  }
+}
