@@ -29,6 +29,7 @@ import {
   DenoDisk,
   type DescriptorReserve,
   type Disk,
+  filePool,
   type Logger,
   type LogLevel,
   MeteredDisk,
@@ -196,6 +197,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   if (setup.machine === undefined) warnOfSettings(config, logger);
   const keyFile = config.text("encryptionKeyFile");
   const keys = readKeyRing(keyFile);
+  filePool.shareWith(config.number("dataThreads"));
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
   if (setup.machine === undefined && !disk.exists(`${dataDirectory}/NODE`)) {
@@ -302,6 +304,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
         ...node.statistics(),
         disk: {
           ...disk.statistics(),
+          tableDescriptorCount: filePool.descriptorCount,
           freeBytes: disk.freeSpaceBytes(dataDirectory),
           totalBytes: diskSizeBytes(dataDirectory),
         },

@@ -130,7 +130,7 @@ export class IncomingPart {
   async #verify(): Promise<void> {
     const { disk, clock } = this.#tree;
     const { meta, path } = this;
-    const reader = SstableReader.open({ disk, path, meta, cache: new BlockCache(0) });
+    const reader = await SstableReader.openAsync({ disk, path, meta, cache: new BlockCache(0) });
     try {
       await runInSlices(reader.verifyBlocks(), { clock });
     } finally {

@@ -35,6 +35,9 @@ import { tableFileName, type TableMeta } from "./lsm/table_footer.ts";
 import type { EditFold, LeveledTable, VersionEdit } from "./lsm/version_edit.ts";
 import { type TableSet, VersionSet } from "./lsm/version_set.ts";
 
+/** Tables that are opened in parallel. Their indexes may all be decoded in one turn. */
+const openCountAtOnce = 8;
+
 /** Options of {@linkcode TreeFiles}; a part of `EngineConfig`. */
 export interface TreeFilesConfig {
   readonly disk: Disk;
@@ -279,14 +282,20 @@ export class TreeFiles {
   ): Promise<Map<number, SstableReader>> {
     const { disk, clock, logger, blockCache: cache, readPolicy: policy } = this.#config;
     const opened = new Map<number, SstableReader>();
+    const open = async ({ meta }: LeveledTable) => {
+      const path = this.pathOf(meta.number);
+      const reader = await SstableReader.openAsync({ disk, path, meta, cache, policy, ...options });
+      opened.set(meta.number, reader);
+      if (reader.damage === undefined) return;
+      logger.log("error", "table_damaged", { path, message: reader.damage.message });
+    };
     try {
-      for (const { meta } of tables) {
-        if (opened.size > 0) await clock.yield();
-        const path = this.pathOf(meta.number);
-        const reader = SstableReader.open({ disk, path, meta, cache, policy, ...options });
-        opened.set(meta.number, reader);
-        if (reader.damage === undefined) continue;
-        logger.log("error", "table_damaged", { path, message: reader.damage.message });
+      for (let first = 0; first < tables.length; first += openCountAtOnce) {
+        if (first > 0) await clock.yield();
+        const outcomes = await Promise.allSettled(
+          tables.slice(first, first + openCountAtOnce).map(open),
+        );
+        for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
       }
       return opened;
     } catch (error) {

@@ -173,6 +173,7 @@ function openReads(
     clock,
     valueSizeBytesMax: 0,
     nodeName: "",
+    checkServing: () => served(undefined),
     watches: {
       watch() {
         throw resharding();

@@ -503,6 +503,12 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   tree_durable_index: ["gauge", "Last log entry in the tree's sstables"],
 
   disk_reads: ["counter", "File reads by the main thread"],
+  disk_blocking_reads: ["counter", "File reads that the main thread made synchronously"],
+  disk_async_reads: ["counter", "File reads that the main thread passed to its thread pool"],
+  disk_table_descriptors: [
+    "gauge",
+    "File descriptors that the main thread holds for reading tables",
+  ],
   disk_read_bytes: ["counter", "Bytes read from files by the main thread"],
   disk_writes: ["counter", "File writes by the main thread"],
   disk_written_bytes: ["counter", "Bytes written to files by the main thread"],

@@ -8,7 +8,7 @@
  */
 import { protocolSince } from "../../consensus/mod.ts";
 import { type ByteWriter, type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
-import { type Catalog, hasExactIndexes } from "../../storage/mod.ts";
+import { blockMiss, BlockPins, type Catalog, hasExactIndexes } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
 import { protocolFor } from "./commands/mutation.ts";
@@ -47,6 +47,7 @@ import type {
 } from "./api/database.ts";
 import { commandOfOperation, runBatch } from "./database_batch.ts";
 import { checkDeadline, toShardError } from "./model/failures.ts";
+import { treeKeyOf } from "./model/key_codec.ts";
 import { firstKey, type Footprint, probeInSlices } from "./commands/footprint.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import type { Leader, OrderedCommand, ProbedReplica } from "./replica/leader.ts";
@@ -57,6 +58,7 @@ import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { WriterTexts } from "./model/value.ts";
 import { catalogRead } from "./reads/catalog.ts";
+import { prefetchKeys, readCached, readOrLoad, waitForDisk } from "./reads/cold_reads.ts";
 import {
   type DatabaseContext,
   dispatch,
@@ -80,6 +82,8 @@ const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
 const ruleSettledMsMax = 1_000;
+/** Compactions can replace the tables while a get waits for a block. After this many waits it reads synchronously. */
+const loadCountMax = 16;
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig {
@@ -95,6 +99,8 @@ export interface LocalDatabaseConfig {
   readonly watches: { watch(request: WatchRequest): Watch };
   /** Runs the reads once shards are placed. Absent in the database of a single shard. */
   readonly placed?: PlacedExecutor;
+  /** Throws if the replica has stopped serving while a read waited for the disk. */
+  checkServing?(): void;
   /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
   olderMember?(version: number): string | undefined;
   /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
@@ -142,17 +148,19 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
-    const read = (version: number) => {
+    let loadCount = 0;
+    const read = (version: number): GetResult | Promise<GetResult> => {
       const remote = this.#getPlaced(key, options);
       if (remote !== undefined) return remote;
-      const found = getLocal(this.#replica, key, version);
+      const found = loadCount++ < loadCountMax
+        ? readOrLoad(getLocal, this.#replica, key, version)
+        : getLocal(this.#replica, key, version);
+      if (found instanceof BlockPins) return this.#afterLoad(found, options, start);
       const end = this.#overdue(found.value, options);
       return end === undefined ? found : this.#getAfter(end, { key, found }, options);
     };
-    return this.#attempt(
-      options,
-      () => this.#getPlaced(key, options) ?? this.#look(options, read, key),
-    );
+    const start = () => this.#getPlaced(key, options) ?? this.#look(options, read, key);
+    return this.#attempt(options, start);
   }
 
   getNow(key: string): GetResult | undefined {
@@ -161,10 +169,10 @@ export class LocalDatabase implements Database, ShardReader {
       if (isPlaced(placed)) return placed.getNow(key);
       const version = this.#config.gate.versionNow(key);
       if (version === undefined) return undefined;
-      const found = getLocal(this.#replica, key, version);
+      const found = readCached(getLocal, this.#replica, key, version);
       return this.#overdue(found.value) === undefined ? found : undefined;
     } catch {
-      // `get` meets the same failure, and has its cause mended.
+      // `get` loads the missing block, or meets the same failure and has its cause repaired.
       return undefined;
     }
   }
@@ -173,7 +181,7 @@ export class LocalDatabase implements Database, ShardReader {
     keys: readonly string[],
     options: ReadOptions,
   ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }> {
-    return this.atVersion(
+    return this.#readKeys(
       { ...options, keys },
       (at, context) => dispatch(valuesRead, { keys, at }, context),
     );
@@ -496,6 +504,39 @@ export class LocalDatabase implements Database, ShardReader {
     return typeof version === "number" ? read(version) : version.then(read);
   }
 
+  /** Starts a get again once the block that it missed is loaded. */
+  async #afterLoad(
+    pins: BlockPins,
+    { deadlineMs }: ReadLimits,
+    start: () => GetResult | Promise<GetResult>,
+  ): Promise<GetResult> {
+    try {
+      await waitForDisk(pins.loaded(), { clock: this.#clock, deadlineMs });
+      this.#config.checkServing?.();
+      return await start();
+    } finally {
+      pins.release();
+    }
+  }
+
+  /** Reads several keys at one version. At the first miss, it loads the blocks of all and starts again. */
+  #readKeys<Result>(
+    options: ReadOptions & { readonly keys: readonly string[] },
+    read: (at: number, context: DatabaseContext) => Result | Promise<Result>,
+  ): Promise<Result> {
+    return this.atVersion(options, async (version, context) => {
+      try {
+        return await read(version, { ...context, isCacheOnly: true });
+      } catch (error) {
+        if (error !== blockMiss) throw error;
+      }
+      const keys = options.keys.map((key) => treeKeyOf(key));
+      using _pins = await prefetchKeys(this.#replica, keys, { ...context, version });
+      this.#config.checkServing?.();
+      return await this.#look(options, (at) => read(at, context));
+    });
+  }
+
   /** Waits until no commit can come at or below a version any more. */
   async #reach(version: number, options: GateOptions): Promise<void> {
     if (version > this.#replica.closedVersion) {
@@ -512,7 +553,7 @@ export class LocalDatabase implements Database, ShardReader {
     options: WriteOptions,
   ): Promise<CommandResult> {
     const { reads: keys } = footprint(command);
-    return this.atVersion(
+    return this.#readKeys(
       { ...options, keys },
       (at, context) => dispatch(transactionRead, { command, keys, at }, context),
     );

@@ -15,6 +15,9 @@ import { DurationHistogram, type DurationStatistics } from "./duration_histogram
 /** The calls and bytes of a disk since it was opened. */
 export interface DiskStatistics {
   readonly readCount: number;
+  /** The reads among them that blocked the thread, and the others. */
+  readonly blockingReadCount: number;
+  readonly asyncReadCount: number;
   readonly readBytes: number;
   readonly writeCount: number;
   readonly writtenBytes: number;
@@ -122,6 +125,7 @@ class MeteredFile implements DiskFile {
   readSync(target: Uint8Array, position: number): number {
     const { counters } = this.#meter;
     counters.readCount++;
+    counters.blockingReadCount++;
     try {
       const count = this.#file.readSync(target, position);
       counters.readBytes += count;
@@ -134,6 +138,7 @@ class MeteredFile implements DiskFile {
   async read(target: Uint8Array, position: number): Promise<number> {
     const { counters } = this.#meter;
     counters.readCount++;
+    counters.asyncReadCount++;
     try {
       const count = await this.#file.read(target, position);
       counters.readBytes += count;
@@ -174,6 +179,8 @@ class MeteredFile implements DiskFile {
 class DiskMeter {
   readonly counters: Counters = {
     readCount: 0,
+    blockingReadCount: 0,
+    asyncReadCount: 0,
     readBytes: 0,
     writeCount: 0,
     writtenBytes: 0,

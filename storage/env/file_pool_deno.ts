@@ -14,7 +14,10 @@ import * as fs from "node:fs";
 const readCountMax = 24;
 
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
-const descriptorCountDefault = 16;
+const descriptorCountDefault = 32;
+
+/** For all data threads together. It leaves half of the common limit of 1,024 to connections. */
+const nodeDescriptorCount = 352;
 
 /** An open file. */
 export interface PooledFile {
@@ -32,6 +35,8 @@ export class FilePool {
   readonly #files = new Set<PooledFile>();
   /** Immutable files that have a name and a descriptor, in eviction order. */
   readonly #evictable = new Set<PooledFile>();
+  /** Files that had to be reopened to outlive their name. */
+  readonly #rescued = new Set<PooledFile>();
   /** Handles between two asynchronous reads, oldest first. */
   #idle: { readonly file: PooledFile; readonly handle: Deno.FsFile }[] = [];
   readonly #waiting: (() => void)[] = [];
@@ -44,10 +49,15 @@ export class FilePool {
     return this.#evictable.size + this.#idle.length + this.#readCount;
   }
 
-  /** Limits the descriptors of the pool. Each read slot takes three: a handle, the runtime's copy and an idle one. */
-  setLimit(descriptorCount: number): void {
-    this.#readCountMax = Math.max(2, Math.min(readCountMax, Math.floor(descriptorCount / 4)));
-    this.#descriptorCountMax = Math.max(2, descriptorCount - 3 * this.#readCountMax);
+  /** Sets the limits of one of a node's data threads. */
+  shareWith(threadCount: number): void {
+    const descriptorCount = Math.max(
+      descriptorCountDefault,
+      Math.floor(nodeDescriptorCount / threadCount),
+    );
+    // A read slot takes up to three: its handle, the runtime's duplicate, and an idle handle.
+    this.#readCountMax = Math.min(readCountMax, Math.floor(descriptorCount / 5));
+    this.#descriptorCountMax = descriptorCount - 3 * this.#readCountMax;
   }
 
   /** Registers a file that has just been opened. */
@@ -59,6 +69,7 @@ export class FilePool {
   /** Closes a file that has no read in flight. */
   close(file: PooledFile): void {
     this.#files.delete(file);
+    this.#rescued.delete(file);
     for (const idle of this.#idle) if (idle.file === file) idle.handle.close();
     this.#idle = this.#idle.filter((idle) => idle.file !== file);
     this.#closeDescriptor(file);
@@ -89,17 +100,17 @@ export class FilePool {
   }
 
   /**
-   * Keeps open files readable across the removal or replacement of a file or folder. Of a folder with more open
-   * tables than the limit, the excess becomes unreadable instead of exhausting the process's descriptors.
+   * Keeps open files readable across the removal or replacement of a file or folder. Trees remove a table only
+   * after its last reader, so this concerns deleted shards. Beyond the limit, their reads fail instead.
    */
   detach(path: string): void {
-    let reopenedCount = 0;
     const files = this.#filesAt(path);
     for (const file of files) this.#evictable.delete(file);
     for (const file of files) {
-      if (file.descriptor === undefined && reopenedCount++ < this.#descriptorCountMax) {
+      if (file.descriptor === undefined && this.#rescued.size < this.#descriptorCountMax) {
         try {
           this.descriptorOf(file);
+          this.#rescued.add(file);
         } catch {
           // Its next read reports that it is gone.
         }

@@ -51,6 +51,7 @@ import {
   TableTally,
 } from "./table_footer.ts";
 import { TableIndex, TableIndexBuilder } from "./table_index.ts";
+import { type TableSource, withTailLoaded } from "./table_tail.ts";
 
 /** A table to open. */
 interface OpenTable {
@@ -131,16 +132,19 @@ export class SstableReader {
    * @throws {StorageError} `corruption`, also for a missing file; `unsupported_format`; `key_missing`; `io`.
    */
   static open(table: OpenTable): SstableReader {
-    const { disk, path } = table;
-    let file: DiskFile;
+    const file = openFile(table);
+    return SstableReader.#over(file, table, file);
+  }
+
+  /** As `open`, without blocking the thread on reads. */
+  static async openAsync(table: OpenTable): Promise<SstableReader> {
+    const file = openFile(table);
+    return SstableReader.#over(file, table, await withTailLoaded(file, table.meta));
+  }
+
+  static #over(file: DiskFile, table: OpenTable, source: TableSource): SstableReader {
     try {
-      file = disk.open(path, "read");
-    } catch (error) {
-      const isMissing = error instanceof DiskError && error.code === "not_found";
-      throw isMissing ? corruptionAt(path, 0, "there is no such file") : asStorageError(error);
-    }
-    try {
-      return new SstableReader(file, table, readParts(file, table.meta, disk.keys));
+      return new SstableReader(file, table, readParts(source, table.meta, table.disk.keys));
     } catch (error) {
       if (table.mayBeDamaged === true && isCorruption(error) && isComplete(file, table.meta)) {
         return new SstableReader(file, table, { ...unknownParts(table.meta), damage: error });
@@ -437,6 +441,15 @@ function copyValue(source: Uint8Array, start: number, end: number): number {
   return copyStart;
 }
 
+function openFile({ disk, path }: OpenTable): DiskFile {
+  try {
+    return disk.open(path, "read", { isImmutable: true });
+  } catch (error) {
+    const isMissing = error instanceof DiskError && error.code === "not_found";
+    throw isMissing ? corruptionAt(path, 0, "there is no such file") : asStorageError(error);
+  }
+}
+
 function isComplete(file: DiskFile, { sizeBytes }: TableMeta): boolean {
   return attempt(() => file.sizeBytes()) === sizeBytes;
 }
@@ -455,7 +468,7 @@ function unknownParts({ largestKey, sizeBytes }: TableMeta): Pick<TableParts, "i
 }
 
 /** Reads and verifies everything but the data blocks. */
-function readParts(file: DiskFile, meta: TableMeta, keys: KeyRing | undefined): TableParts {
+function readParts(file: TableSource, meta: TableMeta, keys: KeyRing | undefined): TableParts {
   const { path } = file;
   const { number, seed } = meta;
   const sizeBytes = attempt(() => file.sizeBytes());

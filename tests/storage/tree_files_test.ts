@@ -75,7 +75,7 @@ Deno.test("TreeFiles keeps a file that is still read, and removes it afterwards"
   await files.finish();
 });
 
-Deno.test("TreeFiles opens and removes one file a turn, and finish() waits for the last", async () => {
+Deno.test("TreeFiles opens tables in parallel, removes one file a turn, and finish() waits for the last", async () => {
   const { disk, clock, files } = await opened();
   const metas = [];
   for (let count = 0; count < 4; count++) metas.push(await writeTable(disk, files));
@@ -96,7 +96,7 @@ Deno.test("TreeFiles opens and removes one file a turn, and finish() waits for t
   note("open");
   note("remove");
   await files.install({ added: metas.map((meta) => ({ level: 0, meta })) });
-  deepEqual(steps.splice(0), ["open", "yield", "open", "yield", "open", "yield", "open"]);
+  deepEqual(steps.splice(0), ["open", "open", "open", "open"]);
   await files.install({ removed: metas.map(({ number }) => ({ level: 0, number })) });
   await files.finish();
   deepEqual(

@@ -85,6 +85,25 @@ const fileTests: Record<string, DiskTest> = {
     file.close();
   },
 
+  "read() serves many positions at once, also after the file is renamed or removed": async (
+    { disk, root },
+  ) => {
+    const content = Uint8Array.from({ length: 60 }, (_, at) => at);
+    const file = disk.open(`${root}/a`, "create");
+    file.writeSync(content, 0);
+    for (
+      const change of [() => disk.rename(`${root}/a`, `${root}/b`), () => disk.remove(`${root}/b`)]
+    ) {
+      const reads = Array.from({ length: 62 }, async (_, at) => {
+        const target = new Uint8Array(3);
+        deepEqual(target.slice(0, await file.read(target, at)), content.slice(at, at + 3));
+      });
+      change();
+      await Promise.all(reads);
+    }
+    file.close();
+  },
+
   "writeSync() beyond the end fills the gap with zeros": (under) => {
     const file = under.disk.open(`${under.root}/a`, "create");
     file.writeSync(bytesOf(7), 3);

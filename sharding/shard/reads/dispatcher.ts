@@ -69,6 +69,8 @@ export interface ReadContext extends DispatchContext {
 /** The context of a read that a database starts. */
 export interface DatabaseContext extends ReadContext {
   readonly gate: Pick<ReadGate, "version">;
+  /** Set if a read of keys should throw `blockMiss` instead of waiting for the disk (`cold_reads.ts`). */
+  readonly isCacheOnly?: boolean;
 }
 
 /** The context of a peer call on the replica's node. */

@@ -3,12 +3,13 @@
  *
  * @module
  */
-import { linkSpaces, StorageError } from "../../../storage/mod.ts";
+import { linkSpaces, StorageError, versionMax } from "../../../storage/mod.ts";
 import type { GetResult, HistoryOptions, KeyHistory, ReadOptions } from "../api/database.ts";
 import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import { requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
+import { prefetchKeys } from "./cold_reads.ts";
 import {
   dispatch,
   isPlaced,
@@ -46,6 +47,7 @@ export const remembersRead: ShardRead<KeyRequest & { readonly id: Uint8Array }, 
     const record = replica.store.get(requestTreeKey(request.key, request), version);
     return record !== undefined && versionNowOf(replica) - record.version <= requestMemoryMicros;
   },
+  { prefetched: (request) => requestTreeKey(request.key, request) },
 );
 
 /** Returns the current time as a version; on a standby, the time of its data. */
@@ -83,9 +85,11 @@ export function getPlaced(
   );
 }
 
+/** @param options `prefetched` names a tree key whose blocks are loaded before the version is chosen. */
 function keyRead<Request extends KeyRequest, Result>(
   name: string,
   read: (request: Request, version: number, context: ReadContext) => Result | Promise<Result>,
+  { prefetched }: { readonly prefetched?: (request: Request) => string } = {},
 ): ShardRead<Request, Result> {
   const call: ShardCall<Request, Result> = {
     name,
@@ -96,6 +100,11 @@ function keyRead<Request extends KeyRequest, Result>(
     call,
     async read(request, context) {
       const { gate, deadlineMs, placed } = context;
+      using _pins = prefetched &&
+        await prefetchKeys(context.replica, [prefetched(request)], {
+          ...context,
+          version: versionMax,
+        });
       const version = await gate.version({ deadlineMs, freshness: request.freshness }, request.key);
       if (isPlaced(placed)) return await dispatch(descriptor, request, context);
       return await read(request, version, context);

@@ -4,12 +4,14 @@
  * @module
  */
 import { runSteps } from "../../../storage/env/mod.ts";
+import { blockMiss } from "../../../storage/mod.ts";
 import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
 import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import type { StoreValue } from "../model/replica_store.ts";
 import { decodeValue } from "../model/value.ts";
 import { reachHere } from "./calls.ts";
+import { cacheOnlyView, prefetchKeys } from "./cold_reads.ts";
 import type { PlacedExecutor, ReadLimits, ShardCall, ShardRead } from "./dispatcher.ts";
 import { readHolder } from "./range_read.ts";
 
@@ -30,16 +32,24 @@ const noBytes = new Uint8Array(0);
 
 const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> = {
   name: "values",
-  async answer({ keys, at, sizeBytesMax, keysOnly }, { shard, deadlineMs }) {
+  async answer({ keys, at, sizeBytesMax, keysOnly }, { shard, clock, deadlineMs }) {
     await reachHere(shard, at, { deadlineMs });
     const values: (StoreValue | undefined)[] = [];
     let sizeBytes = 0;
+    let store = cacheOnlyView(shard.engine);
+    using pinned = new DisposableStack();
     for (const key of keys) {
       let found: StoreValue | undefined;
       try {
-        found = sizeBytes > sizeBytesMax ? undefined : shard.engine.get(treeKeyOf(key), at);
-      } catch {
-        // This meets the same failure, and has its cause mended.
+        found = sizeBytes > sizeBytesMax ? undefined : store.get(treeKeyOf(key), at);
+      } catch (error) {
+        if (error === blockMiss) {
+          store = shard.engine;
+          const rest = keys.slice(values.length).map((key) => treeKeyOf(key));
+          pinned.use(await prefetchKeys({ store }, rest, { version: at, clock, deadlineMs }));
+          await reachHere(shard, at, { deadlineMs });
+        }
+        // If the key is unreadable, this has the cause repaired.
         await shard.reads.get(key, { at, deadlineMs });
         await reachHere(shard, at, { deadlineMs });
         found = shard.engine.get(treeKeyOf(key), at);
@@ -58,10 +68,10 @@ export const valuesRead: ShardRead<
   { values: readonly (StoredValue | undefined)[]; version: number }
 > = {
   call: valuesCall,
-  read: ({ keys, at }, { replica: { store } }) => ({
-    values: keys.map((key) => decoded(store.get(treeKeyOf(key), at))),
-    version: at,
-  }),
+  read({ keys, at }, { replica, isCacheOnly }) {
+    const store = isCacheOnly ? cacheOnlyView(replica.store) : replica.store;
+    return { values: keys.map((key) => decoded(store.get(treeKeyOf(key), at))), version: at };
+  },
   async gather({ keys, at }, placed, context) {
     const found = await gatherValues({ keys, at, sizeBytesMax: Infinity }, placed, context);
     return { values: keys.map((key) => decoded(found.get(key))), version: at };
@@ -74,8 +84,9 @@ export const transactionRead: ShardRead<
   CommandResult
 > = {
   call: valuesCall,
-  read({ command, keys, at: version }, { replica, clock }) {
-    const source = { store: replica.store, version, sizeBytesMax: readsSizeBytesMax };
+  read({ command, keys, at: version }, { replica, clock, isCacheOnly }) {
+    const store = isCacheOnly ? cacheOnlyView(replica.store) : replica.store;
+    const source = { store, version, sizeBytesMax: readsSizeBytesMax };
     let held: SnapshotHold | undefined;
     const result = runSteps(evaluateReadsInSteps(command, source), {
       monotonicMs: () => clock.monotonicMs(),

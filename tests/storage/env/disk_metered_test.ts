@@ -40,6 +40,8 @@ Deno.test("MeteredDisk counts bytes and calls, and times syncs", async () => {
   const { syncDuration, ...counts } = disk.statistics();
   deepEqual(counts, {
     readCount: 1,
+    blockingReadCount: 1,
+    asyncReadCount: 0,
     readBytes: 12,
     writeCount: 2,
     writtenBytes: 15,

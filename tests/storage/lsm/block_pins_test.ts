@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { BlockCache, blockMiss, BlockPins } from "../../../storage/mod.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { applyEntry, openEngine, textAt, tinyOptions } from "../engine_fixture.ts";
@@ -93,6 +93,25 @@ Deno.test("A failed or corrupt load is reported like a synchronous read", async 
     equal(await pins.run(() => cold.get(keys[0])), valueOf(keys[0]));
     equal(cold.engine.damage, undefined);
   }
+});
+
+Deno.test("Tables open without synchronous reads, after a flush and at startup", async () => {
+  const disk = new SimDisk();
+  const open = disk.open.bind(disk);
+  disk.open = (path, mode) => {
+    const file = open(path, mode);
+    if (path.endsWith(".sst")) file.readSync = () => fail(`${path} is read synchronously`);
+    return file;
+  };
+  // The second table's index takes another read.
+  for (const length of [1, 3_000]) {
+    const options = { ...tinyOptions, level0FileCountCompact: 8, isAutovacuumOn: false };
+    const engine = await openEngine({ disk, options });
+    applyEntry(engine, Array.from({ length }, (_, at) => ({ key: `u${at}`, value: valueOf("") })));
+    await engine.flush();
+    await engine.close();
+  }
+  equal(disk.openFileCount, 0);
 });
 
 Deno.test("A load keeps its table open through a compaction and Engine.close()", async () => {

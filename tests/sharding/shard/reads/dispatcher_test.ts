@@ -23,7 +23,11 @@ function twoShards(respond: () => Promise<unknown>) {
     retry: (_: unknown, attempt: () => unknown) => attempt(),
   };
   const gate = { version: () => Promise.resolve(7) };
-  const context: DatabaseContext = { placed, gate, replica: { horizons: {} } } as never;
+  const context: DatabaseContext = {
+    placed,
+    gate,
+    replica: { horizons: {}, store: { get() {} } },
+  } as never;
   return { sent, placed, context };
 }
 
