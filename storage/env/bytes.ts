@@ -29,9 +29,20 @@ const latin1Slice = (Buffer.prototype as unknown as {
   latin1Slice: (this: Uint8Array, start: number, end: number) => string;
 }).latin1Slice;
 
+/** One argument list per length. Building a short string this way is cheaper than a call into the runtime. */
+const charCodes: number[][] = Array.from(
+  { length: 21 },
+  (_, length) => [...new Uint8Array(length)],
+);
+
 /** Returns the bytes [start, end) as a latin1 string. */
 export function latin1Decode(source: Uint8Array, start: number, end: number): string {
-  return latin1Slice.call(source, start, end);
+  const length = end - start;
+  const isShort = length > 0 && length < charCodes.length && start >= 0 && end <= source.length;
+  if (!isShort) return latin1Slice.call(source, start, end);
+  const codes = charCodes[length];
+  for (let at = 0; at < length; at++) codes[at] = source[start + at];
+  return String.fromCharCode.apply(null, codes);
 }
 
 /**

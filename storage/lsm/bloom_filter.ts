@@ -108,8 +108,9 @@ export class BloomFilterBuilder {
       const step = this.#hashes[index + 1] % bitCount;
       for (let probe = 0; probe < probeCount; probe++) {
         filter[1 + (bit >>> 3)] |= 1 << (bit & 7);
-        bit += step;
-        if (bit >= bitCount) bit -= bitCount;
+        // Wraps around without a branch, which the processor could not predict.
+        bit += step - bitCount;
+        bit += (bit >> 31) & bitCount;
       }
     }
   }
