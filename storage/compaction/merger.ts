@@ -52,8 +52,9 @@ export class Merger {
   }
 
   get state(): CompactionState {
-    const { files, options } = this.#tree;
-    return { levels: files.metas, options, pointers: files.pointers };
+    const { files, options, disk, directory } = this.#tree;
+    const freeSpaceBytes = disk.freeSpaceBytes(directory);
+    return { levels: files.metas, options, pointers: files.pointers, freeSpaceBytes };
   }
 
   get isMerging(): boolean {

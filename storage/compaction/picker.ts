@@ -39,6 +39,8 @@ export interface CompactionState {
   readonly options: TreeOptions;
   /** Per level `nextPointer` of the last plan carried out for it; "" before the first. */
   readonly pointers: readonly string[];
+  /** Merges take fewer levels at once on a nearly full disk. Undefined if it is not known. */
+  readonly freeSpaceBytes?: number;
 }
 
 /** One merge to do. */
@@ -145,7 +147,10 @@ export function planDownInPieces(
     totalSizeBytes(lower[0]) > overlapTableCountMax * state.options.tableSizeBytesTarget &&
     splitKeysOf(state, level, table).length > 0;
   if (isWide) return planInPlace(state, level, chosen);
-  const mergeBytesMax = mergeSizeFactorMax * sliceSizeBytesMin(state);
+  const mergeBytesMax = Math.min(
+    mergeSizeFactorMax * sliceSizeBytesMin(state),
+    (state.freeSpaceBytes ?? Infinity) / 2,
+  );
   for (const tables of state.levels.slice(level + 2)) {
     const taken = [table, ...lower.flat()];
     const takenBytes = totalSizeBytes(taken);

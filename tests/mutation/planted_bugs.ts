@@ -345,6 +345,13 @@ export const nodeBugs: readonly PlantedBug[] = [
     tests: ["tests/storage/engine_reads_test.ts"],
   },
   {
+    name: "a merge of several levels moves entries past older ones",
+    file: "storage/compaction/picker.ts",
+    find: "overlapping(tables, rangeOf(taken))",
+    replace: "overlapping(tables, table)",
+    tests: ["tests/storage/compaction/picker_test.ts"],
+  },
+  {
     name: "a repaired range keeps what other tables have of it",
     file: "storage/compaction/compaction.ts",
     find: "return this.#leftOutSlot < ranges.length && ranges[this.#leftOutSlot].start <= key;",

@@ -12,7 +12,7 @@ for (const [order, writeAmplificationMax] of writesMax) {
     const result = tree.load(pickCompaction, { ...load, order });
     const shown = JSON.stringify(result);
     ok(result.writeAmplification <= writeAmplificationMax, shown);
-    ok(result.spaceAmplification <= 3, shown);
+    ok(result.spaceAmplification <= 2.5, shown);
     ok(result.mergeBytesMax <= 12 * 2 ** 25, shown);
     ok(result.rateMin > 0.99, shown);
     equal(compactionDebtBytes(tree.state.levels, tree.state.options), 0);

@@ -113,6 +113,19 @@ Deno.test("pickCompaction() merges level 1 with the runs of similar size below i
   equal(pickCompaction(state([[], ...stack(0, 1, 1, 2, 30, 100)])), undefined);
 });
 
+Deno.test("pickCompaction() merges fewer levels at once on a nearly full disk", () => {
+  const outputLevel = (freeSpaceBytes: number) =>
+    pickCompaction(state([[], ...stack(1, 1, 1, 2, 30, 100)], { freeSpaceBytes }))?.outputLevel;
+  deepEqual([11_000, 7_000, 0].map(outputLevel), [4, 3, 2]);
+});
+
+Deno.test("planDownInPieces() takes the tables below every input, not only below the first", () => {
+  const first = table(1, "ka-kb");
+  const from = state([[], [first], [table(2, "kb-kf")], [table(3, "ka-kc"), table(4, "ke-kg")]]);
+  const plan = planDownInPieces(from, 1, { table: first, reason: "vacuum", sizeRatioMax: 9 });
+  deepEqual(numbersOf(plan), [[1], [2], [3, 4]]);
+});
+
 Deno.test("pickCompaction() takes the tables of level 1 in turn", () => {
   const level1 = [table(11, "ka-kb"), table(12, "kc-kd")];
   const levels = [[], level1, ...stack(0, 1, 1.5).slice(1)];
