@@ -142,7 +142,12 @@ export class ClusterTime {
 
   /** Returns the time in microseconds since the Unix epoch. */
   wallMicros(): number {
-    const steady = this.#steadyMicros();
+    const wallMicros = this.#config.clock.wallMicros();
+    const sinceMicros = wallMicros - this.#wallMicros;
+    // Every request calls this. Checking for a jump once per millisecond saves a clock read.
+    const steady = sinceMicros >= 0 && sinceMicros < 1_000
+      ? wallMicros - this.#jumpedMicros
+      : this.#steadyMicros();
     return steady + (this.#ahead ?? this.#jumpedMicros);
   }
 

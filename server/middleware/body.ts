@@ -260,12 +260,23 @@ function refuseCoding(coding: string): void {
   );
 }
 
+/** Parses a `Content-Length` of 1 to 15 digits, faster than `Number` does. Returns NaN for anything else. */
+export function parseLength(header: string): number {
+  let length = header.length >= 1 && header.length <= 15 ? 0 : NaN;
+  for (let at = 0; at < header.length; at++) {
+    const digit = header.charCodeAt(at) - 0x30;
+    if (digit < 0 || digit > 9) return NaN;
+    length = length * 10 + digit;
+  }
+  return length;
+}
+
 function declaredLength(header: string | null, limits: BodyLimits): number | undefined {
   if (header === null) return undefined;
-  if (!/^\d{1,15}$/.test(header)) {
+  const sizeBytes = parseLength(header);
+  if (Number.isNaN(sizeBytes)) {
     throw new RequestError("invalid_request", "Cannot read Content-Length: it must be a number");
   }
-  const sizeBytes = Number(header);
   if (sizeBytes > limits.sizeBytesMax) throw tooLarge(limits, `${sizeBytes} bytes`);
   return sizeBytes;
 }

@@ -51,12 +51,12 @@ import {
 } from "../wire/limits.ts";
 import { packMessage, unpackMessage } from "../wire/message_pack.ts";
 import type { freshnessQuery } from "../wire/parameters.ts";
-import { appendGenerated, RequestHeaders } from "../wire/fast_headers.ts";
+import { appendGenerated, RequestHeaders, textResponse } from "../wire/fast_headers.ts";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
-import { type BodyLimits, type BodyReader, discardBody } from "./body.ts";
+import { type BodyLimits, type BodyReader, discardBody, parseLength } from "./body.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
 import type { ReadTurns } from "./read_turns.ts";
 import type { SharedBody } from "./shared_body.ts";
@@ -321,7 +321,7 @@ export class Exchange {
     const { bodies } = this.#host;
     if (workload === undefined) return bodies.read(this, limits);
     const length = this.header("content-length");
-    const sizeBytes = Number(length ?? chunkedSizeBytes);
+    const sizeBytes = length === null ? chunkedSizeBytes : parseLength(length);
     const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax;
     return isLarge && !this.isUnsheddable
       ? this.#upload(workload, sizeBytes, limits)
@@ -548,6 +548,10 @@ export class Exchange {
     if (isWhole && body.length > answerSizeBytesSmall) {
       return this.#answerLarge(init, typeof body === "string" ? encoder.encode(body) : body);
     }
+    const isCommon = contentType === "application/json" || contentType === "text/plain";
+    if (status === 200 && isCommon && typeof body === "string") {
+      return this.#completed(textResponse(body, contentType), status);
+    }
     if (status !== 200 || typeof body === "string") {
       return this.#completed(new Response(body, init));
     }
@@ -640,7 +644,7 @@ export class Exchange {
   }
 
   /** Appends the session and the optional headers. Each takes as long as a look into the memtable. */
-  #completed(response: Response): Response {
+  #completed(response: Response, status: number = response.status): Response {
     const { headers } = response;
     // Without it, caches derive a lifetime from Last-Modified or Expires, and keep 404s too.
     if (!this.#isPut) appendGenerated(headers, "cache-control", "no-cache");
@@ -648,7 +652,7 @@ export class Exchange {
     if (this.#hasSession) {
       appendGenerated(headers, "ankylo-session", versionstampText(this.#sessionVersion));
     }
-    if (response.status >= 400 || this.sendsRequestId) {
+    if (status >= 400 || this.sendsRequestId) {
       headers.append("x-request-id", this.requestId);
     }
     if (this.isCut) headers.append("ankylo-cut", "true");

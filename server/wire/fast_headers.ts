@@ -12,39 +12,45 @@ type HeaderList = [name: string, value: string][];
 
 const testedVersion = "2.9.6";
 const listSymbol = internalSymbol("header list");
-const namesSymbol = internalSymbol("lowercase header names");
+const targetSymbol = internalSymbol("header target");
 
 /** The headers of one request. They must not change any more. */
 export class RequestHeaders {
   readonly #headers: Headers;
   readonly #list: HeaderList | undefined;
-  readonly #names: readonly string[] | undefined;
-  /** One bit for the length of each name, which rules most absent names out. */
-  readonly #lengths: number = 0;
+  /** One bit for each name, which rules most absent names out. */
+  readonly #filter: number = 0;
 
   constructor(headers: Headers) {
     this.#headers = headers;
-    // `has` makes the runtime hand over all headers together. Before that, each `get` is a call into it.
-    headers.has("a");
-    if (listSymbol === undefined || namesSymbol === undefined) return;
-    this.#list = (headers as unknown as Record<symbol, HeaderList>)[listSymbol];
-    this.#names = (headers as unknown as Record<symbol, string[]>)[namesSymbol];
-    for (const name of this.#names) this.#lengths |= 1 << name.length;
+    const list = this.#list = loadedList(headers);
+    if (list === undefined) return;
+    for (let at = 0; at < list.length; at++) this.#filter |= bitOf(list[at][0]);
   }
 
   /** As `Headers.get`, for a name in lower case. */
   get(name: string): string | null {
     const list = this.#list;
-    const names = this.#names;
-    if (list === undefined || names === undefined) return this.#headers.get(name);
-    if ((this.#lengths & 1 << name.length) === 0) return null;
-    let value: string | null = null;
-    for (let at = 0; at < names.length; at++) {
-      if (names[at].length !== name.length || names[at] !== name) continue;
-      value = value === null ? list[at][1] : `${value}, ${list[at][1]}`;
-    }
-    return value;
+    if (list === undefined) return this.#headers.get(name);
+    return (this.#filter & bitOf(name)) === 0 ? null : valueIn(list, name);
   }
+}
+
+/** Returns a response with status 200. */
+export function textResponse(
+  body: string,
+  contentType: "text/plain" | "application/json",
+): Response {
+  if (listSymbol === undefined) {
+    return new Response(body, { headers: { "content-type": contentType } });
+  }
+  const response = new Response(body);
+  // Replaces the default type.
+  (response.headers as unknown as Record<symbol, HeaderList>)[listSymbol][0] = [
+    "content-type",
+    contentType,
+  ];
+  return response;
 }
 
 /**
@@ -54,6 +60,35 @@ export class RequestHeaders {
 export function appendGenerated(headers: Headers, name: string, value: string): void {
   if (listSymbol === undefined) headers.append(name, value);
   else (headers as unknown as Record<symbol, HeaderList>)[listSymbol].push([name, value]);
+}
+
+/** Makes the runtime hand over all headers together. Before that, each `get` is a call into it. */
+function loadedList(headers: Headers): HeaderList | undefined {
+  if (listSymbol === undefined || targetSymbol === undefined) return void headers.has("a");
+  const fields = headers as unknown as Record<symbol, unknown>;
+  const request = fields[targetSymbol] as { readonly headerList: HeaderList } | null;
+  if (request === null) headers.has("a");
+  else {
+    // This is what `has` does, without lowercasing every name.
+    fields[listSymbol] = request.headerList;
+    fields[targetSymbol] = null;
+  }
+  return fields[listSymbol] as HeaderList;
+}
+
+/** Ignores case, because a shift uses only the low five bits. */
+function bitOf(name: string): number {
+  return 1 << name.length + name.charCodeAt(name.length - 1);
+}
+
+function valueIn(list: HeaderList, name: string): string | null {
+  let value: string | null = null;
+  for (let at = 0; at < list.length; at++) {
+    const given = list[at][0];
+    if (given.length !== name.length || (given !== name && given.toLowerCase() !== name)) continue;
+    value = value === null ? list[at][1] : `${value}, ${list[at][1]}`;
+  }
+  return value;
 }
 
 function internalSymbol(name: string): symbol | undefined {

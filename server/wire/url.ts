@@ -35,7 +35,9 @@ function split(url: string): UrlParts {
   const scheme = url.indexOf("://");
   const pathStart = url.indexOf("/", scheme < 0 ? 0 : scheme + 3);
   if (pathStart < 0) return { origin: url, path: "/", query: "" };
-  const origin = url.slice(0, pathStart);
+  // Reusing the string makes later comparisons of the origin a pointer check.
+  const given = url.slice(0, pathStart);
+  const origin = given === partsKept.origin ? partsKept.origin : given;
   const fragment = url.indexOf("#", pathStart);
   const end = fragment < 0 ? url.length : fragment;
   const mark = url.indexOf("?", pathStart);
@@ -44,13 +46,17 @@ function split(url: string): UrlParts {
 }
 
 const beyondHost = /[?#]/;
+let validOrigin: string = "";
 
 /**
  * Tells whether the host of a request runs on into a path. The runtime joins `Host` and the target without a look at
  * them: with `Host: a/v1/kv/x#`, a proxy lets `/livez` through, and the node reads `/v1/kv/x`.
  */
 export function hasPathInHost(url: string, host: string | null): boolean {
-  return host?.includes("/") === true || beyondHost.test(splitUrl(url).origin);
+  const { origin } = splitUrl(url);
+  if (origin !== validOrigin && beyondHost.test(origin)) return true;
+  validOrigin = origin;
+  return host?.includes("/") === true;
 }
 
 const dotSegment = /\/(?:\.|%2e){1,2}(?:\/|$)/i;

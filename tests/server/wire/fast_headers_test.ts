@@ -1,5 +1,9 @@
 import { deepEqual } from "node:assert/strict";
-import { appendGenerated, RequestHeaders } from "../../../server/wire/fast_headers.ts";
+import {
+  appendGenerated,
+  RequestHeaders,
+  textResponse,
+} from "../../../server/wire/fast_headers.ts";
 
 const given: [string, string][] = [["If-Match", "a"], ["if-match", "b"], ["X-EMPTY", ""]];
 
@@ -19,7 +23,7 @@ Deno.test("RequestHeaders finds what Headers finds, also after changes", () => {
 Deno.test("RequestHeaders reads requests of the runtime's server, over HTTP/1.1 and HTTP/2", async () => {
   await using server = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen() {} },
-    ({ headers }) => Response.json(read(headers)),
+    ({ headers }) => Response.json([...read(headers), headers.get("If-Match")]),
   );
   for (const http2 of [false, true]) {
     using client = Deno.createHttpClient({ http1: !http2, http2 });
@@ -27,19 +31,19 @@ Deno.test("RequestHeaders reads requests of the runtime's server, over HTTP/1.1 
       headers: given,
       client,
     });
-    deepEqual(await response.json(), ["a, b", "", null]);
+    deepEqual(await response.json(), ["a, b", "", null, "a, b"]);
   }
 });
 
-Deno.test("RequestHeaders distinguishes names whose lengths are equal or 32 apart", () => {
-  const long = "x".repeat(40);
-  const fast = new RequestHeaders(new Headers([[long, "1"], ["if-range", "2"]]));
-  deepEqual([long, "if-range", "if-match"].map((name) => fast.get(name)), ["1", "2", null]);
+Deno.test("RequestHeaders distinguishes names that share a bit of its filter", () => {
+  const long = "h".repeat(40);
+  const fast = new RequestHeaders(new Headers([[long, "1"], ["if-patch", "2"]]));
+  deepEqual([long, "if-patch", "if-match"].map((name) => fast.get(name)), ["1", "2", null]);
 });
 
 Deno.test("appendGenerated() mixes with the standard methods, in memory and on the wire", async () => {
   const respond = () => {
-    const response = new Response("x", { headers: { "content-type": "text/plain" } });
+    const response = textResponse("x", "text/plain");
     appendGenerated(response.headers, "a", "1");
     response.headers.append("b", "2");
     appendGenerated(response.headers, "c", "3");
