@@ -13,6 +13,7 @@ export type { RoleChange } from "./group/role.ts";
 export type { SnapshotOptions } from "./group/snapshot_wire.ts";
 export type {
   CommittedEntry,
+  EntryPrefetch,
   SnapshotSink,
   SnapshotSource,
   StateMachine,

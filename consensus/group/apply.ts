@@ -9,6 +9,8 @@
  * A long entry is applied in time slices. It counts as applied only after the last one, and is rolled back if the
  * group is paused or stopped before.
  *
+ * The loop waits for the disk (`read_ahead.ts`) only between entries or slices, never while writes are visible.
+ *
  * Invariants:
  *
  *  1. An entry is applied only when it is committed and durable here.
@@ -20,10 +22,9 @@ import { buggify, invariant, type Steps, type Timer } from "../../storage/env/mo
 import { isCorruption, StorageError } from "../../storage/log/mod.ts";
 import type { Entry } from "../raft/types.ts";
 import type { GroupProposals } from "./proposals.ts";
+import { ApplyReadAhead } from "./read_ahead.ts";
 import type { GroupReads } from "./reads.ts";
 import type { GroupState } from "./state.ts";
-
-const readSizeBytesMax = 1_048_576;
 
 /** Parts with callers that wait for entries. */
 export interface Waiting<Result> {
@@ -34,6 +35,7 @@ export interface Waiting<Result> {
 export class GroupApply<Result> {
   readonly #group: GroupState<Result>;
   readonly #waiting: Waiting<Result>;
+  readonly #ahead: ApplyReadAhead<Result>;
   /** A promise is waited for: of the machine, or of others on this thread. */
   #isWaiting = false;
   #isAdmitted = false;
@@ -52,16 +54,21 @@ export class GroupApply<Result> {
   constructor(group: GroupState<Result>, waiting: Waiting<Result>) {
     this.#group = group;
     this.#waiting = waiting;
+    this.#ahead = new ApplyReadAhead(group);
   }
 
   /** Applies entries until there are none, the machine refuses, or others on this thread are due. */
   run(): void {
-    if (this.#isWaiting || this.#isPaused || this.#retryTimer !== undefined) return;
+    if (this.#isStopped || this.#isPaused || this.#retryTimer !== undefined) return;
+    this.#ahead.extend();
+    if (this.#isWaiting) return;
     const { machine, node, clock } = this.#group;
     const { proposals } = this.#waiting;
     this.#sliceEndMs = undefined;
     if (this.#suspended !== undefined) {
       const { entry, slices } = this.#suspended;
+      // Its first slices may have found the disk slow.
+      if (!this.#isPrefetched(entry)) return;
       this.#suspended = undefined;
       this.#sliceEndMs = clock.monotonicMs() + this.#group.options.replaySliceMs;
       if (!this.#applyOne(entry, slices)) return;
@@ -69,10 +76,10 @@ export class GroupApply<Result> {
     while (machine.appliedIndex < node.commitIndex && !this.#isStopped) {
       const from = machine.appliedIndex + 1;
       const own = proposals.own(from);
-      const entries = own === undefined
-        ? node.entries(from, node.commitIndex, readSizeBytesMax)
-        : [own];
+      const entries = own === undefined ? this.#ahead.entries(from) : [own];
+      if (entries instanceof Promise) return this.#waitFor(entries, this.#isAdmitted);
       for (const entry of entries) {
+        if (!this.#isPrefetched(entry)) return;
         if (own === undefined && !this.#isLetPass(entry)) return;
         if (!this.#applyOne(entry)) return;
         if (buggify("apply_interrupted")) return this.#waitFor(clock.yield(), false);
@@ -131,6 +138,14 @@ export class GroupApply<Result> {
     const suspended = this.#suspended;
     this.#suspended = undefined;
     suspended?.slices.return([]);
+    this.#ahead.clear();
+  }
+
+  /** Returns whether the data of the next entry is loaded. If not, the loop runs again once it is. */
+  #isPrefetched(entry: Entry): boolean {
+    const loading = this.#ahead.whenReady(entry);
+    if (loading !== undefined) this.#waitFor(loading, this.#isAdmitted);
+    return loading === undefined;
   }
 
   /** Returns false if the entry needs another slice, or if the machine has met damage and applied none of it. */
@@ -166,6 +181,7 @@ export class GroupApply<Result> {
     }
     invariant(machine.appliedIndex === index, () => `Entry ${index} is applied`);
     this.failure = undefined;
+    this.#ahead.applied(index);
     this.#waiting.proposals.applied(entry, results);
     this.#waiting.reads.applied(index);
     return true;

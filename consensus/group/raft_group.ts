@@ -30,7 +30,7 @@ import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
 import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
-import type { FollowerStatus, Ready } from "../raft/ready.ts";
+import type { EntryLoad, FollowerStatus, Ready } from "../raft/ready.ts";
 import type { LogStand } from "../raft/takeover.ts";
 import type { Membership, MembershipTarget, NodeId, Role } from "../raft/types.ts";
 import { GroupApply } from "./apply.ts";
@@ -560,7 +560,7 @@ export class RaftGroup<Result> implements Ticked {
 
   /** Does what the core wants, in the order that `Ready` asks for. */
   #act(ready: Ready): void {
-    const { role, membership, messages, reads, offer } = ready;
+    const { role, membership, messages, reads, loads, offer } = ready;
     if (role !== undefined) {
       this.#role.changed(role);
       this.#changes.review();
@@ -577,6 +577,15 @@ export class RaftGroup<Result> implements Ticked {
     this.#persistence.push(ready);
     for (const read of reads) this.#reads.confirmed(read);
     if (offer !== undefined) this.#snapshots.offered(offer);
+    for (const load of loads) this.#load(load);
+  }
+
+  #load(load: EntryLoad): void {
+    const { log, node } = this.#group;
+    log.storedLog(this.groupId).load(load.from, load).then(
+      (entries) => this.#input((nowMs) => node.entriesLoaded(load, entries, nowMs)),
+      (error) => this.#crash(error),
+    );
   }
 
   /** Takes note of what the machine has applied and made durable. */

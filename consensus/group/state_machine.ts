@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { Steps } from "../../storage/env/mod.ts";
+import type { Clock, Steps } from "../../storage/env/mod.ts";
 import type { EntryId } from "../raft/types.ts";
 
 /** A committed entry with commands. */
@@ -68,6 +68,15 @@ export interface StateMachine<Result> {
    */
   applyInSlices?(entry: CommittedEntry, isSliceOver: () => boolean): Steps<Result[]>;
 
+  /** True while the machine's reads are slow enough for `prefetch` to pay off. */
+  readonly wantsPrefetch?: boolean;
+
+  /**
+   * Starts to load what applying an entry is likely to read. Earlier entries may not be applied yet, and this one may
+   * never commit. It changes no state, and leaves any failure for `apply` to report.
+   */
+  prefetch?(entry: CommittedEntry, clock: Clock): EntryPrefetch;
+
   /** Makes all applied entries durable in the machine, so that its log can be truncated. */
   flush(): Promise<void>;
 
@@ -117,6 +126,14 @@ export interface StateMachine<Result> {
   noted?(note: number, index?: number): void;
   /** Forgets a leader's note that does not hold yet. Its entry may be lost with the majority, and another come. */
   forgetNote?(): void;
+}
+
+/** Data that a machine loads and keeps in memory for one entry. */
+export interface EntryPrefetch {
+  /** Called once all earlier entries are applied, and again after each promise, until it returns undefined. */
+  whenReady(): Promise<void> | undefined;
+  /** Frees the data. No further read begins. */
+  release(): void;
 }
 
 /** Durable state of a machine, immutable until it is released. */

@@ -32,20 +32,24 @@
  *
  * @module
  */
-import { invariant } from "../../storage/env/mod.ts";
+import { type FileCipher, invariant } from "../../storage/env/mod.ts";
 import { FrameReader } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { isSameMembership } from "../raft/membership.ts";
 import type { StoredLog, StoredMembership } from "../raft/ready.ts";
 import type { Entry, EntryId, HardState, Membership } from "../raft/types.ts";
 import { baseNone, LogBranch } from "./branch.ts";
-import type { FramePlace } from "./entry_index.ts";
+import type { EntryLocation, FramePlace } from "./entry_index.ts";
 import type { LogBase, PlacedEntry, PlacedRecord } from "./record.ts";
 import type { SegmentList } from "./segment.ts";
 
 /** Bytes read from a segment at once: few, so that a look at one entry is cheap. */
 const chunkSizeBytesMin = 65_536;
 const chunkSizeBytesMax = 1_048_576;
+/** Distance between the first and the last frame of one load. Frames of other groups lie in between. */
+const spanSizeBytesMax = 4_194_304;
+/** Entries of one load. They are verified and copied without a pause. */
+const loadCountMax = 2_048;
 
 /** A base that waits for `adoptBase`. */
 interface PendingBase {
@@ -58,6 +62,7 @@ interface PendingBase {
 
 /** The log of one group, as far as it is durable. */
 export class GroupLog implements StoredLog {
+  readonly isOnDisk = true;
   readonly groupId: number;
   readonly #segments: SegmentList;
   #branch = new LogBranch(baseNone, 0, true);
@@ -122,6 +127,46 @@ export class GroupLog implements StoredLog {
     return entries;
   }
 
+  /** As `entries`, off the calling thread. Returns none if the read fails: `entries` then reports the cause. */
+  async load(
+    from: number,
+    options: { readonly to: number; readonly sizeBytesMax: number },
+  ): Promise<Entry[]> {
+    const places = this.#placesFrom(from, options);
+    if (places.length === 0) return [];
+    const [{ fileNumber, position: first }] = places;
+    const last = places[places.length - 1].position;
+    const { cipher } = this.#segments.get(fileNumber);
+    const reader = await this.#segments.loader.load({ fileNumber, first, last });
+    const entries: Entry[] = [];
+    let body: Uint8Array | undefined;
+    for (const [at, { position, term, kind, start, end }] of places.entries()) {
+      if (position !== places[at - 1]?.position) body = reader && bodyAt(reader, position, cipher);
+      if (body === undefined) break;
+      entries.push({ index: from + at, term, kind, payload: body.slice(start, end) });
+    }
+    return entries;
+  }
+
+  /** Returns the places of consecutive entries that one read of a segment covers. */
+  #placesFrom(
+    from: number,
+    { to, sizeBytesMax }: { readonly to: number; readonly sizeBytesMax: number },
+  ): EntryLocation[] {
+    const places: EntryLocation[] = [];
+    for (let index = from, sizeBytes = 0; index <= to && places.length < loadCountMax; index++) {
+      const place = this.#branch.index.locate(index);
+      if (place === undefined) break;
+      const first = places[0] ?? place;
+      sizeBytes += place.end - place.start;
+      const isNear = place.fileNumber === first.fileNumber &&
+        place.position - first.position <= spanSizeBytesMax;
+      if (!isNear || (index > from && sizeBytes > sizeBytesMax)) break;
+      places.push(place);
+    }
+    return places;
+  }
+
   /**
    * Yields the entries from an index on, up to `to` or to the last one held when the reading begins. They
    * must not be truncated meanwhile. A payload is valid until the next entry; not to be modified.
@@ -151,9 +196,8 @@ export class GroupLog implements StoredLog {
       }
       if (place.position !== position) {
         position = place.position;
-        const frame = reader.frameAt(position);
         const { file, cipher } = this.#segments.get(fileNumber);
-        const content = frame && cipher ? cipher.decrypt(frame.body, position) : frame?.body;
+        const content = bodyAt(reader, position, cipher);
         if (content === undefined) {
           const message = `Cannot read the frame at ${position} of ${file.path}: it is corrupt`;
           throw new ConsensusError("corruption", message);
@@ -377,6 +421,16 @@ export class GroupLogs extends Map<number, GroupLog> {
     group.addBase({ index, term, membership }, place.fileNumber, options);
     return true;
   }
+}
+
+/** Returns the decrypted body of a frame; undefined if it is corrupt. */
+function bodyAt(
+  reader: FrameReader,
+  position: number,
+  cipher: FileCipher | undefined,
+): Uint8Array | undefined {
+  const frame = reader.frameAt(position);
+  return frame && cipher ? cipher.decrypt(frame.body, position) : frame?.body;
 }
 
 function isNobody({ voters, learners }: Membership): boolean {

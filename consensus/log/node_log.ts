@@ -44,7 +44,7 @@ import {
 import { ConsensusError } from "../errors.ts";
 import type { StoredLog } from "../raft/ready.ts";
 import type { Entry, EntryId } from "../raft/types.ts";
-import type { GroupLogs } from "./group_log.ts";
+import type { GroupLog, GroupLogs } from "./group_log.ts";
 import { type NodeLogOptions, nodeLogOptions, segmentSizeBytesCeiling } from "./options.ts";
 import {
   type LogBase,
@@ -254,7 +254,7 @@ export class NodeLog {
   }
 
   /** Returns a group's hard state and log. They change as records become durable. */
-  storedLog(groupId: number): StoredLog {
+  storedLog(groupId: number): StoredLog & Pick<GroupLog, "load"> {
     return this.#groups.of(groupId);
   }
 

@@ -40,6 +40,7 @@ import {
   StorageError,
 } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
+import { FrameLoader } from "./frame_loader.ts";
 import {
   logFormatVersion,
   logFormatVersionEncrypted,
@@ -229,6 +230,9 @@ export class SegmentList {
   readonly #segments: Segment[];
   /** The newest segment that is not under the first key of the disk; 0 if there is none. */
   readonly lastOfOtherKey: number;
+  readonly loader: FrameLoader = new FrameLoader((number) =>
+    this.#isClosing ? undefined : this.#segments[number - this.oldest.number]?.file
+  );
   #currentAt = 0;
   #writer: FrameWriter;
   #preparing: Promise<void> | undefined;
@@ -359,6 +363,7 @@ export class SegmentList {
     this.#disk.remove(`${this.#directory}/${segmentName(oldest.number)}`);
     this.#segments.shift();
     this.#currentAt--;
+    await this.loader.whenIdle();
     oldest.file.close();
     await syncOrFail(this.#directory, () => this.#disk.syncDirectory(this.#directory));
   }
@@ -368,6 +373,7 @@ export class SegmentList {
     this.#isClosing = true;
     // The caller of `prepare` gets its error.
     await this.#preparing?.catch(() => {});
+    await this.loader.whenIdle();
     this.#made?.file.close();
     for (const segment of this.#segments) segment.file.close();
     this.#segments.length = 0;

@@ -10,7 +10,7 @@
  */
 import type { Message } from "./message.ts";
 import type { RaftState } from "./raft_state.ts";
-import type { ConfirmedRead, Ready, RoleState, StoredMembership } from "./ready.ts";
+import type { ConfirmedRead, EntryLoad, Ready, RoleState, StoredMembership } from "./ready.ts";
 import { pump } from "./replication.ts";
 import type { Entry, HardState } from "./types.ts";
 
@@ -20,11 +20,12 @@ const commitLagMax = 64;
 const noEntries: readonly Entry[] = [];
 const noMessages: readonly Message[] = [];
 const noReads: readonly ConfirmedRead[] = [];
+const noLoads: readonly EntryLoad[] = [];
 
 /** Returns the next work, and counts it as begun; undefined if there is none. */
 export function takeOutput(core: RaftState): Ready | undefined {
   pump(core);
-  const { log, messages, messagesAfterPersist, reads, offer } = core;
+  const { log, messages, messagesAfterPersist, reads, loads, offer } = core;
   const { exposedRole: told, exposedMembership } = core;
   const isRoleNew = core.role !== told.role || core.leaderId !== told.leaderId ||
     core.term !== told.term;
@@ -34,7 +35,7 @@ export function takeOutput(core: RaftState): Ready | undefined {
   const commitIndex = Math.max(core.exposedCommit, core.appliableIndex);
   const isIdle = !isToStore && messages.length === 0 && messagesAfterPersist.length === 0 &&
     reads.length === 0 && commitIndex === core.exposedCommit && offer === undefined &&
-    !isRoleNew && !isMembershipNew;
+    !isRoleNew && !isMembershipNew && loads.length === 0;
   if (isIdle) return undefined;
   const entries = isToStore ? log.handOut(core.term) : noEntries;
   if (isToStore) {
@@ -51,6 +52,7 @@ export function takeOutput(core: RaftState): Ready | undefined {
   if (messages.length > 0) core.messages = [];
   if (messagesAfterPersist.length > 0) core.messagesAfterPersist = [];
   if (reads.length > 0) core.reads = [];
+  if (loads.length > 0) core.loads = [];
   core.offer = undefined;
   core.exposedCommit = commitIndex;
   return {
@@ -62,6 +64,7 @@ export function takeOutput(core: RaftState): Ready | undefined {
     messagesAfterPersist: messagesAfterPersist.length > 0 ? messagesAfterPersist : noMessages,
     commitIndex,
     reads: reads.length > 0 ? reads : noReads,
+    loads: loads.length > 0 ? loads : noLoads,
     // The log may have come further since.
     offer: offer !== undefined && offer.index > core.commitIndex ? offer : undefined,
   };

@@ -48,6 +48,8 @@ export class Progress {
   isPaused = false;
   /** An append without entries is due, to ask where the follower is. */
   isProbeDue = false;
+  /** Entries for it are being loaded from the log. */
+  isLoading = false;
   /** The last commit index that it was told. */
   commitSentIndex = 0;
   /** The last round of heartbeats that it answered, and the time when that was sent. */
@@ -71,6 +73,10 @@ export class Progress {
 
   get heardOrAwaitedAtMs(): number {
     return Math.max(this.heardAtMs, this.sinceMs);
+  }
+
+  get inFlightBytes(): number {
+    return this.#inFlightBytes;
   }
 
   /** Looks for the last entry that both logs have, from an index on. */

@@ -101,6 +101,11 @@ export class RaftLog {
     return base.index >= this.#base.index ? base : this.#base;
   }
 
+  /** Entries before this index should be loaded asynchronously; 0 if the stored log never blocks. */
+  get firstCachedIndex(): number {
+    return this.#stored.isOnDisk === true ? this.#memoryIndex : 0;
+  }
+
   /** There are entries to be stored that `handOut` has not returned. */
   get hasUnhanded(): boolean {
     return this.#handedIndex < this.lastIndex;

@@ -58,8 +58,14 @@ import type { Message } from "./message.ts";
 import { takeOutput } from "./output.ts";
 import { check, type RaftConfig, RaftState } from "./raft_state.ts";
 import { askRead, leaseIndex, soleAtMs } from "./read_index.ts";
-import type { FollowerStatus, Ready } from "./ready.ts";
-import { advanceCommit, handleAppendResponse, lacksRoom, reviewSafeIndex } from "./replication.ts";
+import type { EntryLoad, FollowerStatus, Ready } from "./ready.ts";
+import {
+  advanceCommit,
+  handleAppendResponse,
+  lacksRoom,
+  reviewSafeIndex,
+  sendLoaded,
+} from "./replication.ts";
 import { stepDown } from "./roles.ts";
 import { fence, type LogStand, standOf, takeOver } from "./takeover.ts";
 import { isOfLeader, settleTerm } from "./terms.ts";
@@ -99,6 +105,11 @@ export class RaftNode {
 
   get lastIndex(): number {
     return this.#core.log.lastIndex;
+  }
+
+  /** Reading entries before this index blocks on the disk. */
+  get firstCachedIndex(): number {
+    return this.#core.log.firstCachedIndex;
   }
 
   /** The membership in force: the newest in the log, committed or not. */
@@ -392,6 +403,11 @@ export class RaftNode {
     progress.probe(progress.matchIndex + 1);
     // Asked again when it answers a heartbeat.
     progress.isPaused = true;
+  }
+
+  /** Takes the result of one of `Ready.loads`. */
+  entriesLoaded(load: EntryLoad, entries: readonly Entry[], nowMs: number): void {
+    sendLoaded(this.#enter(nowMs), load, entries);
   }
 
   /** Reads entries: at least one, if there is one up to `to`. @throws {ConsensusError} `corruption` */

@@ -15,7 +15,7 @@ import { isLoneVoter, membersOf } from "./membership.ts";
 import type { Message, SnapshotOffer } from "./message.ts";
 import { Progress } from "./progress.ts";
 import { RaftLog } from "./raft_log.ts";
-import type { ConfirmedRead, RoleState, StoredLog } from "./ready.ts";
+import type { ConfirmedRead, EntryLoad, RoleState, StoredLog } from "./ready.ts";
 import type { EntryId, Membership, NodeId, Role } from "./types.ts";
 
 /** Election timeouts after which a removed member is forgotten, if it has not learned of its removal. */
@@ -155,6 +155,7 @@ export class RaftState {
   messages: Message[] = [];
   messagesAfterPersist: Message[] = [];
   reads: ConfirmedRead[] = [];
+  loads: EntryLoad[] = [];
   offer: SnapshotOffer | undefined;
 
   // Output of the last `ready()`.

@@ -37,6 +37,18 @@ export interface Ready {
   readonly reads: readonly ConfirmedRead[];
   /** A raft snapshot to be fetched from its sender; the newest offer holds. */
   readonly offer: SnapshotOffer | undefined;
+  /** Entries to be loaded from the stored log, and passed to `entriesLoaded`. */
+  readonly loads: readonly EntryLoad[];
+}
+
+/** Entries that a follower needs and that have left the leader's cache. */
+export interface EntryLoad {
+  readonly nodeId: NodeId;
+  /** The leader's term. Within it, stored entries are never replaced. */
+  readonly term: number;
+  readonly from: number;
+  readonly to: number;
+  readonly sizeBytesMax: number;
 }
 
 /** The role of a member, and the leader that it knows. */
@@ -73,6 +85,8 @@ export interface StoredLog {
    * @throws {ConsensusError} `corruption`. @throws {DiskError}
    */
   entries(from: number, options: { readonly to: number; readonly sizeBytesMax: number }): Entry[];
+  /** Set if `entries` blocks. The core then asks for them through `Ready.loads`. */
+  readonly isOnDisk?: boolean;
   /** The log is running out of room: the rest is kept for entries that free some. */
   readonly isShort: boolean;
   /** The memberships in the log, oldest first: the one as of `base`, then those of entries. */

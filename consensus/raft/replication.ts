@@ -24,11 +24,15 @@ import type { Progress } from "./progress.ts";
 import { entrySizeBytes } from "./raft_log.ts";
 import type { LeaderState, RaftState } from "./raft_state.ts";
 import { bindReads, confirmReads, releaseReads } from "./read_index.ts";
+import type { EntryLoad } from "./ready.ts";
 import { stepDown } from "./roles.ts";
 import type { Entry } from "./types.ts";
 
 /** Rounds whose sending time is kept, at least. */
 const roundTimeCountMin = 1_024;
+
+/** Appends that one load from the log fills at most. */
+const loadAppendCountMax = 4;
 
 const noEntries: readonly Entry[] = [];
 
@@ -41,6 +45,14 @@ export function pump(core: RaftState): void {
   if (leader.freshReads.length > 0) startRound(core, leader);
   for (const progress of leader.followers) sendDue(core, progress);
   if (leader.followers.length > 0) leader.dismiss(core);
+}
+
+/** Sends a follower the entries that were loaded for it; none if the load has failed. They are not kept. */
+export function sendLoaded(core: RaftState, load: EntryLoad, entries: readonly Entry[]): void {
+  const progress = core.leader?.byId.get(load.nodeId);
+  if (progress === undefined || load.term !== core.term) return;
+  progress.isLoading = false;
+  sendDue(core, progress, entries);
 }
 
 /** Sends a round of heartbeats. Once a quorum has answered it, the leadership is confirmed (Raft §6.4). */
@@ -154,17 +166,18 @@ function refused(core: RaftState, progress: Progress, response: AppendResponse):
   progress.probe(Math.min(previousIndex, index + 1));
 }
 
-function sendDue(core: RaftState, progress: Progress): void {
+function sendDue(core: RaftState, progress: Progress, loaded?: readonly Entry[]): void {
   if (progress.state === "snapshot") return offerSnapshot(core, progress);
   let isSent = false;
   if (progress.isProbeDue || (progress.state === "probe" && !progress.isPaused)) {
-    isSent = sendAppend(core, progress);
+    isSent = sendAppend(core, progress, loaded);
   }
   while (
     progress.state === "replicate" && progress.nextIndex <= core.log.lastIndex &&
     progress.hasRoom(core.options)
   ) {
-    isSent = sendAppend(core, progress);
+    isSent = sendAppend(core, progress, loaded);
+    if (!isSent) break;
   }
   if (isSent) return;
   const commitIndex = Math.min(core.commitIndex, progress.matchIndex);
@@ -175,10 +188,10 @@ function sendDue(core: RaftState, progress: Progress): void {
 
 /**
  * Sends the entries from `nextIndex` on, or none to ask where the follower is. If the log lacks the entry
- * before, it offers a snapshot and returns false.
+ * before, it offers a snapshot and returns false. It also returns false while the entries are being loaded.
  */
-function sendAppend(core: RaftState, progress: Progress): boolean {
-  const { log, options } = core;
+function sendAppend(core: RaftState, progress: Progress, loaded?: readonly Entry[]): boolean {
+  const { log } = core;
   const { nextIndex, isFull, state, matchIndex } = progress;
   const previousIndex = nextIndex - 1;
   const previousTerm = log.termOf(previousIndex);
@@ -189,10 +202,10 @@ function sendAppend(core: RaftState, progress: Progress): boolean {
   }
   // A follower whose disk was full is asked with a single entry.
   const isAsking = progress.isProbeDue && !isFull;
-  const entries = isAsking || nextIndex > log.lastIndex ? noEntries : log.entries(nextIndex, {
-    to: log.lastIndex,
-    sizeBytesMax: isFull || buggify("append_single") ? 1 : options.appendSizeBytesMax,
-  });
+  const entries = isAsking || nextIndex > log.lastIndex
+    ? noEntries
+    : nextEntries(core, progress, loaded);
+  if (entries === undefined) return false;
   const lastIndex = previousIndex + entries.length;
   invariant(
     entries.length === 0 || entries[0].index === nextIndex,
@@ -220,6 +233,41 @@ function sendAppend(core: RaftState, progress: Progress): boolean {
   const commitIndex = Math.min(core.commitIndex, matchIndex, lastIndex);
   progress.commitSentIndex = Math.max(progress.commitSentIndex, commitIndex);
   return true;
+}
+
+/** Returns the entries of a follower's next append; undefined if they have to be loaded first. */
+function nextEntries(
+  core: RaftState,
+  progress: Progress,
+  loaded: readonly Entry[] | undefined,
+): readonly Entry[] | undefined {
+  const { log, options } = core;
+  const { nextIndex, isFull } = progress;
+  const sizeBytesMax = isFull || buggify("append_single") ? 1 : options.appendSizeBytesMax;
+  // After a failed load, the synchronous read succeeds or reports the cause.
+  if (nextIndex >= log.firstCachedIndex || loaded?.length === 0) {
+    return log.entries(nextIndex, { to: log.lastIndex, sizeBytesMax });
+  }
+  const start = nextIndex - (loaded?.[0].index ?? 0);
+  if (loaded?.[start] === undefined) return void requestLoad(core, progress);
+  let end = start + 1;
+  for (let sizeBytes = entrySizeBytes(loaded[start]); end < loaded.length; end++) {
+    sizeBytes += entrySizeBytes(loaded[end]);
+    if (sizeBytes > sizeBytesMax) break;
+  }
+  return loaded.slice(start, end);
+}
+
+/** Asks for about as many entries as a follower's window takes now. */
+function requestLoad({ log, options, loads, term }: RaftState, progress: Progress): void {
+  const { nodeId, nextIndex, state, inFlightBytes, isLoading } = progress;
+  if (isLoading) return;
+  progress.isLoading = true;
+  const sizeBytesMax = Math.min(
+    (state === "replicate" ? loadAppendCountMax : 1) * options.appendSizeBytesMax,
+    Math.max(options.appendSizeBytesMax, options.inFlightSizeBytesMax - inFlightBytes),
+  );
+  loads.push({ nodeId, term, from: nextIndex, to: log.firstCachedIndex - 1, sizeBytesMax });
 }
 
 /**

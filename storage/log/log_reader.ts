@@ -93,6 +93,22 @@ export class FrameReader {
     return { position, end: alignFrame(bodyStart + header.bodySizeBytes), body, mark: header.mark };
   }
 
+  /** Reads a header off the calling thread. Returns the end of its frame's body; undefined if it is invalid. */
+  async loadEndOf(position: number): Promise<number | undefined> {
+    const bodyStart = position + frameHeaderSizeBytes;
+    const header = await this.load(position, bodyStart) ? this.#headerAt(position) : undefined;
+    return header && bodyStart + header.bodySizeBytes;
+  }
+
+  /** Reads a range off the calling thread, so that its frames need no further read. False if the file is shorter. */
+  async load(start: number, end: number): Promise<boolean> {
+    const target = new Uint8Array(end - start);
+    if (await this.#file.read(target, start) < target.length) return false;
+    this.#chunk = target;
+    this.#chunkStart = start;
+    return true;
+  }
+
   /**
    * Searches the rest of the file after the last frame. Reports the mark of each valid header, and
    * returns the end of the last byte that is not zero; `position` if there is none.

@@ -311,7 +311,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restart leaves out the first entry above the flush",
-    file: "consensus/group/apply.ts",
+    file: "consensus/group/read_ahead.ts",
     find: "node.entries(from, node",
     replace: "node.entries(from + 1, node",
     tests: ["tests/consensus/group/apply_test.ts"],

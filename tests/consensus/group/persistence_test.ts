@@ -81,6 +81,7 @@ function ready(
     commitIndex: 0,
     reads: [],
     offer: undefined,
+    loads: [],
   };
 }
 
