@@ -46,6 +46,7 @@ import {
   PeriodicTask,
   type Random,
 } from "../../storage/env/mod.ts";
+import { BlockPins } from "../../storage/mod.ts";
 import { ConsensusError, protocolSince } from "../../consensus/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import {
@@ -97,7 +98,10 @@ import { lockCountMax } from "../shard/model/lock_limit.ts";
 /** A shard, as transactions use it. */
 export interface TransactionShard {
   readonly leader: Pick<Leader, "runStep" | "decide">;
-  readonly replica: Pick<Replica, "locks" | "store" | "newestVersion" | "catalog" | "tenure">;
+  readonly replica: Pick<
+    Replica,
+    "locks" | "store" | "newestVersion" | "catalog" | "tenure" | "readPolicy"
+  >;
   readonly group: GroupView & {
     readonly term: number;
     confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void>;
@@ -544,6 +548,17 @@ export class Transactions implements AcrossShards {
     deadlineMs: number,
   ): Promise<number> {
     const { term } = group;
+    const attempt = textOf(name);
+    const key = String.fromCharCode(...firstKey);
+    const treeKey = requestTreeKey(key, { id: Uint8Array.fromHex(requestId) });
+    // Nothing may wait between the checks below and the read of the decision.
+    using pins = new BlockPins();
+    if (replica.readPolicy?.isSlow === true) {
+      await pins.prefetch(
+        [{ treeKey, attempt }],
+        (one) => commitOf(replica.store, one, replica.newestVersion),
+      );
+    }
     // After a suspension that nobody has noticed, a lease lets it deny what a later leader runs.
     await group.confirmByQuorum({ deadlineMs });
     // It forgets its attempts with the leadership, though the next leader may commit their entries.
@@ -553,10 +568,7 @@ export class Transactions implements AcrossShards {
     // Its targets, which have larger ids, may run the attempt. A merge waits for the outcomes of all others.
     const homeId = parseInt(name.slice(0, 8), 16);
     if (replica.tenure.cededAt > 0 && homeId > group.groupId) throw resharding();
-    const attempt = textOf(name);
     if (this.#running.has(attempt)) return runs;
-    const key = String.fromCharCode(...firstKey);
-    const treeKey = requestTreeKey(key, { id: Uint8Array.fromHex(requestId) });
     // Not the version of before: it may have been decided since.
     return commitOf(replica.store, { treeKey, attempt }, replica.newestVersion) ?? never;
   }

@@ -48,9 +48,14 @@ import type {
 import { commandOfOperation, runBatch } from "./database_batch.ts";
 import { checkDeadline, toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
-import { firstKey, type Footprint, probeInSlices } from "./commands/footprint.ts";
+import {
+  firstKey,
+  type Footprint,
+  type ProbedReplica,
+  probeInSlices,
+} from "./commands/footprint.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
-import type { Leader, OrderedCommand, ProbedReplica } from "./replica/leader.ts";
+import type { Leader, OrderedCommand } from "./replica/leader.ts";
 import { documentForm, documentOf } from "./documents/fields.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
 import { StepQueue } from "./query/run.ts";

@@ -30,6 +30,8 @@ export interface PinnableTable {
 
 /** Receives the block that a read in cache-only mode has missed. */
 export interface MissHandler {
+  /** Set to also receive blocks that are found because some request has pinned them. */
+  readonly holdsShared?: boolean;
   add(table: PinnableTable, block: number): void;
 }
 
@@ -51,6 +53,11 @@ export class BlockPins implements MissHandler, Disposable {
 
   constructor(sizeBytesMax: number = sizeBytesMaxDefault) {
     this.#sizeBytesMax = sizeBytesMax;
+  }
+
+  /** The stored size of the pinned blocks. */
+  get sizeBytes(): number {
+    return this.#sizeBytes;
   }
 
   /** True once the byte budget is used up. Attempts then read synchronously. */

@@ -360,6 +360,7 @@ export class SstableReader {
   /** In cache-only mode, throws `blockMiss` instead of waiting for a slow disk. */
   #checkResident(block: number): void {
     const { handler } = cacheOnly;
+    if (handler?.holdsShared && this.#loads?.get(block) !== undefined) handler.add(this, block);
     if (handler === undefined || this.isResident(block)) return;
     if (this.#loads?.get(block) === undefined && this.policy?.mayBlock() !== false) return;
     handler.add(this, block);

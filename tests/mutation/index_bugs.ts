@@ -70,8 +70,8 @@ export const indexBugs: readonly PlantedBug[] = [
   {
     name: "a build overwrites a newer write",
     file: "sharding/shard/commands/build.ts",
-    find: "end: step.end, version });",
-    replace: "end: step.end, version: index.version });",
+    find: "end: step.end, version };",
+    replace: "end: step.end, version: index.version };",
     tests: build,
   },
   {

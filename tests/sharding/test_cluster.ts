@@ -94,6 +94,12 @@ export class TestCluster {
     return node;
   }
 
+  disk(name: string): MemoryDisk {
+    const disk = this.#disks.get(name);
+    if (disk === undefined) throw new Error(`${name} has never started`);
+    return disk;
+  }
+
   database(name: string): Database {
     return this.node(name).database;
   }

@@ -21,6 +21,7 @@ import { noKeys } from "./footprint.ts";
 import { indexValue, withIndex } from "../indexes/maintenance.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import type { CommandKind } from "./kind.ts";
+import { skippedPerStep } from "./prefetcher.ts";
 
 /** A step of a build. */
 export interface Build {
@@ -66,9 +67,12 @@ export const build: CommandKind<Build> = {
     let { arrayFields } = index;
     let position = step.end;
     let sizeBytes = 0;
-    const cursor = store.cursor({ start: step.start, end: step.end, version });
+    const range = { start: step.start, end: step.end, version };
+    const cursor = store.cursor({ ...range, pauseAfterCount: skippedPerStep });
     try {
-      for (let count = 0; cursor.isValid; count++, cursor.next()) {
+      for (let count = 0;; count++, cursor.next()) {
+        for (; cursor.isPaused; cursor.resume()) yield;
+        if (!cursor.isValid) break;
         const key = userKeyOf(cursor.key);
         const isFull = count >= step.keyCountMax || sizeBytes >= step.sizeBytesMax;
         if (isFull || locks.isWritten(key)) {

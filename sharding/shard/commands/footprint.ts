@@ -6,19 +6,14 @@
  *
  * @module
  */
-import {
-  type Clock,
-  finishSteps,
-  runSteps,
-  StepMeter,
-  type Steps,
-} from "../../../storage/env/mod.ts";
+import { type Clock, finishSteps, StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import {
   type Catalog,
   claimSpace,
   emptyCatalog,
   EntryKind,
   linkSpaces,
+  type ReadPolicy,
   versionMax,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
@@ -30,6 +25,7 @@ import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { type RequestIdentity, requestTreeKey } from "../model/request_memory.ts";
 import { valueBodyStart } from "../model/value.ts";
+import { type LoadSteps, Prefetcher, runLoadSteps, skippedPerStep } from "./prefetcher.ts";
 
 /** Keys that a command reads and writes. */
 export interface Footprint {
@@ -51,9 +47,8 @@ export interface Footprint {
   readonly past?: { readonly key: string; readonly version: number };
 }
 
-/** Keys that one step of a probe reads, each with a value of any size; and deleted keys that it skips. */
-const probedPerStep = 8;
-const skippedPerStep = 256;
+/** Keys that a probe reads without a pause, each with a value of any size. */
+const smallKeyCountMax = 8;
 
 /** Keys of a footprint that has none. */
 export const noKeys: readonly string[] = [];
@@ -111,52 +106,80 @@ export function probe(
   if (past !== undefined) probePast(past, store, version);
 }
 
+/** A replica, as a command reads ahead in it. */
+export interface ProbedReplica {
+  readonly store: ReadStore;
+  readonly newestVersion: number;
+  readonly catalog: Catalog;
+  /** Absent if the tree has no disk. */
+  readonly readPolicy?: Pick<ReadPolicy, "isSlow">;
+}
+
 /** The replica that a command is probed on, and the command's request. */
 interface ProbeTarget {
-  readonly replica: {
-    readonly store: ReadStore;
-    readonly newestVersion: number;
-    readonly catalog: Catalog;
-  };
+  readonly replica: ProbedReplica;
   readonly request: RequestIdentity | undefined;
   readonly clock: Pick<Clock, "monotonicMs" | "yield">;
 }
 
-/** As `probe`, in time slices. Returns a promise only if it has to pause, which it never does for a single key. */
+/**
+ * As `probe`, without holding up the thread. Returns a promise only if it has to pause or to wait for the disk,
+ * which it never does for a single cached key.
+ */
 export function probeInSlices(footprint: Footprint, target: ProbeTarget): void | Promise<void> {
-  const { reads, writes, range, isDeclaration } = footprint;
-  const isLarge = reads.length + writes.length > probedPerStep ||
+  const { reads, writes, range, isDeclaration, past } = footprint;
+  const { replica, request, clock } = target;
+  const isBlind = reads.length === 0 && request === undefined && past === undefined &&
+    !readsBeforeWriting(replica.catalog);
+  const isLarge = reads.length + writes.length > smallKeyCountMax ||
     (range !== undefined && !isDeclaration);
-  return isLarge
-    ? runSteps(probeInSteps(footprint, target), target.clock)
-    : probeNow(footprint, target);
+  return isLarge || (!isBlind && replica.readPolicy?.isSlow === true)
+    ? runLoadSteps(probeInSteps(footprint, target), clock)
+    : probeNow(footprint, replica, request);
 }
 
-function probeNow(footprint: Footprint, { replica, request }: ProbeTarget): void {
+/** Probes each key of a footprint separately, so that their blocks load in parallel. Leaves out `past`. */
+export function* probeKeys(
+  { reads, writes, range, isDeclaration, claims = noKeys, states, isPlain }: Footprint,
+  { replica, prefetcher }: { readonly replica: ProbedReplica; readonly prefetcher: Prefetcher },
+): LoadSteps {
+  const { store, newestVersion: version, catalog } = replica;
+  const add = (part: Footprint) => prefetcher.add(() => probeNow(part, replica));
+  const found = range === undefined || isDeclaration ? noKeys : yield* prefetcher.walk(store, {
+    ...treeRange(range),
+    keyCountMax: range.keyCountMax,
+    version,
+  });
+  for (const key of reads) yield* add({ reads: [key], writes: noKeys });
+  for (const name of claims) yield* add({ reads: noKeys, writes: noKeys, claims: [name] });
+  if (states !== undefined) yield* add({ reads: noKeys, writes: noKeys, states });
+  if (!readsBeforeWriting(catalog)) return;
+  const written = linksOf(catalog) === undefined ? writes : [...writes, ...found.map(userKeyOf)];
+  for (const key of written) yield* add({ reads: noKeys, writes: [key], isPlain });
+}
+
+function readsBeforeWriting(catalog: Catalog): boolean {
+  return catalog.indexes.length > 0 || linksOf(catalog) !== undefined;
+}
+
+function probeNow(footprint: Footprint, replica: ProbedReplica, request?: RequestIdentity): void {
   const { store, newestVersion: version, catalog } = replica;
   probe(footprint, { request, store, version, catalog });
 }
 
-function* probeInSteps(footprint: Footprint, target: ProbeTarget): Steps {
-  const { reads, writes, range, claims = noKeys, states, past, isPlain } = footprint;
-  probeNow({ reads: reads.slice(0, 1), writes: writes.slice(0, 1), states, past, isPlain }, target);
-  const { store, newestVersion: version, catalog } = target.replica;
-  const found = range === undefined ? noKeys : yield* liveKeysOf(range, { store, version });
-  const written = linksOf(catalog) !== undefined
-    ? [...writes, ...found.map(userKeyOf)]
-    : catalog.indexes.length > 0
-    ? writes
-    : noKeys;
-  const rest = { ...target, request: undefined };
-  for (
-    let at = 0;
-    at < Math.max(reads.length, written.length, claims.length);
-    at += probedPerStep
-  ) {
-    const some = (keys: readonly string[]) => keys.slice(at, at + probedPerStep);
-    yield;
-    probeNow({ reads: some(reads), writes: some(written), claims: some(claims), isPlain }, rest);
+function* probeInSteps(footprint: Footprint, { replica, request }: ProbeTarget): LoadSteps {
+  using prefetcher = new Prefetcher();
+  const { store } = replica;
+  const { past } = footprint;
+  if (request !== undefined) {
+    const treeKey = requestTreeKey(firstKey(footprint), request);
+    yield* prefetcher.add(() => store.get(treeKey, replica.newestVersion));
   }
+  if (past !== undefined) {
+    yield* prefetcher.add(() => probePast(past, store, replica.newestVersion));
+  }
+  yield* probeKeys(footprint, { replica, prefetcher });
+  yield* prefetcher.flush();
 }
 
 function probeRecords(

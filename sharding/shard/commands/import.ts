@@ -156,6 +156,16 @@ export function importedName(treeKey: string): Pick<ImportedWrite, "key" | "entr
   throw new MalformedBytesError("An import has a key that is not valid in an archive");
 }
 
+/** Yields the tree keys that applying an import looks up. */
+export function* treeKeysOfImport({ writes }: Import): Generator<string, void, undefined> {
+  for (const { key, entry, kind, value } of writes) {
+    yield entry ?? treeKeyOf(key);
+    if (entry !== undefined || kind !== EntryKind.value) continue;
+    const expiry = valueExpiry(value, 0, value.length);
+    if (expiry !== Infinity) yield expiryTreeKey(expiry, key);
+  }
+}
+
 function take(
   { worker, number, from, to, end, catalog, writes }: Import,
   following: Following,

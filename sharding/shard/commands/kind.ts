@@ -22,7 +22,7 @@ import type { Commit, Effects } from "./commit.ts";
 import type { Footprint } from "./footprint.ts";
 import { encodeUserKey, encodeVersion } from "../model/key_codec.ts";
 import type { RequestIdentity } from "../model/request_memory.ts";
-import { contentTypeLengthMax, type NewValue } from "../model/value.ts";
+import { contentTypeLengthMax, type NewValue, valueExpiry } from "../model/value.ts";
 
 /** Everything that goes into the log beside a command. */
 export interface CommandContext {
@@ -142,6 +142,13 @@ export function isMet(condition: Condition, current: number | undefined): boolea
     case "version":
       return current !== undefined && condition.versions.includes(current);
   }
+}
+
+/** Returns true if the value of a command, as given or as logged, has no time to live. */
+export function neverExpires(value: NewValue | Uint8Array): boolean {
+  return value instanceof Uint8Array
+    ? valueExpiry(value, 0, value.length) === Infinity
+    : value.ttlMicros === undefined;
 }
 
 /** Longest time to live and longest retention, in microseconds: a hundred years. */

@@ -238,6 +238,15 @@ export class Locks {
     return (writer ?? this.#declarerOf(key, ""))?.version ?? Infinity;
   }
 
+  /** Returns the keys that an attempt will write; undefined if it holds nothing here. */
+  writesOf(name: string): { readonly keys: string[]; readonly isRange: boolean } | undefined {
+    const held = this.#attempts.get(name);
+    return held && {
+      keys: [...held.keys.keys()].filter((key) => held.keys.get(key) !== LockKind.read),
+      isRange: held.range !== undefined,
+    };
+  }
+
   /** Resolves once an attempt has ended, or `tell` was called. */
   whenChanged(): Promise<void> {
     return new Promise((resolve) => this.#waiting.push(resolve));

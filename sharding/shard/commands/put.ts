@@ -19,7 +19,6 @@ import {
   type NewValue,
   settledEnvelope,
   valueBodyStart,
-  valueExpiry,
   valueWriter,
 } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
@@ -29,6 +28,7 @@ import {
   encodeKeyed,
   type Evaluating,
   type KeyedCommand,
+  neverExpires,
   unmetCondition,
   valueRefusal,
 } from "./kind.ts";
@@ -62,9 +62,7 @@ export const put: CommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>
   footprint: ({ key, condition, value }) => ({
     reads: condition === undefined ? noKeys : [key],
     writes: [key],
-    isPlain: value instanceof Uint8Array
-      ? valueExpiry(value, 0, value.length) === Infinity
-      : value.ttlMicros === undefined,
+    isPlain: neverExpires(value),
   }),
 
   evaluate(command, commit) {

@@ -37,7 +37,7 @@ import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
-import type { CommandKind, Effects, Evaluating } from "./kind.ts";
+import { type CommandKind, type Effects, type Evaluating, neverExpires } from "./kind.ts";
 import {
   AppendBuffers,
   decodeMutation,
@@ -135,6 +135,7 @@ export const transaction:
         ...mutations.filter(({ op }) => op !== "set" && op !== "set_stamped").map(({ key }) => key),
       ],
       writes: mutations.map(({ key }) => key),
+      isPlain: mutations.every((one) => one.op === "set" && neverExpires(one.value)),
     }),
 
     *evaluate(command, commit) {

@@ -4,21 +4,41 @@
  * Among several shards, that saves the entry that would only answer `unclaimed`. A shard without others reads the
  * claims and their owners ahead, which no footprint names, and learns how much work they are.
  *
+ * On a slow disk, a key whose block is not in memory counts as absent while it loads, and the trial is repeated. Each
+ * round thus loads all that it can name in parallel. Only a trial that missed nothing has a result.
+ *
  * @module
  */
 import { type Steps, stepsOf } from "../../../storage/env/mod.ts";
-import { claimSpace, StorageError } from "../../../storage/mod.ts";
+import {
+  blockMiss,
+  BlockPins,
+  claimSpace,
+  type Horizons,
+  linkSpace,
+  StorageError,
+} from "../../../storage/mod.ts";
 import { ChangeRecordBuilder } from "../model/change_record.ts";
 import { applyCommand, decodeCommand, footprint } from "../commands/command.ts";
 import { Commit } from "../commands/commit.ts";
-import { firstKey } from "../commands/footprint.ts";
+import { firstKey, type ProbedReplica } from "../commands/footprint.ts";
 import { Locks } from "../commands/locks.ts";
-import type { Replica } from "./replica.ts";
-import type { ReplicaStore } from "../model/replica_store.ts";
+import type { LoadSteps } from "../commands/prefetcher.ts";
+import type { ReplicaStore, StoreValue } from "../model/replica_store.ts";
 import { RequestMemory, requestTreeKey } from "../model/request_memory.ts";
 import type { ClaimNote } from "../model/claim_plan.ts";
 
-type TriedReplica = Pick<Replica, "store" | "horizons" | "catalog" | "newestVersion" | "isShared">;
+/** A replica, as a command is tried out on it. */
+export interface TriedReplica extends ProbedReplica {
+  readonly horizons: Horizons;
+  readonly isShared: boolean;
+}
+
+/** Bytes of blocks that a trial pins. It reads further ones synchronously. */
+export const claimPinsSizeBytesMax = 32 * 1_048_576;
+
+/** Values lead to claims and claims to owners, each through several tables at worst. The last round blocks. */
+const roundCountMax = 8;
 
 /** The claims of a command, if it were applied now. */
 export interface Foreseen {
@@ -35,6 +55,10 @@ export class Foresight {
   readonly #commit: Commit;
   readonly #memory: RequestMemory;
   readonly #claims = new Set<string>();
+  /** Set while reads must not block. */
+  #pins: BlockPins | undefined;
+  /** Keys that the current trial takes for absent. */
+  readonly #missed = new Set<string>();
 
   constructor(replica: TriedReplica) {
     const { store, isShared } = replica;
@@ -42,7 +66,7 @@ export class Foresight {
       get: (key, version) => {
         if (key.startsWith(claimSpace)) this.#claims.add(key.slice(claimSpace.length));
         // A real commit may take the version of this one during a pause.
-        return store.get(key, Math.min(version, this.#commit.version - 1));
+        return this.#get(key, Math.min(version, this.#commit.version - 1));
       },
       entry: (key, version) => store.entry(key, version),
       versions: (key, from) => store.versions(key, from),
@@ -54,6 +78,34 @@ export class Foresight {
     this.#memory = new RequestMemory(unchanging);
     this.#commit = new Commit(unchanging, this.#changes, new Locks());
     this.#commit.isShared = isShared;
+  }
+
+  /** As `foresee`, without blocking on the disk. */
+  *foreseeLoading(bytes: Uint8Array): LoadSteps<Foreseen> {
+    using pins = new BlockPins(claimPinsSizeBytesMax);
+    return (yield* this.foreseeAll([bytes], pins))[0];
+  }
+
+  /** Tries out each of several commands on the same state, and pins what they load. @throws {StorageError} */
+  *foreseeAll(commands: readonly Uint8Array[], pins: BlockPins): LoadSteps<Foreseen[]> {
+    const results: Foreseen[] = [];
+    try {
+      for (let round = 1, leftCount = commands.length; leftCount > 0; round++) {
+        if (round > 1) yield pins.loaded();
+        this.#pins = round < roundCountMax ? pins : undefined;
+        for (const [at, bytes] of commands.entries()) {
+          if (results[at] !== undefined) continue;
+          this.#missed.clear();
+          const foreseen = yield* this.foresee(bytes);
+          if (this.#missed.size > 0) continue;
+          results[at] = foreseen;
+          leftCount--;
+        }
+      }
+    } finally {
+      this.#pins = undefined;
+    }
+    return results;
   }
 
   /** Tries a command out, one at a time. @throws {StorageError} */
@@ -78,5 +130,14 @@ export class Foresight {
       if (!(error instanceof StorageError) || error.code !== "version_vacuumed") throw error;
     }
     return { claims: [...this.#claims] };
+  }
+
+  #get(key: string, version: number): StoreValue | undefined {
+    const { store } = this.#replica;
+    // The parts of a link record must not seem absent.
+    if (this.#pins === undefined || key[0] === linkSpace) return store.get(key, version);
+    if (this.#missed.has(key)) return undefined;
+    const found = this.#pins.attempt(() => store.get(key, version));
+    return found === blockMiss ? void this.#missed.add(key) : found;
   }
 }

@@ -25,13 +25,7 @@
  *
  * @module
  */
-import {
-  ByteReader,
-  ByteWriter,
-  type Clock,
-  runSteps,
-  writePooled,
-} from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { decodeCommand, encodeCommand, footprint, freesRoom } from "../commands/command.ts";
@@ -48,7 +42,13 @@ import {
   repairing,
   resharding,
 } from "../model/failures.ts";
-import { type Footprint, hasKeys, probeInSlices } from "../commands/footprint.ts";
+import {
+  type Footprint,
+  hasKeys,
+  type ProbedReplica,
+  probeInSlices,
+} from "../commands/footprint.ts";
+import { runLoadSteps } from "../commands/prefetcher.ts";
 import {
   type CallKind,
   encodeQuestion,
@@ -112,9 +112,6 @@ export interface OrderedCommand {
   isElsewhere: boolean;
 }
 
-/** A replica, as a command reads ahead in it. */
-export type ProbedReplica = Pick<Replica, "store" | "newestVersion" | "catalog">;
-
 /** A command to be run. */
 export interface Offer {
   /** Appends the bytes of the command. May be called again. */
@@ -162,11 +159,13 @@ export interface LeaderConfig {
 /** A command that is proposed on this node. */
 type Proposal = Pick<
   Offer,
-  "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient" | "own" | "isUrgent"
+  "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient" | "own" | "before" | "isUrgent"
 >;
 
 const blocked: AppliedResult = { outcome: "blocked" };
 
+/** Keys that the commands of one entry read at most, unless one goes alone. Replicas pin their blocks. */
+const readCountMax = 4_096;
 /** Longest time between two looks at the locks. */
 const lockLookMs = 1_000;
 /** Time before a command is offered again that was blocked, though nobody holds its keys any more. */
@@ -439,8 +438,22 @@ export class Leader {
   #probeAndPropose(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
     const probing = offer.probe(this.#config.replica, this.#config.clock);
     return probing instanceof Promise
-      ? probing.then(() => this.#propose(offer, deadlineMs))
+      ? this.#afterReading(probing, offer).then(() => this.#propose(offer, deadlineMs))
       : this.#propose(offer, deadlineMs);
+  }
+
+  /** Waits for the reads before a proposal, and keeps the order of its key. @throws {ConsensusError} `not_leader`. */
+  async #afterReading<Found>(
+    reading: Promise<Found>,
+    { own, before }: Pick<Offer, "own" | "before"> = {},
+  ): Promise<Found> {
+    const { term } = this.#config.group;
+    // The next command must not overtake this one, nor this one a retry of the previous.
+    if (own !== undefined) own.isElsewhere = true;
+    await Promise.allSettled([reading, before?.decided]);
+    // This comes before a read error: the tree of a former leader may be closed or replaced.
+    this.#checkTerm(term);
+    return await reading;
   }
 
   /** Runs a command of another node, if this node leads. */
@@ -456,7 +469,7 @@ export class Leader {
     if (isAhead && !group.holdsLease()) await group.confirmRead({ deadlineMs });
     try {
       const probing = probeInSlices(touched, { request, replica, clock: this.#config.clock });
-      if (probing !== undefined) await probing;
+      if (probing !== undefined) await this.#afterReading(probing);
     } catch (error) {
       // This node gives up the lead, and the next leader may have the data that is damaged here.
       throw met(error) ? repairing(error) : error;
@@ -495,9 +508,9 @@ export class Leader {
     }
     const foreseen = offer.isStep === true ? undefined : known ?? this.#foresee(offer);
     if (foreseen instanceof Promise) {
-      // The next command on its key must not overtake it.
-      if (offer.own !== undefined) offer.own.isElsewhere = true;
-      return foreseen.then((found) => this.#propose(offer, deadlineMs, found));
+      return this.#afterReading(foreseen, offer).then((found) =>
+        this.#propose(offer, deadlineMs, found)
+      );
     }
     const notes = foreseen?.notes;
     if (foreseen?.claims !== undefined) {
@@ -537,8 +550,8 @@ export class Leader {
     const { replica, met, clock } = this.#config;
     if (!mayClaim(replica.catalog, offer.touched.writes)) return undefined;
     try {
-      const foreseen = runSteps(
-        (this.#foresight ??= new Foresight(replica)).foresee(bytesOf(offer)),
+      const foreseen = runLoadSteps(
+        (this.#foresight ??= new Foresight(replica)).foreseeLoading(bytesOf(offer)),
         clock,
       );
       if (!(foreseen instanceof Promise)) return foreseen;
@@ -641,7 +654,10 @@ export class Leader {
     deadlineMs: number,
   ): Promise<AppliedResult> {
     const { group, replica, across } = this.#config;
-    const share = entryShareOf(replica.catalog, touched);
+    const share = Math.max(
+      entryShareOf(replica.catalog, touched),
+      touched.reads.length / readCountMax,
+    );
     const result = group.propose(encode, { deadlineMs, share, isUrgent });
     if (across !== undefined) this.#noteWrites(touched, result);
     if (freesRoom !== true) return result;

@@ -30,11 +30,12 @@
 import type {
   CommittedEntry,
   EntryId,
+  EntryPrefetch,
   SnapshotSink,
   SnapshotSource,
   StateMachine,
 } from "../../../consensus/mod.ts";
-import { finishSteps, invariant, type Steps } from "../../../storage/env/mod.ts";
+import { type Clock, finishSteps, invariant, type Steps } from "../../../storage/env/mod.ts";
 import {
   type AppliedState,
   type Catalog,
@@ -44,6 +45,7 @@ import {
   horizonOver,
   type Horizons,
   isCorruption,
+  type ReadPolicy,
   type SnapshotHolder as TreeHolder,
   StorageError,
 } from "../../../storage/mod.ts";
@@ -71,6 +73,7 @@ import {
 import { type KeyRange, treeRange } from "../model/key_codec.ts";
 import { decodeMachineState, encodeMachineState } from "./machine_state.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
+import { ReplicaPrefetch } from "./entry_prefetch.ts";
 import type { ReplicaView } from "./replica_view.ts";
 import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.ts";
 import { requestHorizon } from "../model/request_memory.ts";
@@ -81,6 +84,7 @@ import { emptyTenure, firstTenure, type Tenure, versionLimitOf } from "../comman
 /** The part of the tree that a replica uses. */
 export type ReplicaEngine =
   & ReplicaStore
+  & Partial<Pick<Engine, "readPolicy">>
   & Pick<
     Engine,
     | "applied"
@@ -306,6 +310,14 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#engine;
   }
 
+  get readPolicy(): ReadPolicy | undefined {
+    return this.#engine.readPolicy;
+  }
+
+  get wantsPrefetch(): boolean {
+    return this.readPolicy?.isSlow === true;
+  }
+
   /** Holds on the tree, oldest version first. */
   get holders(): readonly TreeHolder[] {
     return this.#engine.holders();
@@ -429,6 +441,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
         this.#restored(appliedIndex);
       },
     };
+  }
+
+  prefetch(entry: CommittedEntry, clock: Clock): EntryPrefetch {
+    return new ReplicaPrefetch(this, entry, { clock });
   }
 
   apply(entry: CommittedEntry): AppliedResult[] {
