@@ -57,7 +57,7 @@ export const treeOptionsDefault: TreeOptions = {
     // 8 KiB and 0.6 with 4; an entry of a scan of 100 keys 1.2 and 1.4. The index doubles each time.
     blockSizeBytes: 8 * kibibyte,
     restartInterval: 16,
-    // zstd costs 80 µs of set-up a block, more than all else of a cold read.
+    // zstd shrinks JSON to under a third, but a read from the page cache then takes four times the CPU.
     compression: "none",
     // One false positive in a hundred.
     filterBitsPerKey: 10,

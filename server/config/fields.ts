@@ -107,7 +107,7 @@ const storageFields: readonly ConfigField[] = [
     name: "compression",
     kind: "choice",
     shape: "METHOD",
-    description: "block compression; zstd is effective with blocks of 64KiB or more",
+    description: "block compression; saves disk space, but slows uncached reads",
     default: "none",
     choices: ["none", "deflate", "zstd"],
   },
