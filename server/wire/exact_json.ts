@@ -23,15 +23,16 @@ const rawJson = JSON as unknown as {
 
 /**
  * Finds the numbers that may not be plain: negative zero, over 15 digits, below 10^-6, with a trailing zero, or with an
- * exponent. It also matches inside strings.
+ * exponent. It also matches inside strings. The lookahead only dismisses short integers sooner.
  */
 const candidatePattern =
-  /(?:^|[:,[])\s*((?:-0(?!\.)|-?(?:[\d.]{17}|9\d{15}|0\.0{6}|\d+\.\d*0(?!\d)|[\d.]+[eE]))[-+.\deE]*)/g;
+  /(?:^|[:,[])(?!\d{1,15}[,\]}])\s*((?:-0(?!\.)|-?(?:[\d.]{17}|9\d{15}|0\.0{6}|\d+\.\d*0(?!\d)|[\d.]+[eE]))[-+.\deE]*)/g;
 const stepCandidateCount = 1_024;
-const stepItemCount = 16_384;
-/** No plain number lies in this range, so its doubles can stand for raw numbers. */
-const placeholderStart = 1e16;
-const placeholderEnd = 2 ** 54;
+const stepTokenCount = 2_048;
+/** Shorter spellings, such as 1.0, tend to repeat, so they share one converted value. */
+const sharedLengthMax = 8;
+/** V8 keeps the whole body alive for a longer slice of it. */
+const slicedLengthMax = 12;
 
 /**
  * As `JSON.parse`, but returns a {@linkcode RawNumber} for each integer beyond 2^53 and for each number that
@@ -50,7 +51,7 @@ export function parseExactJson(text: string): unknown {
 /**
  * As {@linkcode parseExactJson}, but yields while it works through many numbers. Only the first step throws a `SyntaxError`.
  *
- * Raw numbers pass through `JSON.parse` as placeholders, because a reviver is slower and cannot yield.
+ * `JSON.parse` validates the text. If it has a raw number, it is read again here: a reviver is slower and cannot yield.
  *
  * @param convert Returns the value to use instead of a raw number.
  */
@@ -60,36 +61,19 @@ export function* parseExactJsonInSteps(
 ): Generator<undefined, unknown, void> {
   const rounded = JSON.parse(json);
   if (rawJson.isRawJSON === undefined) return rounded;
-  const numbers: unknown[] = [];
-  const placeholders = new Map<string, string>();
-  const parts: string[] = [];
-  let replaced = "";
-  let copied = 0;
-  let outside = 0;
-  for (let end = 0, count = 1;; count++) {
-    if (count % stepCandidateCount === 0) {
-      replaced += parts.splice(0).join("");
-      yield;
-    }
+  for (let end = 0, outside = 0, count = 1;; count++) {
+    if (count % stepCandidateCount === 0) yield;
     candidatePattern.lastIndex = Math.max(end, outside);
     const text = candidatePattern.exec(json)?.[1];
-    if (text === undefined) break;
+    if (text === undefined) return rounded;
     end = candidatePattern.lastIndex;
     if (isPlain(text)) continue;
     outside = nextOutsideString(json, outside, end);
-    if (outside > end) continue;
-    let placeholder = placeholders.get(text);
-    if (placeholder === undefined) {
-      // Printing a double this large would be slow.
-      placeholder = `1${String(2 * numbers.length).padStart(16, "0")}`;
-      placeholders.set(text, placeholder);
-      numbers.push(convert(text));
-    }
-    parts.push(json.slice(copied, end - text.length), placeholder);
-    copied = end;
+    if (outside === end) break;
   }
-  if (numbers.length === 0) return rounded;
-  return yield* restore(JSON.parse(replaced + parts.join("") + json.slice(copied)), numbers);
+  const reader = new ValidJsonReader(json, convert);
+  while (reader.advance()) yield;
+  return reader.value;
 }
 
 /** Returns whether an item of a parsed value is a {@linkcode RawNumber}. */
@@ -123,23 +107,113 @@ function nextOutsideString(json: string, start: number, target: number): number 
   return at;
 }
 
-/** Replaces the placeholders in a parsed value. */
-function* restore(
-  value: unknown,
-  numbers: readonly unknown[],
-): Generator<undefined, unknown, void> {
-  const root = [value];
-  const pending: object[] = [root];
-  for (let count = 0; pending.length > 0;) {
-    const items = pending.pop() as Record<string, unknown>;
-    for (const name of Array.isArray(items) ? items.keys() : Object.keys(items)) {
-      const item = items[name];
-      if (typeof item === "object" && item !== null) pending.push(item);
-      else if (typeof item === "number" && item >= placeholderStart && item < placeholderEnd) {
-        items[name] = numbers[(item - placeholderStart) / 2];
-      }
-      if (++count % stepItemCount === 0) yield;
-    }
+type Container = unknown[] | Record<string, unknown>;
+
+/** Builds the value of JSON that is known to be valid. */
+class ValidJsonReader {
+  readonly #json: string;
+  readonly #convert: (text: string) => unknown;
+  readonly #shared = new Map<string, unknown>();
+  readonly #root: unknown[] = [];
+  readonly #open: Container[] = [this.#root];
+  /** The field whose value comes next. */
+  #name: string | undefined;
+  #at = 0;
+
+  constructor(json: string, convert: (text: string) => unknown) {
+    this.#json = json;
+    this.#convert = convert;
   }
-  return root[0];
+
+  get value(): unknown {
+    return this.#root[0];
+  }
+
+  /** Reads one step. Returns false at the end. */
+  advance(): boolean {
+    const json = this.#json;
+    for (let count = 0; count < stepTokenCount && this.#at < json.length; count++) {
+      const char = json[this.#at];
+      if (char === '"') this.#add(this.#string());
+      else if (char === "-" || isDigit(json.charCodeAt(this.#at))) this.#add(this.#number());
+      else {
+        // Separators, whitespace and the remaining letters of literals need no action.
+        this.#at++;
+        if (char === "," || char === ":") continue;
+        if (char === "{" || char === "[") {
+          const container = char === "{" ? {} : [];
+          this.#add(container);
+          this.#open.push(container);
+        } else if (char === "}" || char === "]") this.#open.pop();
+        else if (char === "t" || char === "f") this.#add(char === "t");
+        else if (char === "n") this.#add(null);
+      }
+    }
+    return this.#at < json.length;
+  }
+
+  #add(value: unknown): void {
+    const parent = this.#open[this.#open.length - 1];
+    const name = this.#name;
+    this.#name = undefined;
+    if (Array.isArray(parent)) parent.push(value);
+    else if (name === undefined) this.#name = value as string;
+    else if (name !== "__proto__") parent[name] = value;
+    else {Object.defineProperty(parent, name, {
+        value,
+        enumerable: true,
+        writable: true,
+        configurable: true,
+      });}
+  }
+
+  #string(): string {
+    const json = this.#json;
+    const start = this.#at;
+    let end = start;
+    for (let isEscaped = true; isEscaped;) {
+      end = json.indexOf('"', end + 1);
+      isEscaped = false;
+      for (let at = end - 1; json[at] === "\\"; at--) isEscaped = !isEscaped;
+    }
+    this.#at = end + 1;
+    const text = json.slice(start + 1, end);
+    return text.length > slicedLengthMax || text.includes("\\")
+      ? JSON.parse(json.slice(start, end + 1))
+      : text;
+  }
+
+  #number(): unknown {
+    const json = this.#json;
+    const start = this.#at;
+    let at = json[start] === "-" ? start + 1 : start;
+    const sign = at === start ? 1 : -1;
+    let units = 0;
+    let scale = 1;
+    for (; isDigit(json.charCodeAt(at)); at++) units = 10 * units + (json.charCodeAt(at) - 0x30);
+    if (json[at] === ".") {
+      for (; isDigit(json.charCodeAt(++at)); scale *= 10) {
+        units = 10 * units + (json.charCodeAt(at) - 0x30);
+      }
+    }
+    const hasExponent = json[at] === "e" || json[at] === "E";
+    if (hasExponent) { for (at += 2; isDigit(json.charCodeAt(at));) at++; }
+    this.#at = at;
+    // Up to 15 digits, both integers are exact, so their quotient is correctly rounded.
+    const size = units / scale;
+    const isCanonical = scale === 1 ? units > 0 || sign > 0 : json[at - 1] !== "0" && size >= 1e-6;
+    if (isCanonical && !hasExponent && at - start <= 15) return sign * size;
+    const text = json.slice(start, at);
+    const isShared = text.length <= sharedLengthMax;
+    let value = isShared ? this.#shared.get(text) : undefined;
+    if (value !== undefined) return value;
+    const isRaw = !hasExponent && scale === 1 && size >= 1e16 || !isPlain(text);
+    value = isRaw ? this.#convert(text) : Number(text);
+    if (isShared) this.#shared.set(text, value);
+    return value;
+  }
+}
+
+function isDigit(code: number): boolean {
+  return code >= 0x30 && code <= 0x39;
 }

@@ -10,6 +10,9 @@ import type { BodyForm } from "./forms.ts";
 
 /** Matches all JSON that has a number beyond 2^53. */
 const largeNumberPattern = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17}|[\d.]+[eE]\+?\d)/;
+const safeIntegerMax = BigInt(Number.MAX_SAFE_INTEGER);
+const int64Min = -(2n ** 63n);
+const uint64Max = 2n ** 64n - 1n;
 
 /** Returns the text of a finite number in a parsed request, or undefined for any other value. */
 export function numberText(value: unknown): string | undefined {
@@ -50,9 +53,10 @@ function requirePackable(text: string): number | bigint {
 }
 
 function packableNumber(text: string): number | bigint | undefined {
-  if (Number.isSafeInteger(Number(text)) || !/^-?\d+$/.test(text)) return doubleOf(text);
-  const integer = text.length <= 20 ? BigInt(text) : undefined;
-  return integer !== undefined && integer >= -(2n ** 63n) && integer < 2n ** 64n
-    ? integer
-    : doubleOf(text);
+  if (!/^-?\d{16,20}$/.test(text)) return doubleOf(text);
+  const integer = BigInt(text);
+  const isWide = integer > 0n
+    ? integer > safeIntegerMax && integer <= uint64Max
+    : -integer > safeIntegerMax && integer >= int64Min;
+  return isWide ? integer : doubleOf(text);
 }

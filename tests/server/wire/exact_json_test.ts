@@ -60,3 +60,17 @@ Deno.test("parseExactJsonInSteps() yields among long numbers, but not for prices
     deepEqual(JSON.stringify(parseExactJson(listOf(number))), listOf(number));
   }
 });
+
+Deno.test("parseExactJson() reads any JSON beside a raw number as a reviver would", () => {
+  const reviver = (_name: string, value: unknown, context?: { source: string }) =>
+    typeof value === "number" ? exactNumber(context?.source ?? "") : value;
+  const awkward = String
+    .raw`{"a":1.0,"\u0061":1,"":"\\","2":"\\\"","__proto__":{"":[]},"1":[true,false,null]}`;
+  fc.assert(
+    fc.property(fc.json(), (json) => {
+      const text = `[${json},\r\n\t${JSON.stringify(JSON.parse(json), null, 1)}, 1.0 ]`;
+      deepEqual(JSON.stringify(parseExactJson(text)), JSON.stringify(JSON.parse(text, reviver)));
+    }),
+    { examples: [[awkward]] },
+  );
+});
