@@ -296,7 +296,10 @@ function overviewOf(
   const judged = nodes.flatMap((first) => [first, ...first.alive ? threadsOf(first.name) : []]);
   const own = [...told].map(([name, one]) => {
     const isFirst = nodes.some((first) => first.name === name);
-    return [name, isFirst ? one : { ...one, disk: null, clockProblem: null }] as const;
+    return [
+      name,
+      isFirst ? one : { ...one, disk: null, clockProblem: null, queryPlus: undefined },
+    ] as const;
   });
   const facts = { nodes: judged, shards, archives, told: new Map(own), links: shownLinks };
   return {

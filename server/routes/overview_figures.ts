@@ -51,11 +51,13 @@ export interface NodeFigures {
   readonly clockProblem: string | null;
   /** Absent while syncs are fast, and on older releases. */
   readonly slowSyncMs?: number;
+  /** Absent on older releases. */
+  readonly queryPlus?: string;
 }
 
 /** Returns the figures of this node. */
 export function figuresOf(
-  { cluster, node }: AppContext,
+  { cluster, config, node }: AppContext,
   { load, disk }: Pick<NodeFigures, "load" | "disk">,
 ): NodeFigures {
   return {
@@ -83,6 +85,7 @@ export function figuresOf(
     shortage: node.shortage ?? null,
     clockProblem: cluster.clockProblem ?? null,
     slowSyncMs: cluster.slowSyncMs,
+    queryPlus: config.queryPlus,
   };
 }
 

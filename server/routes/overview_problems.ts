@@ -21,6 +21,7 @@ export const problemCodes = [
   "clock_wrong",
   "link_stopped",
   "link_late",
+  "settings_differ",
 ] as const;
 
 /** A problem, with the nodes that have it. */
@@ -123,6 +124,15 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     } else if (state === "running" && lagMicros > linkLagMicrosMax) {
       add("link_late", [], `The link to ${name} is ${Math.round(lagMicros / 1e6)} s behind`);
     }
+  }
+  const configured = [...told].filter(([, { queryPlus }]) => queryPlus !== undefined);
+  if (new Set(configured.map(([, { queryPlus }]) => queryPlus)).size > 1) {
+    const values = configured.map(([name, { queryPlus }]) => `${name} has ${queryPlus}`).sort();
+    add(
+      "settings_differ",
+      configured.map(([name]) => name).sort(),
+      `--query-plus differs between nodes: ${values.join(", ")}`,
+    );
   }
   const rankOf = ({ code }: ClusterProblem) => problemCodes.indexOf(code);
   return found.sort((left, right) => rankOf(left) - rankOf(right));

@@ -103,6 +103,7 @@ const nextSteps = {
   clock_wrong: "Synchronize the machine's clock with NTP",
   link_stopped: "Both clusters keep running independently; see ankylo link list for details",
   link_late: "Check the link's rate limit and the network between the clusters",
+  settings_differ: "Restart the nodes with the same value",
 };
 
 /** The next step for a problem. */

@@ -85,3 +85,12 @@ Deno.test("findProblems() tells a full disk from one that fills, and an archive 
   deepEqual(codesOf({ archives: [starting] }), []);
   deepEqual(codesOf({ archives: [{ ...archive, rpoMs: 61_000 }] }), ["archive_late "]);
 });
+
+Deno.test("findProblems() reports nodes that disagree about --query-plus", () => {
+  const codesFor = (...values: (string | undefined)[]) =>
+    codesOf({
+      told: new Map(values.map((queryPlus, at) => [`n${at}`, { ...figures, queryPlus }])),
+    });
+  deepEqual(codesFor("space", undefined, "space"), []);
+  deepEqual(codesFor("space", undefined, "auto"), ["settings_differ n0,n2"]);
+});
