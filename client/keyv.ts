@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { AnkyloError } from "./errors.ts";
 import type { Client } from "./mod.ts";
 
 /** A store as Keyv 5 and 6 want it. */
@@ -11,6 +12,8 @@ export interface KeyvStore {
   readonly opts: { url: string; dialect: string; [option: string]: unknown };
   /** Beginning of the keys of one Keyv. Keyv sets it. */
   namespace?: string;
+  /** Each Keyv subscribes to errors before it sets its namespace. The store emits no events. */
+  on?(event: string, listener: (error: unknown) => void): KeyvStore;
   get(key: string): Promise<unknown>;
   getMany(keys: readonly string[]): Promise<unknown[]>;
   set(key: string, value: unknown, ttl?: number): Promise<boolean>;
@@ -31,12 +34,16 @@ const clearBatchSize = 100;
 
 /**
  * Returns a store whose keys stand behind a prefix: `new Keyv({ store: keyvStore(db) })`. Give each Keyv its own
- * store, because Keyv does not tell `clear()` which instance is calling.
+ * store: Keyv does not tell `clear()` which instance is calling, so it fails on a store that namespaces share.
  */
 export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
   let current: string | undefined;
   /** Every namespace that a Keyv has set, with its colon. */
   const namespaces: string[] = [];
+  /** The namespaces of the instances before the latest one. */
+  const earlier = new Set<string | undefined>();
+  let hasSubscriber = false;
+  let isAttached = false;
   const rangeOf = (namespace?: string) => ({
     prefix: namespace ? `${prefix}${namespace}:` : prefix,
   });
@@ -51,7 +58,13 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
     },
     set namespace(namespace: string | undefined) {
       current = namespace;
+      isAttached = hasSubscriber;
       if (namespace && !namespaces.includes(`${namespace}:`)) namespaces.push(`${namespace}:`);
+    },
+    on() {
+      if (isAttached) earlier.add(current);
+      hasSubscriber = true;
+      return store;
     },
     get: (key) => db.get(prefix + key),
     getMany: (keys) => Promise.all(keys.map(store.get)),
@@ -71,6 +84,12 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
     deleteMany: async (keys) => (await Promise.all(keys.map(store.delete))).every(Boolean),
     has: async (key) => await store.get(key) !== undefined,
     async clear() {
+      if ([...earlier].some((namespace) => namespace !== current)) {
+        throw new AnkyloError(
+          "invalid",
+          "Cannot clear a store that several namespaces share; call keyvStore() for each Keyv",
+        );
+      }
       const range = rangeOf(current);
       if (!current) return void await db.deleteAll(range);
       const bare = range.prefix + bareMark;

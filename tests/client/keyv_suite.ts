@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { keyvStore } from "../../client/keyv.ts";
 import { type Client, connect } from "../../client/mod.ts";
 import { memory } from "../../client/memory.ts";
@@ -76,4 +76,26 @@ Deno.test("instances that share a store keep the location of their keys", async 
   for (const keyv of instances) await keyv.set("k", 1);
   const entries = await db.list({ prefix: "" }).toArray();
   deepEqual(entries.map(({ key }) => key), ["keyv/a:k", "keyv/b:k"]);
+});
+
+Deno.test("clear() fails on a shared store instead of deleting another namespace", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  const store = keyvStore(db);
+  const open = (namespace: string) => new Keyv({ store, namespace, throwOnErrors: true });
+  const first = open("renamed");
+  first.namespace = "a";
+  await open("a").set("k", 1);
+  await first.clear();
+  equal(await first.get("k"), undefined);
+  const second = open("b");
+  await second.set("k", 2);
+  await rejects(first.clear(), { code: "invalid" });
+  equal(await second.get("k"), 2);
+});
+
+Deno.test("without a namespace, clear() also deletes the keys of earlier releases", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  for (const key of ["keyv/old", "other"]) await db.set(key, '{"value":1}');
+  await new Keyv({ store: keyvStore(db), namespace: undefined, useKeyPrefix: false }).clear();
+  deepEqual((await db.list({ prefix: "" }).toArray()).map(({ key }) => key), ["other"]);
 });
