@@ -10,7 +10,8 @@ import type { Duration } from "./types.ts";
 export const now = () => performance.now();
 
 const unitsMs = [6048e5, 864e5, 36e5, 6e4, 1e3, 1];
-const durationPattern = /^(?=.)([\d.]+w)?([\d.]+d)?([\d.]+h)?([\d.]+m)?([\d.]+s)?([\d.]+ms)?$/;
+const durationPattern =
+  /^(?=.)(?!.*\.\D)([\d.]+w)?([\d.]+d)?([\d.]+h)?([\d.]+m)?([\d.]+s)?([\d.]+ms)?$/;
 
 /**
  * Returns the milliseconds of a {@linkcode Duration} as the server computes them, or NaN. The two cannot share a parser:
@@ -20,6 +21,7 @@ export function parseDuration(text: string): number {
   const sumMs = durationPattern.exec(text)?.slice(1)
     .reduce((sum, term = "0", at) => sum + Number(term.replace(/[a-z]+/, "")) * unitsMs[at], 0) ??
     NaN;
+  if (sumMs > Number.MAX_SAFE_INTEGER) return NaN;
   return sumMs > 0 ? Math.max(1, Math.round(sumMs)) : sumMs;
 }
 

@@ -95,3 +95,18 @@ Deno.test("printed settings are read back", () => {
     { numRuns: 30 },
   );
 });
+
+Deno.test("the client and the server agree on durations of any terms, in any order", () => {
+  const count = fc.oneof(
+    fc.integer({ min: 0, max: 99_999 }).map((one) => String(one / 100)),
+    fc.constantFrom("0", "007", ".5", "0.0001", "1.", "1.2.3", "-1", "1e3", "", "9".repeat(17)),
+  );
+  const term = fc.tuple(count, fc.constantFrom("w", "d", "h", "m", "s", "ms"));
+  fc.assert(
+    fc.property(fc.array(term, { maxLength: 4 }), (terms) => {
+      const text = terms.flat().join("");
+      equal(parseInClient(text), parseDurationMs(text) ?? NaN, text);
+    }),
+    { examples: [[[["1.", "s"]]], [[["9".repeat(17), "ms"]]]] },
+  );
+});
