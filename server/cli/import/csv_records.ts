@@ -45,17 +45,21 @@ export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<Inp
   const convert = template === undefined
     ? entryConverter(names)
     : recordConverter(inferColumns(sample, { layout, input }), { template, context });
+  const recordOf = (row: Row): InputRecord => {
+    let reason = misfitOf(row);
+    try {
+      if (reason === undefined) return convert(row);
+    } catch (error) {
+      reason = (error as Error).message;
+    }
+    return { line: row.line, reason: `Invalid row: ${reason}` };
+  };
   for await (const rows of chunks) {
-    const records = rows.filter(({ line }) => line > skipCount).map((row) => {
-      let reason = misfitOf(row);
-      try {
-        if (reason === undefined) return convert(row);
-      } catch (error) {
-        reason = (error as Error).message;
-      }
-      return { line: row.line, reason: `Invalid row: ${reason}` };
-    });
-    yield { records, position: records.at(-1)?.line?.toString() };
+    const records = rows.filter(({ line }) => line > skipCount).map(recordOf);
+    const skipped = template === undefined
+      ? rows.filter(({ line }) => line <= skipCount).map(recordOf)
+      : [];
+    yield { records, skipped, position: records.at(-1)?.line?.toString() };
   }
 }
 

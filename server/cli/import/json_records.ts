@@ -23,21 +23,25 @@ type Fields = Readonly<Record<string, unknown>>;
 
 export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
   const { format, template, skipCount } = input;
+  const mayExpire = template === undefined && format.endsWith("json");
   let count = 0;
   for await (const texts of split(input)) {
     if (count === 0 && template === undefined && format.endsWith("json")) requireKeys(texts);
     const records: InputRecord[] = [];
+    const skipped: InputRecord[] = [];
     for (const { text: untrimmed, line } of texts) {
       const text = untrimmed.trim();
-      if (++count <= skipCount || text === "" || text === "\x1a") continue;
+      const isSkipped = ++count <= skipCount;
+      const list = isSkipped ? skipped : records;
+      if ((isSkipped && !mayExpire) || text === "" || text === "\x1a") continue;
       try {
-        records.push(convert({ text, line }, input));
+        list.push(convert({ text, line }, input));
       } catch (error) {
         const subject = format === "ndjson" ? "entry" : `record ${count}`;
-        records.push({ line, reason: `Invalid ${subject}: ${(error as Error).message}` });
+        list.push({ line, reason: `Invalid ${subject}: ${(error as Error).message}` });
       }
     }
-    yield { records, position: String(Math.max(count, skipCount)) };
+    yield { records, skipped, position: String(Math.max(count, skipCount)) };
   }
 }
 

@@ -15,7 +15,7 @@ export interface PipelineOptions {
   readonly concurrency: number;
   readonly keyPrefix: string;
   readonly report: ImportReport;
-  /** Collects the keys of this run. An expired record deletes only these, not existing data. */
+  /** Collects the keys of the input. An expired record deletes only these, not existing data. */
   readonly seen?: { add(id: string): void; has(id: string): boolean };
   /** Writes, compares or previews changes to distinct keys. */
   apply(changes: readonly Change[]): Promise<void>;
@@ -55,6 +55,10 @@ export class ImportPipeline {
   async add(chunk: ImportChunk<InputRecord>): Promise<void> {
     const { report, keyPrefix, batchSize } = this.#options;
     const context = { keyPrefix, nowMs: Date.now() };
+    for (const record of chunk.skipped ?? []) {
+      const change = changeOf(record, context);
+      if (!("reason" in change) && !change.isExpired) this.#track(change);
+    }
     for (const record of chunk.records) {
       if (this.#hasFailed) return;
       const parsed = changeOf(record, context);
@@ -83,18 +87,22 @@ export class ImportPipeline {
     await this.#running.at(-1)?.done;
   }
 
-  #resolveExpiry(change: Change): Change | undefined {
-    const { id, line, isExpired } = change;
-    if (isExpired) this.#options.report.expiredCount++;
+  /** Remembers the key of a live record. Returns true for an expired record whose key had one. */
+  #track({ id, isExpired }: Change): boolean {
     try {
-      if (!isExpired) this.#seen?.add(id);
-      else if (this.#seen?.has(id)) {
-        return { id, line, operation: { op: "delete", keyBase64: btoa(id) } };
-      }
+      if (isExpired) return this.#seen?.has(id) === true;
+      this.#seen?.add(id);
     } catch {
       // An import must also work without temporary space, such as in a read-only container.
       this.#seen = undefined;
     }
+    return false;
+  }
+
+  #resolveExpiry(change: Change): Change | undefined {
+    const { id, line, isExpired } = change;
+    if (isExpired) this.#options.report.expiredCount++;
+    if (this.#track(change)) return { id, line, operation: { op: "delete", keyBase64: btoa(id) } };
     if (!isExpired) return change;
     if (this.#seen !== this.#options.seen) {
       this.#options.report.note(

@@ -41,6 +41,8 @@ export type ImportRecord = ImportEntry | ImportDeletion | ImportRejection;
 /** Consecutive records, of a few megabytes at most. May be empty. */
 export interface ImportChunk<Item = ImportRecord> {
   readonly records: readonly Item[];
+  /** The records before the resume position, if the format can repeat a key with an expiry. */
+  readonly skipped?: readonly Item[];
   /** The value of `--resume` that continues after this chunk. */
   readonly position?: string;
   /** The progress after this chunk, in the source's `unit`. */

@@ -173,3 +173,28 @@ Deno.test("import --verify compares expiry times", () =>
       match((await run(["import", "-", "--verify"], { stdin })).stdout, expected);
     }
   }));
+
+Deno.test("an expired record replaces a record from before the resume position", () =>
+  withNode(async (run) => {
+    const expiresAt = "2020-01-01T00:00:00Z";
+    const entries = [{ key: "a", value: 1 }, { key: "a", value: 2, expiresAt }, {
+      key: "b",
+      value: 2,
+      expiresAt,
+    }];
+    const inputs = [
+      ["1", entries.map((entry) => JSON.stringify(entry)).join("\n")],
+      ["1", JSON.stringify(entries)],
+      ["2", `key,value,expiresAt\na,1,\na,2,${expiresAt}\nb,2,${expiresAt}\n`],
+    ];
+    await run(["put", "b", "kept"]);
+    for (const [position, stdin] of inputs) {
+      await run(["put", "a", "1"]);
+      match(
+        (await run(["import", "-", "--resume", position], { stdin })).stdout,
+        /deleted 1, skipped 2/,
+      );
+      equal((await run(["list", "--count"])).stdout, "1\n");
+    }
+    equal((await run(["get", "b"])).exitCode, 0);
+  }));
