@@ -26,6 +26,7 @@ import {
 } from "./node/mod.ts";
 import {
   type Clock,
+  countedBlockBytes,
   DenoDisk,
   type DescriptorReserve,
   type Disk,
@@ -431,8 +432,8 @@ function diskSizeBytes(folder: string): number | undefined {
   const { state } = Deno.permissions.querySync({ name: "sys", kind: "statfs" });
   if (state !== "granted") return undefined;
   try {
-    const { blocks, bsize } = statfsSync(folder);
-    return blocks * bsize;
+    const found = statfsSync(folder);
+    return found.blocks * countedBlockBytes(found);
   } catch {
     return undefined;
   }

@@ -12,6 +12,7 @@
  * @module
  */
 import * as fs from "node:fs";
+import { countedBlockBytes } from "./block_size.ts";
 import { invariant } from "./invariant.ts";
 import { type DescriptorReserve, isShortage } from "./descriptors_deno.ts";
 import type {
@@ -186,7 +187,7 @@ export class DenoDisk implements Disk {
     if (!isGranted({ name: "sys", kind: "statfs" })) return undefined;
     try {
       const found = fs.statfsSync(directory);
-      return found.bavail * found.bsize;
+      return found.bavail * countedBlockBytes(found);
     } catch {
       return undefined;
     }

@@ -30,6 +30,7 @@ export {
   type OpenMode,
   type OpenOptions,
 } from "./disk.ts";
+export { countedBlockBytes } from "./block_size.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
 export {
