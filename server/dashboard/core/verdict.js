@@ -103,7 +103,7 @@ const nextSteps = {
   clock_wrong: "Synchronize the machine's clock with NTP",
   link_stopped: "Both clusters keep running independently; see ankylo link list for details",
   link_late: "Check the link's rate limit and the network between the clusters",
-  settings_differ: "Restart the nodes with the same value",
+  settings_differ: "Set one value, and restart the nodes in turn as for an upgrade",
 };
 
 /** The next step for a problem. */
@@ -122,6 +122,7 @@ const runbooks = {
   clock_wrong: "wrong_clock",
   link_stopped: "links",
   link_late: "links",
+  settings_differ: "upgrade",
 };
 
 /** The runbook of a problem, as the alerts name it: from the root of the repository. */
