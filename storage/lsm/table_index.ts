@@ -11,8 +11,8 @@
  * block. Between two keys the separator is a short prefix with version 0, which is after every
  * version. Otherwise it is the last entry itself.
  *
- * In memory each separator has a **mark**, a number made of its first bytes after the prefix that all
- * share. A search goes through the marks, which lie side by side, and looks at few strings.
+ * In memory the separators lie in one buffer, without the prefix that all share. A string for each would take five
+ * times the space, and V8 lets garbage grow in proportion to its heap.
  *
  * Invariant: separators rise: key ascending, then version descending.
  *
@@ -95,55 +95,55 @@ export interface BlockSpan {
   readonly sizeBytes: number;
 }
 
+/** The last separator while an index is decoded. */
+const separator = new Uint8Array(treeKeySizeBytesMax);
+
 /** The index in memory. */
 export class TableIndex {
-  readonly #separators = { keys: [] as string[], versions: [] as number[] };
-  readonly #offsets: number[] = [0];
-  readonly #prefix: string;
-  readonly #marks: Float64Array;
-
-  /** Reads an index. @throws {MalformedBytesError} */
-  constructor(reader: ByteReader) {
-    const count = reader.varint();
-    const scratch = new Uint8Array(treeKeySizeBytesMax);
-    let keySize = 0;
-    let offset = 0;
-    for (let index = 0; index < count; index++) {
-      const shared = reader.varint();
-      const suffix = reader.bytes(reader.varint());
-      if (shared > keySize || shared + suffix.length > treeKeySizeBytesMax) {
-        throw new MalformedBytesError(`Separator ${index} shares ${shared} of ${keySize} bytes`);
-      }
-      scratch.set(suffix, shared);
-      keySize = shared + suffix.length;
-      const key = latin1Decode(scratch, 0, keySize);
-      const version = reader.u64();
-      if (index > 0 && this.isWithin(index - 1, key, version)) {
-        throw new MalformedBytesError(`Separator ${index} is out of order`);
-      }
-      this.#separators.keys.push(key);
-      this.#separators.versions.push(version);
-      const sizeBytes = reader.varint();
-      if (sizeBytes <= blockTrailerSizeBytes) {
-        throw new MalformedBytesError(`Block ${index} has ${sizeBytes} bytes`);
-      }
-      offset += sizeBytes;
-      this.#offsets.push(offset);
-    }
-    if (count === 0) throw new MalformedBytesError("A table has no block");
-    reader.expectEnd();
-    const { keys } = this.#separators;
-    this.#prefix = keys[0].slice(0, sharedLength(keys[0], keys[count - 1]));
-    this.#marks = Float64Array.from(keys, (key) => markOf(key, this.#prefix.length));
-  }
-
-  get blockCount(): number {
-    return this.#separators.keys.length;
-  }
-
+  readonly blockCount: number;
   /** The end of the data blocks. */
-  get dataEnd(): number {
-    return this.#offsets[this.blockCount];
+  readonly dataEnd: number;
+  readonly #prefix: string;
+  readonly #suffixes: Uint8Array;
+  /** By block, and one more for the end. */
+  readonly #suffixStarts: Uint32Array;
+  readonly #offsets: Uint32Array | Float64Array;
+  /** The blocks whose separator has a version other than 0, and these versions. */
+  readonly #versionedBlocks: Uint32Array;
+  readonly #versions: Float64Array;
+
+  /** Reads an index, and keeps none of the reader's bytes. @throws {MalformedBytesError} */
+  constructor(reader: ByteReader) {
+    const count = this.blockCount = reader.varint();
+    if (count === 0) throw new MalformedBytesError("A table has no block");
+    const start = reader.position;
+    const { prefixSize, keyBytes, versionedCount, dataEnd } = checkEntries(reader, count);
+    reader.position = start;
+    this.dataEnd = dataEnd;
+    this.#prefix = latin1Decode(separator, 0, prefixSize);
+    const suffixes = this.#suffixes = new Uint8Array(keyBytes - count * prefixSize);
+    this.#suffixStarts = new Uint32Array(count + 1);
+    this.#offsets = dataEnd < 2 ** 32 ? new Uint32Array(count + 1) : new Float64Array(count + 1);
+    this.#versionedBlocks = new Uint32Array(versionedCount);
+    this.#versions = new Float64Array(versionedCount);
+    for (let block = 0, end = 0, versioned = 0; block < count; block++) {
+      const shared = reader.varint();
+      const keySize = shared + reader.varint();
+      for (let at = shared; at < keySize; at++) separator[at] = reader.u8();
+      for (let at = prefixSize; at < keySize; at++) suffixes[end++] = separator[at];
+      this.#suffixStarts[block + 1] = end;
+      const version = reader.u64();
+      this.#offsets[block + 1] = this.#offsets[block] + reader.varint();
+      if (version === 0) continue;
+      this.#versionedBlocks[versioned] = block;
+      this.#versions[versioned++] = version;
+    }
+  }
+
+  /** The memory that the index takes. */
+  get sizeBytes(): number {
+    return this.#prefix.length + this.#suffixes.length + this.#suffixStarts.byteLength +
+      this.#offsets.byteLength + this.#versionedBlocks.byteLength + this.#versions.byteLength;
   }
 
   /** Returns the blocks that may have keys of a range which reaches into the table, and their bytes in the file. */
@@ -162,38 +162,30 @@ export class TableIndex {
 
   /** Returns the first block that begins at or after an offset; the block count if there is none. */
   firstFrom(offset: number): number {
-    let low = 0;
-    let high = this.blockCount;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      if (this.#offsets[middle] < offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return Math.min(firstAtOrAbove(this.#offsets, offset), this.blockCount);
   }
 
   /** Returns a range that holds all keys of a block. @param smallestKey Of the table. */
   rangeOf(block: number, smallestKey: string): { start: string; end: string } {
     const start = block === 0 ? smallestKey : this.#startAfter(block - 1);
-    return { start, end: `${this.#separators.keys[block]}\0` };
+    return { start, end: `${this.#keyOf(block)}\0` };
   }
 
   /** Tells whether all entries after a block are at or after a key. Reads nothing from the disk. */
   endsAt(block: number, key: string): boolean {
-    return this.#startAfter(block) >= key;
+    if (this.#compare(key, block) <= 0) return true;
+    return key.endsWith("\0") && this.#startAfter(block) === key;
   }
 
   /** Returns the smallest key that an entry after a block can have. */
   #startAfter(block: number): string {
-    const { keys, versions } = this.#separators;
     // The next possible key has a zero byte more at its end.
-    return versions[block] === 0 ? `${keys[block]}\0` : keys[block];
+    return this.#keyOf(block) + (this.#versionOf(block) === 0 ? "\0" : "");
   }
 
   /** Tells whether (key, version) is at or before the separator of a block. */
   isWithin(block: number, key: string, version: number): boolean {
-    const { keys, versions } = this.#separators;
-    return key < keys[block] || (key === keys[block] && version >= versions[block]);
+    return this.#precedes(this.#compare(key, block), block, version);
   }
 
   /**
@@ -201,35 +193,96 @@ export class TableIndex {
    * is in that block or starts the next one. Returns the block count if all entries are before.
    */
   find(key: string, version: number): number {
+    const side = this.#comparePrefix(key);
+    if (side !== 0) return side < 0 ? 0 : this.blockCount;
     let low = 0;
     let high = this.blockCount;
-    if (key.startsWith(this.#prefix)) {
-      const mark = markOf(key, this.#prefix.length);
-      low = firstAtOrAbove(this.#marks, mark);
-      high = firstAtOrAbove(this.#marks, mark + 1);
-    }
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.isWithin(middle, key, version)) high = middle;
+      if (this.#precedes(this.#compareSuffix(key, middle), middle, version)) high = middle;
       else low = middle + 1;
     }
     return low;
   }
+
+  #precedes(keyOrder: number, block: number, version: number): boolean {
+    return keyOrder < 0 || (keyOrder === 0 && version >= this.#versionOf(block));
+  }
+
+  /** Returns a negative number if a key is before that of a separator, and 0 if they are equal. */
+  #compare(key: string, block: number): number {
+    return this.#comparePrefix(key) || this.#compareSuffix(key, block);
+  }
+
+  #comparePrefix(key: string): number {
+    if (key.startsWith(this.#prefix)) return 0;
+    return key < this.#prefix ? -1 : 1;
+  }
+
+  #compareSuffix(key: string, block: number): number {
+    const suffixes = this.#suffixes;
+    const end = this.#suffixStarts[block + 1];
+    let at = this.#suffixStarts[block];
+    let keyAt = this.#prefix.length;
+    for (; at < end && keyAt < key.length; at++, keyAt++) {
+      const difference = key.charCodeAt(keyAt) - suffixes[at];
+      if (difference !== 0) return difference;
+    }
+    return (key.length - keyAt) - (end - at);
+  }
+
+  #keyOf(block: number): string {
+    const starts = this.#suffixStarts;
+    return this.#prefix + latin1Decode(this.#suffixes, starts[block], starts[block + 1]);
+  }
+
+  #versionOf(block: number): number {
+    const place = firstAtOrAbove(this.#versionedBlocks, block);
+    return this.#versionedBlocks[place] === block ? this.#versions[place] : 0;
+  }
 }
 
-const markSizeBytes = 6;
-
-/** Returns the bytes of a key from a position on as a number. A larger key has no smaller one. */
-function markOf(key: string, start: number): number {
-  let mark = 0;
-  for (let at = start; at < start + markSizeBytes; at++) {
-    mark = mark * 256 + (at < key.length ? key.charCodeAt(at) : 0);
+/** Validates and measures the entries. Leaves the last key in `separator`. @throws {MalformedBytesError} */
+function checkEntries(
+  reader: ByteReader,
+  count: number,
+): { prefixSize: number; keyBytes: number; versionedCount: number; dataEnd: number } {
+  const totals = { prefixSize: 0, keyBytes: 0, versionedCount: 0, dataEnd: 0 };
+  let lastSize = 0;
+  let lastVersion = 0;
+  for (let block = 0; block < count; block++) {
+    const shared = reader.varint();
+    const keySize = shared + reader.varint();
+    if (shared > lastSize || keySize > treeKeySizeBytesMax) {
+      throw new MalformedBytesError(`Separator ${block} shares ${shared} of ${lastSize} bytes`);
+    }
+    let order = 0;
+    for (let at = shared; at < keySize; at++) {
+      const byte = reader.u8();
+      if (order === 0 && at < lastSize) order = byte - separator[at];
+      separator[at] = byte;
+    }
+    const version = reader.u64();
+    if (block > 0 && (order || keySize - lastSize || lastVersion - version) <= 0) {
+      throw new MalformedBytesError(`Separator ${block} is out of order`);
+    }
+    const sizeBytes = reader.varint();
+    if (sizeBytes <= blockTrailerSizeBytes) {
+      throw new MalformedBytesError(`Block ${block} has ${sizeBytes} bytes`);
+    }
+    totals.prefixSize = block === 0 ? keySize : Math.min(totals.prefixSize, shared);
+    totals.keyBytes += keySize;
+    totals.dataEnd += sizeBytes;
+    if (version !== 0) totals.versionedCount++;
+    lastSize = keySize;
+    lastVersion = version;
   }
-  return mark;
+  reader.expectEnd();
+  return totals;
 }
 
 /** Returns the place of the first number at or above another; the length if there is none. */
-function firstAtOrAbove(sorted: Float64Array, least: number): number {
+function firstAtOrAbove(sorted: Uint32Array | Float64Array, least: number): number {
   let low = 0;
   let high = sorted.length;
   while (low < high) {

@@ -396,8 +396,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a search in a table's index ends before keys that begin alike",
     file: "storage/lsm/table_index.ts",
-    find: "mark + 1",
-    replace: "mark",
+    find: "return (key.length - keyAt) - (end - at);",
+    replace: "return 0;",
     tests: ["tests/storage/lsm/table_index_test.ts"],
   },
   {
