@@ -35,3 +35,4 @@ export { encodeMembership } from "./raft/membership.ts";
 export type { FollowerStatus } from "./raft/ready.ts";
 export type { LogStand } from "./raft/takeover.ts";
 export type { EntryId, Membership, MembershipTarget, NodeId } from "./raft/types.ts";
+export { EntryCacheBudget } from "./raft/entry_cache_budget.ts";

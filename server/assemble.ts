@@ -46,7 +46,6 @@ import {
   WorkerCompactionExecutor,
 } from "../storage/mod.ts";
 import { garbageBound, garbageCheckMs, garbageLimits } from "./admission/garbage_bound.ts";
-import { hostMemoryLimitBytes } from "./admission/memory_guard.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
 import { ProtectionLog } from "./archive/protection_log.ts";
@@ -55,6 +54,7 @@ import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
+import { hostMemoryLimitBytes } from "./config/memory_settings.ts";
 import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./http/context.ts";
 import type { PlusMeaning } from "./wire/query_encoding.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
@@ -526,6 +526,8 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
     memoryBudgetBytes: Math.max(2 ** 21, partOf("memoryBudget")),
     dataThreadCount: config.number("dataThreads"),
     blockCacheBytes: partOf("blockCache"),
+    metadataCacheBytes: partOf("metadataCache"),
+    raftCacheBytes: partOf("raftCache"),
     tree: {
       table: {
         ...treeOptionsDefault.table,

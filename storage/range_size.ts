@@ -88,13 +88,14 @@ export function bytesInTable(table: SstableReader, { start, end }: Bounds): numb
 
 /** Returns the bytes of a table before a key. */
 function offsetOf(table: SstableReader, key: string): number {
-  const { meta, index } = table;
+  const { meta } = table;
   if (key <= meta.smallestKey) return 0;
-  if (key > meta.largestKey) return index.dataEnd;
+  if (key > meta.largestKey) return table.dataEnd;
   let known = offsets.get(table);
   if (known === undefined || known.size > offsetCountMax) offsets.set(table, known = new Map());
   let offset = known.get(key);
   if (offset === undefined) {
+    const { index } = table;
     const block = index.find(key, versionMax);
     const before = sizeInBlock(table, block, { start: "", end: key });
     known.set(key, offset = index.handleOf(block).offset + before.sizeBytes);
@@ -116,7 +117,7 @@ function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
   let blockCount = 0;
   let storedBytes = 0;
   const pieces = tables.map((table) => {
-    const { first, count, sizeBytes } = table.index.blocksIn(range);
+    const { first, count, sizeBytes } = table.blocksIn(range);
     storedBytes += sizeBytes;
     blockCount += count;
     return { table, endBlock: first + count, endPlace: blockCount };

@@ -137,10 +137,12 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
 
 /**
  * Returns keys that cut a range into parts of a block or less, in no order. Above `countMax` blocks the parts are
- * larger. Reads nothing from the disk.
+ * larger. Reads no data block.
  */
 export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Promise<string[]> {
-  const spans = spansOf(runsInside(tree.files.current, range), range);
+  const set = tree.files.current.hold();
+  using _held = { [Symbol.dispose]: () => set.release() };
+  const spans = spansOf(runsInside(set, range), range);
   const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
   const slices = new Slices(tree.clock);
   const borders: string[] = [];
@@ -195,7 +197,7 @@ class RunReader {
 
 function spansOf(runs: readonly Pick<RunReader, "tables">[], range: Bounds): Span[] {
   return runs.flatMap(({ tables }, run) =>
-    tables.map((table) => ({ table, run, ...table.index.blocksIn(range) }))
+    tables.map((table) => ({ table, run, ...table.blocksIn(range) }))
   );
 }
 

@@ -133,7 +133,11 @@ function damagedTables({ current }: TreeFiles): SstableReader[] {
   return current.tables().filter(({ damagedBlocks }) => damagedBlocks.size > 0);
 }
 
-function rangesOf({ damagedBlocks, index, meta }: SstableReader): LeftOutRange[] {
+function rangesOf(table: SstableReader): LeftOutRange[] {
+  const { damagedBlocks, meta } = table;
+  // Its index may be both evicted and unreadable.
+  if (table.isLost) return [{ start: meta.smallestKey, end: `${meta.largestKey}\0` }];
+  const { index } = table;
   return joined([...damagedBlocks].map((block) => index.rangeOf(block, meta.smallestKey)));
 }
 
@@ -147,7 +151,9 @@ async function findDamage({ tree, merger }: RepairParts): Promise<void> {
   const set = files.current.hold();
   try {
     for (const table of set.tables()) {
-      if (!merger.suspects.includes(table.meta.number)) continue;
+      // The reload of evicted metadata may have failed only once.
+      const isUnconfirmed = table.isLost && !table.hasMetadata;
+      if (!isUnconfirmed && !merger.suspects.includes(table.meta.number)) continue;
       await runInSlices(table.findDamage(), { clock });
     }
     merger.suspects = [];

@@ -135,9 +135,9 @@ export class TreeFiles {
   get damage(): StorageError | undefined {
     const table = this.current.tables().find(({ damagedBlocks }) => damagedBlocks.size > 0);
     if (table === undefined) return undefined;
-    const { meta, damage, damagedBlocks, index } = table;
+    const { meta, damage, damagedBlocks, blockCount } = table;
     const message = `Cannot read ${this.pathOf(meta.number)}: ${damagedBlocks.size} of its ` +
-      `${index.blockCount} blocks are corrupt`;
+      `${blockCount} blocks are corrupt`;
     return damage ?? new StorageError("corruption", message);
   }
 

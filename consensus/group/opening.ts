@@ -75,6 +75,7 @@ export async function openCore<Result>(
     log: stored,
     appliedIndex: machine.appliedIndex,
     floor: config.floor,
+    cacheBudget: host.cacheBudget,
     syncMs: () => log.syncLatency.expectedMs,
     random: random.fork(`group ${groupId}`),
     nowMs: clock.monotonicMs(),

@@ -449,6 +449,7 @@ export class RaftGroup<Result> implements Ticked {
     await this.#persistence.whenIdle();
     this.#stop(error);
     log.onPinned(this.groupId, undefined);
+    this.#group.node.leaveCacheBudget();
   }
 
   /** Takes a message of another member. */

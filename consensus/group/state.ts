@@ -6,6 +6,7 @@
  */
 import type { Clock, Logger, Random } from "../../storage/env/mod.ts";
 import type { NodeLog } from "../log/node_log.ts";
+import type { EntryCacheBudget } from "../raft/entry_cache_budget.ts";
 import type { Message } from "../raft/message.ts";
 import type { RaftNode } from "../raft/raft_node.ts";
 import type { NodeId } from "../raft/types.ts";
@@ -23,6 +24,8 @@ export interface GroupHostConfig {
   /** Options of every group. */
   readonly options?: Partial<RaftGroupOptions>;
   readonly snapshotOptions?: Partial<SnapshotOptions>;
+  /** Limits the cached entries of all groups together. */
+  readonly cacheBudget?: EntryCacheBudget;
   /** Returns true while another node should lead, since this one's clock is off. */
   isReluctant?(): boolean;
   /** Called once, when a group cannot go on: the process must end. */

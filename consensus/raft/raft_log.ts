@@ -23,12 +23,15 @@
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
+import type { EntryCache, EntryCacheBudget } from "./entry_cache_budget.ts";
 import { decodeMembership } from "./membership.ts";
 import type { StoredLog, StoredMembership } from "./ready.ts";
 import { type Entry, type EntryId, type Membership, noMembership } from "./types.ts";
 
 /** Approximate size of an entry in memory and on the wire, without its payload. */
 const entryOverheadSizeBytes = 32;
+/** Heap of a cached entry beyond that: its object and the view of its payload. */
+const cachedOverheadBytes = 128;
 
 /**
  * Part of the cache that stays when it is full. Entries are dropped many at a time, as each drop moves the
@@ -53,7 +56,7 @@ export function entrySizeBytes(entry: Entry): number {
 }
 
 /** The log of a group. Its fields are changed by its methods only. */
-export class RaftLog {
+export class RaftLog implements EntryCache {
   lastIndex: number;
   lastTerm: number;
   /** All entries up to here are durable. */
@@ -70,6 +73,9 @@ export class RaftLog {
   #memory: Entry[] = [];
   #memoryIndex: number;
   #memoryBytes = 0;
+  #budget: EntryCacheBudget | undefined;
+  /** Entries up to here are applied and replicated. */
+  #unneededIndex = 0;
   #writes: Write[] = [];
   /** Entries up to here were handed out to be stored. */
   #handedIndex: number;
@@ -79,12 +85,17 @@ export class RaftLog {
   /** @param options.durableTerm Term of the stored hard state. */
   constructor(
     stored: StoredLog,
-    options: { readonly cacheSizeBytes: number; readonly durableTerm: number },
+    options: {
+      readonly cacheSizeBytes: number;
+      readonly cacheBudget?: EntryCacheBudget;
+      readonly durableTerm: number;
+    },
   ) {
     const { base, lastIndex } = stored;
     invariant(lastIndex >= base.index, () => `A log ends at ${lastIndex}, before ${base.index}`);
     this.#stored = stored;
     this.#cacheSizeBytesMax = options.cacheSizeBytes;
+    this.#budget = options.cacheBudget;
     this.durableTerm = options.durableTerm;
     this.#base = base;
     this.storedIndex = lastIndex;
@@ -168,6 +179,7 @@ export class RaftLog {
     );
     this.#memory.push(entry);
     this.#memoryBytes += entrySizeBytes(entry);
+    this.#reportSize();
     this.lastIndex = index;
     this.lastTerm = term;
     if (kind !== "membership") return;
@@ -223,6 +235,7 @@ export class RaftLog {
       this.durableTerm = Math.max(this.durableTerm, write.term);
     }
     this.#evict(this.#cacheSizeBytesMax, this.storedIndex);
+    this.#budget?.enforce();
   }
 
   /**
@@ -275,6 +288,7 @@ export class RaftLog {
     this.storedIndex = Math.min(this.storedIndex, index);
     this.#handedIndex = Math.min(this.#handedIndex, index);
     for (const write of this.#writes) write.index = Math.min(write.index, index);
+    this.#reportSize();
   }
 
   #useNewestMembership(): void {
@@ -289,7 +303,25 @@ export class RaftLog {
 
   /** Lets entries up to an index leave the cache before it is full. They can still be read from the stored log. */
   uncache(index: number): void {
+    this.#unneededIndex = index;
     this.#evict(unneededSizeBytesMax, Math.min(index, this.storedIndex));
+  }
+
+  evictUnneeded(): void {
+    this.#evict(0, Math.min(this.#unneededIndex, this.storedIndex));
+  }
+
+  shrink(fraction: number): void {
+    // By count too, because the newer entries may be the smaller ones.
+    const lastEvicted = this.lastIndex - Math.floor(fraction * this.#memory.length);
+    this.#evict(fraction * this.#memoryBytes, this.storedIndex);
+    this.#evict(0, Math.min(lastEvicted, this.storedIndex));
+  }
+
+  /** Stops counting against the shared budget. */
+  leaveBudget(): void {
+    this.#budget?.report(this, 0);
+    this.#budget = undefined;
   }
 
   /** Drops the oldest entries up to a durable index from memory, if it is over a bound. */
@@ -303,5 +335,10 @@ export class RaftLog {
     }
     this.#memory.splice(0, count);
     this.#memoryIndex += count;
+    this.#reportSize();
+  }
+
+  #reportSize(): void {
+    this.#budget?.report(this, this.#memoryBytes + cachedOverheadBytes * this.#memory.length);
   }
 }

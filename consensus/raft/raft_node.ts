@@ -425,6 +425,11 @@ export class RaftNode {
     log.uncache(index);
   }
 
+  /** Returns the group's part of the shared cache budget, when it closes. */
+  leaveCacheBudget(): void {
+    this.#core.log.leaveBudget();
+  }
+
   /** Returns the term of an entry; undefined if it is not known. */
   termOf(index: number): number | undefined {
     return this.#core.log.termOf(index);

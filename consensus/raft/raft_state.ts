@@ -14,6 +14,7 @@ import { ElectionTiming } from "./election_timing.ts";
 import { isLoneVoter, membersOf } from "./membership.ts";
 import type { Message, SnapshotOffer } from "./message.ts";
 import { Progress } from "./progress.ts";
+import type { EntryCacheBudget } from "./entry_cache_budget.ts";
 import { RaftLog } from "./raft_log.ts";
 import type { ConfirmedRead, EntryLoad, RoleState, StoredLog } from "./ready.ts";
 import type { EntryId, Membership, NodeId, Role } from "./types.ts";
@@ -80,6 +81,8 @@ export interface RaftConfig {
   readonly floor?: EntryId;
   /** Returns the current sync latency of the log; 0 by default. */
   readonly syncMs?: () => number;
+  /** Limits the cached entries of this group and others together. */
+  readonly cacheBudget?: EntryCacheBudget;
   readonly random: Random;
   /** Time on the monotonic clock. */
   readonly nowMs: number;
@@ -180,6 +183,7 @@ export class RaftState {
     this.nowMs = nowMs;
     this.log = new RaftLog(config.log, {
       cacheSizeBytes: options.cacheSizeBytes,
+      cacheBudget: config.cacheBudget,
       durableTerm: term,
     });
     // A snapshot may have brought an entry of a newer term than the member has seen. It has no vote there.

@@ -13,7 +13,6 @@
  *
  * @module
  */
-import process from "node:process";
 
 const throttleRatio = 0.8;
 const dropRatio = 0.9;
@@ -23,13 +22,6 @@ const calmMs = 10_000;
 /** Part of the limit that may be transferred between two samples. */
 const stepRatio = 0.005;
 const sampleMs = 100;
-
-/** Returns the memory limit of the cgroup, or else the machine's memory; `Infinity` without the permission to ask. */
-export function hostMemoryLimitBytes(): number {
-  const { state } = Deno.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });
-  if (state !== "granted") return Infinity;
-  return Math.min(process.constrainedMemory() || Infinity, Deno.systemMemoryInfo().total);
-}
 
 /** The limit, and whether the process is near it. */
 export interface MemoryStatus {

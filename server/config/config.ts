@@ -18,6 +18,7 @@ import { durationHint, durationText, parseDurationMs } from "../wire/durations.t
 import { archiveUrls } from "./archive_url.ts";
 import { type ConfigField, type ConfigValue, environmentNameOf, flagOf } from "./field.ts";
 import { configFields } from "./fields.ts";
+import { memorySettings } from "./memory_settings.ts";
 import {
   formatHostPort,
   formatSize,
@@ -135,6 +136,7 @@ export function readConfig(sources: ConfigSources): ServerConfig {
       "--access-token-file and --cluster-secret-file";
     settings.set(name, { ...setting, value: `127.0.0.1${given}`, notice });
   }
+  completeMemory(settings);
   const config = new ServerConfig(settings);
   refuseExposure(config);
   refuseHalfPairs(config);
@@ -168,6 +170,19 @@ export function formatBounds(field: ConfigField): string {
 export function isPath({ field, value }: Pick<Setting, "field" | "value">): boolean {
   if (field.name === "archiveKeyFile" && value === "none") return false;
   return value !== undefined && (field.shape === "FILE" || field.shape === "DIR");
+}
+
+function completeMemory(settings: Map<string, Setting>): void {
+  const sizes = memorySettings((name) => settings.get(name)?.value as number | undefined);
+  for (const [name, value] of Object.entries(sizes)) {
+    const setting = settings.get(name) as Setting;
+    if (setting.value === undefined) {
+      settings.set(name, { ...setting, value });
+    } else if (value > Number(setting.value)) {
+      const notice = `its components add up to ${formatSize(value)}, and take precedence`;
+      settings.set(name, { ...setting, notice });
+    }
+  }
 }
 
 function parseFile(file: { path: string; text: string }): Readonly<Record<string, unknown>> {

@@ -72,11 +72,18 @@ const storageFields: readonly ConfigField[] = [
     bounds: [1, 16 * mebibyte],
   },
   {
+    name: "storageMemory",
+    kind: "size",
+    shape: "SIZE",
+    description: "total memory for memtables and the block, metadata and Raft caches; " +
+      "by default a quarter of the memory limit, up to 1GiB",
+    bounds: [4 * mebibyte, 1_024 * gibibyte],
+  },
+  {
     name: "memoryBudget",
     kind: "size",
     shape: "SIZE",
-    description: "total memory for all memtables",
-    default: 96 * mebibyte,
+    description: "total memory for all memtables; by default a share of --storage-memory",
     bounds: [2 * mebibyte, 256 * gibibyte],
   },
   {
@@ -91,8 +98,21 @@ const storageFields: readonly ConfigField[] = [
     name: "blockCache",
     kind: "size",
     shape: "SIZE",
-    description: "size of the SSTable block cache",
-    default: 64 * mebibyte,
+    description: "size of the SSTable block cache; by default a share of --storage-memory",
+    bounds: [mebibyte, 256 * gibibyte],
+  },
+  {
+    name: "metadataCache",
+    kind: "size",
+    shape: "SIZE",
+    description: "memory for SSTable indexes and filters; by default a share of --storage-memory",
+    bounds: [mebibyte, 256 * gibibyte],
+  },
+  {
+    name: "raftCache",
+    kind: "size",
+    shape: "SIZE",
+    description: "memory for recent Raft entries; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {

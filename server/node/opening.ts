@@ -280,12 +280,13 @@ export async function openParts(
   if (holdsData) resharder.start();
   time.observe((view) => control.noteClock(view));
   if (damage !== undefined) control.noteDamage(damage);
-  const { log, memory, blockCache } = stores;
+  const { log, memory, blockCache, raftCache } = stores;
   return {
     ...{
       log,
       memory,
       blockCache,
+      raftCache,
       oracle,
       host: groups.host,
       machine,

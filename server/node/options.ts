@@ -36,6 +36,10 @@ export interface NodeOptions {
   readonly dataThreadCount: number;
   /** Memory for decoded blocks. */
   readonly blockCacheBytes: number;
+  /** Memory for the indexes and filters of tables. */
+  readonly metadataCacheBytes: number;
+  /** Memory for the recent log entries of all groups. */
+  readonly raftCacheBytes: number;
   readonly tree: Partial<TreeOptions>;
   readonly log: Partial<NodeLogOptions>;
   readonly raft: Partial<RaftGroupOptions>;
@@ -73,6 +77,8 @@ export const nodeOptionsDefault: NodeOptions = {
   memoryBudgetBytes: 96 * mebibyte,
   dataThreadCount: 1,
   blockCacheBytes: 64 * mebibyte,
+  metadataCacheBytes: 64 * mebibyte,
+  raftCacheBytes: 32 * mebibyte,
   tree: {},
   log: {},
   raft: {},
@@ -113,5 +119,7 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   within("sampleMemoryBytes", options.sampleMemoryBytes, [1, 2 ** 50]);
   within("handOverMs", options.handOverMs, [0, 600_000]);
   within("blockCacheBytes", options.blockCacheBytes, [0, 2 ** 50]);
+  within("metadataCacheBytes", options.metadataCacheBytes, [0, 2 ** 50]);
+  within("raftCacheBytes", options.raftCacheBytes, [0, 2 ** 50]);
   return options;
 }

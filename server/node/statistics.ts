@@ -5,6 +5,7 @@
  */
 import type {
   ClusterTime,
+  EntryCacheBudget,
   GroupHost,
   GroupHostStatistics,
   NodeLog,
@@ -92,6 +93,13 @@ export interface MemoryStatistics {
   readonly frozenBytes: number;
   readonly blockCacheBytes: number;
   readonly blockCacheBytesMax: number;
+  readonly metadataCacheBytes: number;
+  readonly metadataCacheBytesMax: number;
+  /** Indexes and filters of all tables, cached or not. */
+  readonly metadataBytes: number;
+  readonly metadataReloadCount: number;
+  readonly raftCacheBytes: number;
+  readonly raftCacheBytesMax: number;
 }
 
 /** All figures of a node. */
@@ -161,6 +169,7 @@ export interface StatisticsSources {
   readonly log: NodeLog;
   readonly memory: MemoryBudget;
   readonly blockCache: BlockCache;
+  readonly raftCache: EntryCacheBudget;
   readonly host: GroupHost;
   readonly channel: PeerChannel;
   readonly damagedSetCount: number;
@@ -216,6 +225,12 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       frozenBytes: memory.frozenBytes,
       blockCacheBytes: blockCache.sizeBytes,
       blockCacheBytesMax: blockCache.capacityBytes,
+      metadataCacheBytes: blockCache.metadata.sizeBytes,
+      metadataCacheBytesMax: blockCache.metadata.capacityBytes,
+      metadataBytes: blockCache.metadata.totalBytes,
+      metadataReloadCount: blockCache.metadata.reloadCount,
+      raftCacheBytes: sources.raftCache.usedBytes,
+      raftCacheBytesMax: sources.raftCache.capacityBytes,
     },
     log: { ...log.statistics(), ...withoutKeys },
     group: plus(

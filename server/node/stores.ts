@@ -5,6 +5,7 @@
  */
 import {
   type ClusterTime,
+  EntryCacheBudget,
   GroupHost,
   type Membership,
   type NewestSegment,
@@ -68,6 +69,7 @@ export interface Stores {
   readonly memory: MemoryBudget;
   readonly headroom: DiskHeadroom;
   readonly blockCache: BlockCache;
+  readonly raftCache: EntryCacheBudget;
   /** Those that the folder has at the start: the serving ones in order, then the coming ones. */
   readonly trees: readonly ShardTree[];
   /** The source of versions, unless the cluster has had one shard from the start. */
@@ -118,8 +120,8 @@ export async function openStores(
   });
   opened.defer(() => log.close());
   const memory = new MemoryBudget(options.memoryBudgetBytes);
-  const blockCache = new BlockCache(options.blockCacheBytes);
   const readPolicy = new ReadPolicy(clock);
+  const blockCache = new BlockCache(options.blockCacheBytes, options.metadataCacheBytes);
   const tree = treeOptions(options.tree);
   const open = new Set<ShardTree>();
   opened.defer(async () => {
@@ -227,6 +229,7 @@ export async function openStores(
     memory,
     headroom,
     blockCache,
+    raftCache: new EntryCacheBudget(options.raftCacheBytes),
     trees,
     oracle,
     archived,
@@ -266,6 +269,7 @@ export async function openGroups(
     random: random.fork("groups"),
     logger,
     options: options.raft,
+    cacheBudget: given.raftCache,
     snapshotOptions: options.snapshots,
     isReluctant: () => time.isOff,
     onFatal,

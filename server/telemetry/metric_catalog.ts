@@ -455,6 +455,12 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   memory_frozen_bytes: ["gauge", "Size of the memtables that are being written to disk"],
   memory_block_cache_bytes: ["gauge", "Size of the block cache"],
   memory_block_cache_bytes_max: ["gauge", "Limit for the block cache"],
+  memory_metadata_cache_bytes: ["gauge", "Table indexes and filters in memory"],
+  memory_metadata_cache_bytes_max: ["gauge", "Limit for table indexes and filters"],
+  memory_metadata_bytes: ["gauge", "Memory that the indexes and filters of all tables would need"],
+  memory_metadata_reloads: ["counter", "Reads of a table's index and filter after their eviction"],
+  memory_raft_cache_bytes: ["gauge", "Raft entries in memory"],
+  memory_raft_cache_bytes_max: ["gauge", "Limit for Raft entries in memory"],
 
   tree_memtable_bytes: ["gauge", "Size of the active memtable"],
   tree_memtable_entries: ["gauge", "Entries in the active memtable"],

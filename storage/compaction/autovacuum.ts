@@ -235,7 +235,7 @@ export function shadowShare(
   const mayLieBelow = (key: string) =>
     older.some((one) => one.mayContain(key)) ||
     deeper.some((tables) => tables.at(findTable(tables, key))?.mayContain(key));
-  const { blockCount } = table.index;
+  const { blockCount } = table;
   const sampledCount = Math.min(blockCountMax, blockCount);
   const cursor = new BlockCursor();
   let entryCount = 0;

@@ -109,7 +109,7 @@ export class DroppedEntries {
 
 /** @throws {StorageError} `corruption`, `io`. */
 function sampleOf(table: SstableReader): Sample {
-  const { blockCount } = table.index;
+  const { blockCount } = table;
   const readCount = Math.min(blockCountMax, blockCount);
   const cursor = new BlockCursor();
   const read: { key: string; version: number; endBytes: number }[] = [];

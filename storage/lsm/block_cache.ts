@@ -1,7 +1,7 @@
 /**
  * The block cache: decoded blocks of all tables of the node, up to a number of bytes.
  *
- * Each open table has a slot per block, so that a hit is one array load. All blocks stand in a
+ * Each open table has a map of its cached blocks, so nothing here grows with the data. All blocks stand in a
  * ring. To make space, a hand goes around and evicts each block that was not used since it passed.
  * So the blocks of a scan, used once, leave before blocks that are used again.
  *
@@ -23,6 +23,12 @@
  */
 import { buggify, invariant } from "../env/mod.ts";
 import type { Block } from "./block_reader.ts";
+import { MetadataCache } from "./metadata_cache.ts";
+
+/** The history of misses has a place for each so many bytes of capacity, within bounds. */
+const bytesPerMiss = 512;
+const missCountMin = 1_024;
+const missCountMax = 16_777_216;
 
 interface CachedBlock {
   readonly block: Block;
@@ -37,14 +43,19 @@ interface CachedBlock {
 /** The cached blocks of an open table. */
 export interface CachedTable {
   /** By block. */
-  readonly slots: (CachedBlock | undefined)[];
-  /** The count of misses at the last miss of each block, modulo 2^32. */
-  readonly missedAt: Uint32Array;
+  readonly slots: Map<number, CachedBlock>;
+  /** The id of its first block in the history of misses. */
+  readonly firstId: number;
 }
 
 /** Caches decoded blocks. Shared by all trees of a node. */
 export class BlockCache {
   readonly capacityBytes: number;
+  /** The indexes and filters of the same tables, with a capacity of their own. */
+  readonly metadata: MetadataCache;
+  /** Pairs of a block id and the miss count at its last miss, modulo 2^32. A collision forgets the older miss. */
+  readonly #misses: Uint32Array;
+  #nextId = 0;
   readonly #ring: (CachedBlock | undefined)[] = [];
   /** The empty places of the ring. */
   readonly #freePlaces: number[] = [];
@@ -56,9 +67,12 @@ export class BlockCache {
   #missCount = 0;
 
   /** @param capacityBytes 0 turns the cache off. */
-  constructor(capacityBytes: number) {
+  constructor(capacityBytes: number, metadataCapacityBytes = Infinity) {
     invariant(capacityBytes >= 0, () => `A capacity is at least 0: ${capacityBytes}`);
     this.capacityBytes = capacityBytes;
+    this.metadata = new MetadataCache(metadataCapacityBytes);
+    const missCount = Math.min(Math.ceil(capacityBytes / bytesPerMiss), missCountMax);
+    this.#misses = new Uint32Array(2 * Math.max(missCount, missCountMin));
     this.#isFull = capacityBytes === 0;
   }
 
@@ -79,20 +93,19 @@ export class BlockCache {
 
   /** Returns empty slots for a table. */
   register(blockCount: number): CachedTable {
-    return {
-      slots: new Array<CachedBlock | undefined>(blockCount).fill(undefined),
-      missedAt: new Uint32Array(blockCount),
-    };
+    const firstId = this.#nextId;
+    this.#nextId = (firstId + blockCount) >>> 0;
+    return { slots: new Map(), firstId };
   }
 
   /** Returns true if a block is cached. Counts as neither a hit nor a miss. */
   has(table: CachedTable, index: number): boolean {
-    return table.slots[index] !== undefined;
+    return table.slots.has(index);
   }
 
   /** Returns a cached block, or undefined. */
   get(table: CachedTable, index: number): Block | undefined {
-    const cached = table.slots[index];
+    const cached = table.slots.get(index);
     if (cached === undefined || buggify("block_forgotten")) {
       this.#missCount++;
       return undefined;
@@ -103,10 +116,14 @@ export class BlockCache {
   }
 
   /** Tells whether to keep a block that a read has just missed, and notes the miss. */
-  admits({ missedAt }: CachedTable, index: number, isScan = false): boolean {
+  admits({ firstId }: CachedTable, index: number, isScan = false): boolean {
     const now = this.#missCount >>> 0;
-    const missesSince = (now - missedAt[index]) >>> 0;
-    missedAt[index] = now;
+    const misses = this.#misses;
+    const id = (firstId + index) >>> 0;
+    const at = 2 * id % misses.length;
+    const missesSince = misses[at] === id ? (now - misses[at + 1]) >>> 0 : now;
+    misses[at] = id;
+    misses[at + 1] = now;
     const blockCount = this.#ring.length - this.#freePlaces.length;
     return !this.#isFull || missesSince <= (isScan ? blockCount : Math.ceil(blockCount / 4));
   }
@@ -115,13 +132,13 @@ export class BlockCache {
   set(table: CachedTable, index: number, block: Block): void {
     const chargeBytes = block.chargeBytes;
     if (chargeBytes > this.capacityBytes) return;
-    const held = table.slots[index];
+    const held = table.slots.get(index);
     if (held !== undefined) this.#remove(held);
     this.#makeRoom(chargeBytes);
     const place = this.#freePlaces.pop() ?? this.#ring.length;
     const cached = { block, chargeBytes, table, index, place, isUsed: false };
     this.#ring[place] = cached;
-    table.slots[index] = cached;
+    table.slots.set(index, cached);
     this.#sizeBytes += chargeBytes;
     invariant(
       this.#sizeBytes <= this.capacityBytes,
@@ -131,8 +148,7 @@ export class BlockCache {
 
   /** Removes all blocks of a table. */
   drop(table: CachedTable): void {
-    for (const cached of table.slots) {
-      if (cached === undefined) continue;
+    for (const cached of table.slots.values()) {
       this.#remove(cached);
       this.#isFull = false;
     }
@@ -156,7 +172,7 @@ export class BlockCache {
   #remove(cached: CachedBlock): void {
     this.#ring[cached.place] = undefined;
     this.#freePlaces.push(cached.place);
-    cached.table.slots[cached.index] = undefined;
+    cached.table.slots.delete(cached.index);
     this.#sizeBytes -= cached.chargeBytes;
   }
 }

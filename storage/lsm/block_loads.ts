@@ -10,6 +10,9 @@ import type { DiskFile } from "../env/mod.ts";
 import type { Block } from "./block_reader.ts";
 import type { TableIndex } from "./table_index.ts";
 
+/** The block number under which the filter and index of a table are loaded. */
+export const metadataBlock = -1;
+
 /** A block that stays in memory, whatever the block cache evicts. */
 export interface PinnedBlock {
   readonly loads: BlockLoads;
@@ -31,6 +34,10 @@ export class BlockLoads {
 
   constructor(file: DiskFile) {
     this.#file = file;
+  }
+
+  get hasPins(): boolean {
+    return this.#pinned.size > 0;
   }
 
   /** Returns a block that is pinned, whether or not its load has ended. */

@@ -14,15 +14,17 @@
  * @module
  */
 import { StorageError } from "../errors.ts";
-import type { BlockLoads, PinnedBlock } from "./block_loads.ts";
-import type { TableIndex } from "./table_index.ts";
+import { type BlockLoads, metadataBlock, type PinnedBlock } from "./block_loads.ts";
+import type { BlockHandle } from "./physical_block.ts";
 
 /** Thrown in cache-only mode, and returned by an attempt that has to wait for the disk. */
 export const blockMiss: unique symbol = Symbol("blockMiss");
 
 /** The part of an open table that pins use. */
 export interface PinnableTable {
-  readonly index: Pick<TableIndex, "handleOf" | "blockCount">;
+  readonly blockCount: number;
+  readonly hasMetadata: boolean;
+  handleOf(block: number): BlockHandle;
   readonly loads: BlockLoads;
   /** Returns true if loading the block would gain nothing. */
   isResident(block: number): boolean;
@@ -100,18 +102,22 @@ export class BlockPins implements MissHandler, Disposable {
     return missed.length === 0 ? undefined : this.#prefetchAgain(missed, read);
   }
 
-  /** Pins consecutive blocks of an open table, except cached ones. Adjacent missing blocks take one read. */
+  /**
+   * Pins consecutive blocks of an open table, except cached ones. Adjacent missing blocks take one read. If the index
+   * is evicted, pins that instead.
+   */
   add(table: PinnableTable, first: number, count = 1): void {
-    const { loads, index } = table;
-    const end = Math.min(first + count, index.blockCount);
+    if (first !== metadataBlock && !table.hasMetadata) return this.add(table, metadataBlock);
+    const { loads } = table;
+    const end = Math.min(first + count, table.blockCount);
     for (let block = first; block < end;) {
       const start = block;
       while (block < end && loads.get(block) === undefined && !table.isResident(block)) block++;
-      for (const pin of block > start ? loads.start(index, start, block) : [loads.get(block++)]) {
+      for (const pin of block > start ? loads.start(table, start, block) : [loads.get(block++)]) {
         if (pin === undefined || this.#held.has(pin)) continue;
         pin.holderCount++;
         this.#held.add(pin);
-        this.#sizeBytes += index.handleOf(pin.block).sizeBytes;
+        this.#sizeBytes += table.handleOf(pin.block).sizeBytes;
         if (pin.loading !== undefined) this.#loading.push(pin.loading);
       }
     }

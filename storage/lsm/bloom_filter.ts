@@ -132,6 +132,10 @@ export class BloomFilter {
     this.#bitCount = (bytes.length - 1) * 8;
   }
 
+  get sizeBytes(): number {
+    return this.#bytes.length;
+  }
+
   /** Returns false if the key was never added. */
   mayContain(key: string): boolean {
     if (key !== hashedKey) hashKey(key);

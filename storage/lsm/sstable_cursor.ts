@@ -101,13 +101,13 @@ export class SstableCursor extends BlockCursor {
     this.isValid = false;
     if (block < 0) {
       const before = this.#tables[slot - 1];
-      return before !== undefined && this.#useBlock(slot - 1, before.index.blockCount - 1);
+      return before !== undefined && this.#useBlock(slot - 1, before.blockCount - 1);
     }
     const table = this.#tables[slot];
     if (table === undefined) return false;
     const leftOut = this.#leftOut?.get(table.meta.number);
     while (leftOut?.has(block)) block++;
-    if (block === table.index.blockCount) return this.#useBlock(slot + 1, 0);
+    if (block === table.blockCount) return this.#useBlock(slot + 1, 0);
     if (slot !== this.#slot || block !== this.#blockIndex) {
       this.setBlock(table.loadBlock(block, this.#fillCache, this.#buffer));
       this.#slot = slot;

@@ -1,7 +1,7 @@
 /**
  * An open sstable: point lookups through filter, index and one block, and verification.
  *
- * Filter and index stay in memory while the table is open. Data blocks go through the block cache
+ * Filter and index are reloaded after an eviction from the metadata cache. Data blocks go through the block cache
  * of the node. Each read from the disk verifies the checksum of its bytes.
  *
  * Invariants:
@@ -26,10 +26,11 @@ import {
 import { asStorageError, attempt, isCorruption, StorageError } from "../errors.ts";
 import { repeated } from "../lifecycle.ts";
 import type { BlockCache, CachedTable } from "./block_cache.ts";
-import { BlockLoads } from "./block_loads.ts";
+import { BlockLoads, metadataBlock } from "./block_loads.ts";
 import { blockMiss, cacheOnly } from "./block_pins.ts";
 import { Block, BlockCursor } from "./block_reader.ts";
 import { BloomFilter } from "./bloom_filter.ts";
+import type { MetadataEntry, TableMetadata } from "./metadata_cache.ts";
 import {
   type BlockHandle,
   checkStored,
@@ -50,8 +51,8 @@ import {
   type TableProperties,
   TableTally,
 } from "./table_footer.ts";
-import { TableIndex, TableIndexBuilder } from "./table_index.ts";
-import { type TableSource, withTailLoaded } from "./table_tail.ts";
+import { type BlockSpan, TableIndex, TableIndexBuilder } from "./table_index.ts";
+import { type TableSource, withTail, withTailLoaded } from "./table_tail.ts";
 
 /** A table to open. */
 interface OpenTable {
@@ -67,10 +68,8 @@ interface OpenTable {
 }
 
 /** The parts after the data blocks. */
-interface TableParts {
+interface TableParts extends TableMetadata {
   readonly properties: TableProperties;
-  readonly index: TableIndex;
-  readonly filter: BloomFilter;
   readonly cipher?: FileCipher;
 }
 
@@ -89,13 +88,15 @@ let copiesEnd = 0;
 export class SstableReader {
   /** The description in the manifest. */
   readonly meta: TableMeta;
-  readonly index: TableIndex;
+  readonly blockCount: number;
+  /** The end of the data blocks. */
+  readonly dataEnd: number;
   /** The id of its key: `none` if it is not encrypted, `?` if damage hides it. */
   readonly keyId: string;
   readonly policy: ReadPolicy | undefined;
   readonly #keys: KeyRing | undefined;
   readonly #coding: { readonly seed: number; readonly cipher?: FileCipher };
-  readonly #filter: BloomFilter;
+  readonly #entry: MetadataEntry;
   readonly #file: DiskFile;
   readonly #cache: BlockCache;
   readonly #cached: CachedTable;
@@ -105,6 +106,7 @@ export class SstableReader {
   readonly damage: StorageError | undefined;
   /** False if the parts after the blocks were found damaged: no merge can open the table then. */
   #hasParts = true;
+  #hasReloadFailed = false;
   #loads: BlockLoads | undefined;
 
   private constructor(
@@ -119,8 +121,9 @@ export class SstableReader {
     this.policy = policy;
     this.damage = damage;
     this.meta = meta;
-    this.index = index;
-    this.#filter = filter;
+    this.blockCount = index.blockCount;
+    this.dataEnd = index.dataEnd;
+    this.#entry = cache.metadata.register({ index, filter }, this.#needsMetadata.bind(this));
     this.#cache = cache;
     this.#cached = cache.register(index.blockCount);
     if (damage !== undefined) this.damagedBlocks.add(0);
@@ -154,17 +157,41 @@ export class SstableReader {
     }
   }
 
+  /** May read from the disk, or miss in cache-only mode. @throws {StorageError} `corruption`, `io`. */
+  get index(): TableIndex {
+    return this.#metadata().index;
+  }
+
+  /** False while index and filter are evicted. */
+  get hasMetadata(): boolean {
+    return this.#entry.metadata !== undefined;
+  }
+
+  /** Returns the location of a data block, or of everything after them for `metadataBlock`. */
+  handleOf(block: number): BlockHandle {
+    if (block !== metadataBlock) return this.index.handleOf(block);
+    return { offset: this.dataEnd, sizeBytes: this.meta.sizeBytes - this.dataEnd };
+  }
+
+  /** As `TableIndex.blocksIn`, but needs no index if the range covers the table. */
+  blocksIn(range: { readonly start: string; readonly end: string }): BlockSpan {
+    const { meta, blockCount: count, dataEnd: sizeBytes } = this;
+    const isCovered = range.start <= meta.smallestKey && range.end > meta.largestKey;
+    return isCovered ? { first: 0, count, sizeBytes } : this.index.blocksIn(range);
+  }
+
   /**
    * Returns the newest entry of a key at or below a version, or undefined.
    *
    * @throws {StorageError} `corruption`, `io`.
    */
   get(key: string, version: number): FoundEntry | undefined {
-    const { meta, index } = this;
+    const { meta } = this;
     if (version < meta.oldestVersion || key < meta.smallestKey || key > meta.largestKey) {
       return undefined;
     }
-    if (!this.#filter.mayContain(key)) return undefined;
+    const { index, filter } = this.#metadata();
+    if (!filter.mayContain(key)) return undefined;
     const block = index.find(key, version);
     if (block === index.blockCount) return undefined;
     this.#checkResident(block);
@@ -187,10 +214,10 @@ export class SstableReader {
     };
   }
 
-  /** Returns false if the table does not hold a key. Reads nothing from the disk. */
+  /** Returns false if the table does not hold a key. Reads no data block. @throws {StorageError} As `index`. */
   mayContain(key: string): boolean {
     const { smallestKey, largestKey } = this.meta;
-    return key >= smallestKey && key <= largestKey && this.#filter.mayContain(key);
+    return key >= smallestKey && key <= largestKey && this.#metadata().filter.mayContain(key);
   }
 
   /**
@@ -200,6 +227,7 @@ export class SstableReader {
    * @throws {StorageError} `corruption`, `io`.
    */
   loadBlock(block: number, fillCache: boolean, buffer?: ReadAheadBuffer): Block {
+    if (!this.hasMetadata) this.#reloadMetadata();
     this.#checkResident(block);
     const cached = this.#cache.get(this.#cached, block);
     if (cached !== undefined) return cached;
@@ -214,6 +242,7 @@ export class SstableReader {
 
   /** Returns true if loading a block would gain nothing: it is in memory, or its load has failed. */
   isResident(block: number): boolean {
+    if (block === metadataBlock && this.hasMetadata) return true;
     if (this.#cache.has(this.#cached, block) || this.damage !== undefined) return true;
     const pin = this.#loads?.get(block);
     return pin !== undefined && pin.loading === undefined;
@@ -231,7 +260,7 @@ export class SstableReader {
 
   /** True if no block can be read. */
   get isLost(): boolean {
-    return this.damagedBlocks.size === this.index.blockCount;
+    return this.damagedBlocks.size === this.blockCount;
   }
 
   /** Reads all parts and blocks, one per step, to fill `damagedBlocks`. Without its parts it has none. */
@@ -242,7 +271,7 @@ export class SstableReader {
       if (!(error instanceof StorageError)) throw error;
       return;
     }
-    for (let block = 0; block < this.index.blockCount; block++) {
+    for (let block = 0; block < this.blockCount; block++) {
       try {
         this.#noting(block, () => {
           if (this.damage !== undefined) throw repeated(this.damage);
@@ -289,14 +318,14 @@ export class SstableReader {
    * @throws {StorageError} `corruption`, `io`: from `next()`.
    */
   *verifyBlocks(): Generator<number, void, undefined> {
-    for (let block = 0; block < this.index.blockCount; block++) {
+    for (let block = 0; block < this.blockCount; block++) {
       yield readStored(this.#file, this.index.handleOf(block), this.meta.seed).length;
     }
   }
 
   /** Reads each data block, one per step, and notes those that are damaged as a read does. */
   *scrub(): Generator<void, void, undefined> {
-    for (let block = 0; block < this.index.blockCount && this.damage === undefined; block++) {
+    for (let block = 0; block < this.blockCount && this.damage === undefined; block++) {
       try {
         this.#noting(
           block,
@@ -354,6 +383,7 @@ export class SstableReader {
   /** Closes the file and drops its cached blocks. Asynchronous reads must be drained first. */
   close(): void {
     this.#cache.drop(this.#cached);
+    this.#cache.metadata.drop(this.#entry);
     this.#file.close();
   }
 
@@ -365,6 +395,61 @@ export class SstableReader {
     if (this.#loads?.get(block) === undefined && this.policy?.mayBlock() !== false) return;
     handler.add(this, block);
     throw blockMiss;
+  }
+
+  #metadata(): TableMetadata {
+    const entry = this.#entry;
+    if (entry.metadata === undefined) return this.#reloadMetadata();
+    entry.isUsed = true;
+    return entry.metadata;
+  }
+
+  /** A request that waits for a block will need the index again, and so will the repair of a damaged block. */
+  #needsMetadata(): boolean {
+    return this.#loads?.hasPins === true || this.damagedBlocks.size > 0;
+  }
+
+  /** After a failure, every block counts as damaged until a reload succeeds. */
+  #reloadMetadata(): TableMetadata {
+    this.#checkResident(metadataBlock);
+    try {
+      const source = withTail(this.#file, this.#readTail(), this.dataEnd);
+      const { index, filter } = readParts(source, this.meta, this.#keys);
+      const metadata = { index, filter };
+      this.#cache.metadata.restore(this.#entry, metadata);
+      if (this.#hasReloadFailed) {
+        this.#hasReloadFailed = false;
+        this.#hasParts = true;
+        this.damagedBlocks.clear();
+      }
+      return metadata;
+    } catch (error) {
+      if (error instanceof StorageError) {
+        this.#hasReloadFailed = true;
+        this.#loseParts();
+      }
+      throw error;
+    }
+  }
+
+  #readTail(): Uint8Array {
+    const pin = this.#loads?.get(metadataBlock);
+    if (pin?.stored !== undefined) {
+      const { stored } = pin;
+      pin.stored = undefined;
+      return stored;
+    }
+    const { offset, sizeBytes } = this.handleOf(metadataBlock);
+    const startMs = this.policy?.clock.monotonicMs() ?? 0;
+    const tail = readBytes(this.#file, offset, sizeBytes);
+    this.policy?.observe(startMs, sizeBytes);
+    return tail;
+  }
+
+  #loseParts(): void {
+    this.#hasParts = false;
+    if (this.isLost) return;
+    for (let block = 0; block < this.blockCount; block++) this.damagedBlocks.add(block);
   }
 
   #loadIntoCache(block: number): Block {
@@ -392,10 +477,7 @@ export class SstableReader {
       readParts(this.#file, this.meta, this.#keys);
       this.#hasParts = true;
     } catch (error) {
-      if (error instanceof StorageError) {
-        this.#hasParts = false;
-        for (let block = 0; block < this.index.blockCount; block++) this.damagedBlocks.add(block);
-      }
+      if (error instanceof StorageError) this.#loseParts();
       throw error;
     }
   }
@@ -415,7 +497,7 @@ export class SstableReader {
   #readDataBlock(handle: BlockHandle, passing?: Uint8Array | ReadAheadBuffer): Block {
     const startMs = this.policy?.clock.monotonicMs() ?? 0;
     const stored = passing instanceof ReadAheadBuffer
-      ? passing.read(this.#file, handle, this.index.dataEnd)
+      ? passing.read(this.#file, handle, this.dataEnd)
       : readBytes(this.#file, handle.offset, handle.sizeBytes, passing);
     this.policy?.observe(startMs, handle.sizeBytes);
     return this.#decode(handle, stored);

@@ -34,18 +34,23 @@ export async function withTailLoaded(
       tail = new Uint8Array(sizeBytes - start);
       if (await file.read(tail, start) < tail.length) return file;
     }
-    return {
-      path,
-      sizeBytes: () => file.sizeBytes(),
-      readSync(target, position) {
-        if (position < start) return file.readSync(target, position);
-        const found = tail.subarray(position - start, position - start + target.length);
-        target.set(found);
-        return found.length;
-      },
-    };
+    return withTail(file, tail, start);
   } catch (error) {
     if (error instanceof DiskError || error instanceof StorageError) return file;
     throw error;
   }
+}
+
+/** Returns a view of a file whose bytes from `start` on are in memory. */
+export function withTail(file: DiskFile, tail: Uint8Array, start: number): TableSource {
+  return {
+    path: file.path,
+    sizeBytes: () => file.sizeBytes(),
+    readSync(target, position) {
+      if (position < start) return file.readSync(target, position);
+      const found = tail.subarray(position - start, position - start + target.length);
+      target.set(found);
+      return found.length;
+    },
+  };
 }

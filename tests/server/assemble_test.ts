@@ -211,7 +211,8 @@ function replaced<Whole extends object>(whole: Whole, parts: Partial<Whole>): Wh
 }
 
 Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks measure", () => {
-  const { tree, log, raft, ...node } = nodeOptions(readConfig({ flags: {} })) ?? {};
+  const { tree, log, raft, ...node } =
+    nodeOptions(readConfig({ flags: { memoryLimit: "1GiB" } })) ?? {};
   for (
     const [given, defaults] of [
       [node, nodeOptionsDefault],

@@ -37,7 +37,7 @@ interface Member {
 
 async function openMember(): Promise<Member> {
   const disk = memoryDisk();
-  return { disk, engine: await openEngine({ disk, blockCache: new BlockCache(0) }) };
+  return { disk, engine: await openEngine({ disk, blockCache: new BlockCache(0, 0) }) };
 }
 
 /** A log that all members apply: entry n is the same everywhere. */

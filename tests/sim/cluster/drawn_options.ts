@@ -52,6 +52,9 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
     sweepEveryMs: 2_000,
     sampleLookMs: common.isSampled === true ? 300 : 0,
     blockCacheBytes: one([0, 16, 1_024]) * kibibyte,
+    // About half of the starts evict table metadata, and half evict the entries of other groups.
+    metadataCacheBytes: (segmentSizeBytes > 8 * kibibyte ? 4 : 1_024) * kibibyte,
+    raftCacheBytes: (memtableSizeBytesMax > 16 * kibibyte ? 16 : 1_024) * kibibyte,
     handOverMs: one([0, 500, 2_000]),
     // A build takes many steps.
     buildKeyCount: memtableSizeBytesMax / (8 * kibibyte),

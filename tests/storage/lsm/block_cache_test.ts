@@ -104,13 +104,13 @@ Deno.test("BlockCache stays within its capacity and never returns a wrong block"
           model.set(place, fresh);
           cache.set(tables[table], index, fresh);
           if (fresh.chargeBytes <= cache.capacityBytes) {
-            strictEqual(tables[table].slots[index]?.block, fresh);
+            strictEqual(tables[table].slots.get(index)?.block, fresh);
           } else model.delete(place);
         } else {
           cache.drop(tables[table]);
           for (let at = 0; at < 10; at++) model.delete(`${table}/${at}`);
         }
-        const held = tables.flatMap(({ slots }) => slots).filter((slot) => slot !== undefined);
+        const held = tables.flatMap(({ slots }) => [...slots.values()]);
         equal(cache.sizeBytes, held.reduce((sum, slot) => sum + slot.chargeBytes, 0));
         ok(cache.sizeBytes <= cache.capacityBytes);
       }
@@ -129,9 +129,9 @@ Deno.test("BlockCache.admits() takes a block once full only if it was missed sho
   // Until the first block has to leave, each one is taken.
   for (let index = 0; index < 17; index++) equal(read(index), false);
   equal(cache.sizeBytes, 16 * unit);
-  const kept = table.slots.map((slot) => slot !== undefined);
+  const kept = [...table.slots.keys()];
   for (let index = 20; index < 60; index++) equal(read(index), false);
-  equal(kept.findIndex((isKept, index) => isKept && table.slots[index] === undefined), -1);
+  equal(kept.findIndex((index) => !table.slots.has(index)), -1);
   // Of 16 blocks, four misses later it still counts, five misses later it does not.
   for (const index of [70, 71, 72, 73, 70]) equal(read(index), false);
   equal(read(70), true);
@@ -149,15 +149,14 @@ Deno.test("BlockCache.admits() agrees with a list of all misses", () => {
     fc.property(fc.array(action, { maxLength: 300 }), fc.nat(12), (actions, roomCount) => {
       const cache = new BlockCache(roomCount * unit);
       const tables = [cache.register(10), cache.register(10)];
-      const heldCount = () =>
-        tables.flatMap(({ slots }) => slots).filter((slot) => slot !== undefined).length;
+      const heldCount = () => tables.flatMap(({ slots }) => [...slots.values()]).length;
       const misses: string[] = [];
       let isFull = roomCount === 0;
       for (const { what, index } of actions) {
         const table = tables[index % 2];
         const place = index >> 1;
         if (what === "drop") {
-          if (table.slots.some((slot) => slot !== undefined)) isFull = false;
+          if (table.slots.size > 0) isFull = false;
           cache.drop(table);
           continue;
         }

@@ -1,0 +1,84 @@
+/**
+ * Derives `storageMemory` from the machine, and divides it between the components that have no explicit size.
+ *
+ * @module
+ */
+import process from "node:process";
+import { getHeapStatistics } from "node:v8";
+
+const mebibyte = 1_048_576;
+
+/** The fraction of `storageMemory` for each component, by the name of its setting. */
+const fractions = {
+  memoryBudget: 3 / 8,
+  blockCache: 1 / 4,
+  metadataCache: 1 / 4,
+  raftCache: 1 / 8,
+} as const;
+type Component = keyof typeof fractions;
+const components = Object.keys(fractions) as Component[];
+const componentBytes = { min: 2 * mebibyte, max: 262_144 * mebibyte };
+
+/** The rest of the memory limit is for requests, garbage, the runtime and the page cache. */
+const defaultFraction = 1 / 4;
+const defaultBytes = { min: 32 * mebibyte, max: 1_024 * mebibyte };
+/**
+ * A default budget gives everything above this to table metadata. The other components fill whatever they get, for
+ * little gain beside the page cache. Metadata takes only what the data needs, and is expensive to reload.
+ */
+const defaultDividedBytesMax = 256 * mebibyte;
+
+/** The budget and its components in bytes, by the name of their setting. */
+export type MemorySettings = Record<Component | "storageMemory", number>;
+
+/** Returns the memory limit of the cgroup, or else the machine's memory; `Infinity` without the permission to ask. */
+export function hostMemoryLimitBytes(): number {
+  const { state } = Deno.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });
+  if (state !== "granted") return Infinity;
+  return Math.min(process.constrainedMemory() || Infinity, Deno.systemMemoryInfo().total);
+}
+
+/** Returns the host's limit, or an estimate: the runtime limits its heap to about half of a small host. */
+function hostMemoryBytes(): number {
+  const limitBytes = hostMemoryLimitBytes();
+  return limitBytes < Infinity ? limitBytes : 2 * getHeapStatistics().heap_size_limit;
+}
+
+/**
+ * Completes the memory settings. An explicit component is deducted from an explicit budget, and leaves the other
+ * components of a default budget unchanged.
+ *
+ * @param explicit Returns a setting; undefined if it was not given.
+ */
+export function memorySettings(
+  explicit: (name: keyof MemorySettings | "memoryLimit") => number | undefined,
+  hostBytes: number = hostMemoryBytes(),
+): MemorySettings {
+  const limitBytes = Math.min(hostBytes, explicit("memoryLimit") ?? Infinity);
+  const givenBytes = explicit("storageMemory");
+  const budgetBytes = givenBytes ?? wholeMebibytes(defaultFraction * limitBytes, defaultBytes);
+  const shareOf = (name: Component): number => {
+    if (givenBytes === undefined) {
+      const dividedBytes = Math.min(budgetBytes, defaultDividedBytesMax);
+      const extraBytes = name === "metadataCache" ? budgetBytes - dividedBytes : 0;
+      return fractions[name] * dividedBytes + extraBytes;
+    }
+    const leftBytes = budgetBytes - sumOf((other) => explicit(other) ?? 0);
+    const leftFraction = sumOf((other) => explicit(other) === undefined ? fractions[other] : 0);
+    return leftBytes * fractions[name] / leftFraction;
+  };
+  const sizes = Object.fromEntries(
+    components.map((
+      name,
+    ) => [name, explicit(name) ?? wholeMebibytes(shareOf(name), componentBytes)]),
+  ) as Record<Component, number>;
+  return { ...sizes, storageMemory: sumOf((name) => sizes[name]) };
+}
+
+function sumOf(numberOf: (name: Component) => number): number {
+  return components.reduce((sum, name) => sum + numberOf(name), 0);
+}
+
+function wholeMebibytes(sizeBytes: number, { min, max }: { min: number; max: number }): number {
+  return Math.max(min, Math.min(max, sizeBytes - sizeBytes % mebibyte));
+}

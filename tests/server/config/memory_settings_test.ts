@@ -1,0 +1,37 @@
+import { deepEqual, equal, match } from "node:assert/strict";
+import { nodeOptions } from "../../../server/assemble.ts";
+import { readConfig } from "../../../server/config/config.ts";
+import { memorySettings } from "../../../server/config/memory_settings.ts";
+
+const mebibyte = 1_048_576;
+
+/** Returns the sizes of memtables, blocks, metadata and Raft entries, and their total. All are in MiB. */
+function sizesOf(host: number, given: Record<string, number> = {}): number[] {
+  const sizes = memorySettings((name) => given[name] && given[name] * mebibyte, host * mebibyte);
+  return Object.values(sizes).map((sizeBytes) => sizeBytes / mebibyte);
+}
+
+Deno.test("The default memory budget follows the memory limit up to a cap", () => {
+  deepEqual(sizesOf(512), [48, 32, 32, 16, 128]);
+  deepEqual(sizesOf(65_536, { memoryLimit: 512 }), sizesOf(512));
+  deepEqual(sizesOf(2_048), [96, 64, 320, 32, 512]);
+  deepEqual(sizesOf(65_536), [96, 64, 832, 32, 1_024]);
+});
+
+Deno.test("Explicit memory settings win", () => {
+  deepEqual(sizesOf(512, { storageMemory: 800 }), [300, 200, 200, 100, 800]);
+  deepEqual(sizesOf(512, { storageMemory: 600, memoryBudget: 100 }), [100, 200, 200, 100, 600]);
+  deepEqual(sizesOf(512, { blockCache: 1_000 }), [48, 1_000, 32, 16, 1_096]);
+  const config = readConfig({ flags: { storageMemory: "64MiB", blockCache: "100MiB" } });
+  equal(config.number("blockCache"), 100 * mebibyte);
+  match(config.settings.flatMap(({ notice }) => notice ?? []).join(), /106MiB/);
+});
+
+Deno.test("Data threads share every component of the memory budget", () => {
+  const { memoryBudgetBytes, blockCacheBytes, metadataCacheBytes, raftCacheBytes } =
+    nodeOptions(readConfig({ flags: { storageMemory: "320MiB", dataThreads: 4 } })) ?? {};
+  deepEqual(
+    [memoryBudgetBytes, blockCacheBytes, metadataCacheBytes, raftCacheBytes],
+    [30, 20, 20, 10].map((size) => size * mebibyte),
+  );
+});
