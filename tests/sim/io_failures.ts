@@ -85,6 +85,11 @@ async function play(run: FaultyRun): Promise<Remains> {
     return { disk, history, ending: "not_opened" };
   }
   const now = () => disk.image.changeCount;
+  // Lasting read errors stall apply for minutes while commands time out. The checks find the versions of those
+  // commands in the history of their keys, so it must outlast the retention period.
+  if (run.rules.some(({ kinds, times }) => kinds?.includes("read") && times === Infinity)) {
+    node.database.hold({ kind: "read", owner: "test" });
+  }
   await runScript({ node, scheduler, history, now }, run);
   if (node.fatal === undefined) {
     await compareReads(node, { scheduler, history });

@@ -28,7 +28,8 @@ export function withRarities(random: Random, fired: Map<string, number>): Dispos
   for (const point of buggifyPoints) {
     const those = point === "memtable_frozen_early" ? memtableShares : shares;
     const share = those[random.below(those.length)];
-    if (random.below(onShare) === 0) shareOf.set(point, share);
+    // Few reads miss the cache, so a rare slow one would leave the asynchronous path almost untested.
+    if (random.below(onShare) === 0) shareOf.set(point, point === "read_slow" ? share / 3 : share);
   }
   simulation.takesRareWay = (point) => {
     const share = shareOf.get(point);
