@@ -27,6 +27,7 @@ import {
   type TestWrite,
   textAt,
 } from "./engine_fixture.ts";
+import { remove, scan } from "./mvcc/churn_fixture.ts";
 import { countRule } from "./mvcc/rule_fixture.ts";
 
 /** A replica of a test. */
@@ -203,6 +204,21 @@ Deno.test("Engine.repair() fetches the keys of the damaged block, and no others"
     leftCount: 0,
     fetchedBytes: 0,
   });
+  for (const { engine } of [taker, giver]) await engine.close();
+});
+
+Deno.test("Engine.repair() clears dead ranges, so that scans see the fetched values", async () => {
+  const { taker, giver, model } = await twins();
+  const keys = [...model.keys.keys()];
+  remove(taker.engine, keys);
+  // The replicas must differ for a stale range to be observable.
+  remove(giver.engine, keys.filter((key) => key !== "k050"));
+  deepEqual(scan(taker.engine).keys, []);
+  await taker.engine.flush();
+  await settled();
+  rotAndMeet(taker, "k050");
+  await taker.engine.repair(from([giver]));
+  deepEqual(scan(taker.engine).keys, ["k050"]);
   for (const { engine } of [taker, giver]) await engine.close();
 });
 
