@@ -131,7 +131,7 @@ export function planDown(
 
 /**
  * Returns the plan that merges a table below level 0 into deeper levels, or first splits it if it overlaps too
- * much: the next level may have grown since the table was written.
+ * much: the next level may have grown since the table was written, or the table was moved from level 0 unsplit.
  *
  * @param chosen The next level always takes part. Each further level does while its overlap is at most
  * `sizeRatioMax` times the inputs so far, and the merge stays small enough.
@@ -143,14 +143,12 @@ export function planDownInPieces(
 ): CompactionPlan {
   const { table, reason, sizeRatioMax = 0 } = chosen;
   const lower = [overlapping(state.levels[level + 1], table)];
-  const isWide =
-    totalSizeBytes(lower[0]) > overlapTableCountMax * state.options.tableSizeBytesTarget &&
+  const usableBytes = (state.freeSpaceBytes ?? Infinity) / 2;
+  const overlapBytesMax = overlapTableCountMax * state.options.tableSizeBytesTarget;
+  const isWide = totalSizeBytes(lower[0]) > Math.min(overlapBytesMax, usableBytes) &&
     splitKeysOf(state, level, table).length > 0;
   if (isWide) return planInPlace(state, level, chosen);
-  const mergeBytesMax = Math.min(
-    mergeSizeFactorMax * sliceSizeBytesMin(state),
-    (state.freeSpaceBytes ?? Infinity) / 2,
-  );
+  const mergeBytesMax = Math.min(mergeSizeFactorMax * sliceSizeBytesMin(state), usableBytes);
   for (const tables of state.levels.slice(level + 2)) {
     const taken = [table, ...lower.flat()];
     const takenBytes = totalSizeBytes(taken);

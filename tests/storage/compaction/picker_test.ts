@@ -206,6 +206,20 @@ Deno.test("planDownInPieces() first cuts up a table that overlaps too much", () 
   equal(planDownInPieces(huge, 1, { table: wide, reason: "vacuum" }).outputLevel, 2);
 });
 
+Deno.test("planDownInPieces() splits a table whose overlap does not fit in the free space", () => {
+  const sizeBytes = options.tableSizeBytesTarget;
+  const wide = table(1, "ka-kz");
+  const below = [..."bcdefghi"].map((key, at) => table(10 + at, `k${key}-k${key}`, { sizeBytes }));
+  const plan = (freeSpaceBytes: number) =>
+    planDownInPieces(state([[], [wide], below], { freeSpaceBytes }), 1, {
+      table: wide,
+      reason: "vacuum",
+    });
+  deepEqual(plan(16 * sizeBytes).inputs, [[wide], below]);
+  deepEqual(plan(4 * sizeBytes).inputs, [[wide]]);
+  deepEqual(plan(4 * sizeBytes).splitKeys, ["kd", "kf", "kh"]);
+});
+
 Deno.test("planInPlace() keeps the table's level and minds all that is deeper", () => {
   const one = table(1, "ka-kd");
   const from = state([[], [one], [table(8, "kd-ke")], [table(7, "ka-kb"), table(9, "kc-kz")]]);
