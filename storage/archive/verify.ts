@@ -60,6 +60,8 @@ export interface VerifyReport {
 type Damage = Pick<ArchiveProblem, "name" | "reason">;
 
 const readCountMax = 4;
+/** A table is fetched into memory as a whole: one is verified while the next one arrives. */
+const tableCountMax = 2;
 
 /**
  * Reads an archive back.
@@ -158,7 +160,7 @@ export async function verifyBackup(
     },
   );
   const options = { ...request, threadShare: jobThreadShare };
-  await inParallel(tables ?? [], readCountMax, async (table) => {
+  await inParallel(tables ?? [], tableCountMax, async (table) => {
     const check = () => checkTable(folder, table, options);
     const keyId = await unlessDamaged(folder + table.name, problems, check);
     if (keyId !== undefined) request.onKey?.(keyId);
