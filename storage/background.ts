@@ -16,6 +16,7 @@
 import type { Clock, Logger, Timer } from "./env/mod.ts";
 import { StorageError } from "./errors.ts";
 import type { Lifecycle } from "./lifecycle.ts";
+import type { PendingReads } from "./pending_reads.ts";
 
 const retryMsMin = 100;
 const retryMsMax = 5_000;
@@ -169,13 +170,19 @@ export function isBearable(error: StorageError): boolean {
  * Carries out the steps of a long job, and lets requests in between.
  *
  * @param onPause Called before each pause and at the end.
+ * @param reads Awaited after each step.
  */
 export async function runInSlices(
   steps: Iterable<unknown>,
-  { clock, onPause = () => {} }: { clock: Clock; onPause?: () => void },
+  { clock, onPause = () => {}, reads }: {
+    clock: Clock;
+    onPause?: () => void;
+    reads?: PendingReads;
+  },
 ): Promise<void> {
   let sliceStartMs = clock.monotonicMs();
   for (const _ of steps) {
+    if (reads?.isPending) await reads.wait();
     if (clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
     onPause();
     await clock.yield();
@@ -208,6 +215,14 @@ export class Slices {
     this.#threadShare = threadShare;
     this.#signal = signal;
     this.#startMs = clock.monotonicMs();
+  }
+
+  /** Waits for the disk, which does not count as work. */
+  async idle(wait: Promise<unknown> | undefined): Promise<void> {
+    if (wait === undefined) return;
+    const startMs = this.#clock.monotonicMs();
+    await wait;
+    this.#startMs += this.#clock.monotonicMs() - startMs;
   }
 
   /**

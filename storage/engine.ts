@@ -31,6 +31,7 @@ import {
   findInTables,
   openCursor,
   runsInside,
+  versionsInSteps,
   type VersionSpan,
 } from "./engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./engine_snapshot.ts";
@@ -59,6 +60,7 @@ import {
   SnapshotRegistry,
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
+import type { PendingReads } from "./pending_reads.ts";
 import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
 import {
   type Bounds,
@@ -309,6 +311,16 @@ export class Engine {
   versions(key: string, from: number): Iterable<FoundEntry> {
     this.#lifecycle.check();
     return this.#entriesOf(key, from);
+  }
+
+  /** As `versions`, for committed entries. Yields undefined instead of blocking on a slow disk. */
+  versionsInSteps(
+    key: string,
+    from: number,
+    reads: PendingReads,
+  ): Iterable<FoundEntry | undefined> {
+    this.#lifecycle.check();
+    return versionsInSteps(this.#tree, { key, from, reads });
   }
 
   /**

@@ -8,6 +8,7 @@
  */
 import type { Drop } from "./catalog.ts";
 import { type Cursor, type FoundEntry, versionMax } from "./cursor.ts";
+import { CursorMover } from "./lsm/cursor_mover.ts";
 import { MergeCursor } from "./lsm/merge_cursor.ts";
 import { findTable, SstableCursor } from "./lsm/sstable_cursor.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
@@ -15,6 +16,7 @@ import type { TableSet } from "./lsm/version_set.ts";
 import { hidesAll } from "./mvcc/drops.ts";
 import { LeapingCursor } from "./mvcc/leaping_cursor.ts";
 import type { TreeRange } from "./mvcc/retention.ts";
+import type { PendingReads } from "./pending_reads.ts";
 import type { ContentEntry } from "./range_content.ts";
 import type { Tree } from "./tree.ts";
 
@@ -94,6 +96,8 @@ export interface VersionSpan {
   readonly through: number;
   /** The first key that is wanted; the first of the tree by default. */
   readonly start?: string;
+  /** Makes the walk pause instead of blocking on a slow disk. */
+  readonly reads?: PendingReads;
 }
 
 const passedPerStep = 256;
@@ -101,7 +105,7 @@ const passedPerStep = 256;
 /** See `Engine.entries`. @throws {StorageError} As the cursor. */
 export function* entriesIn(
   cursor: Cursor,
-  { after, through, start = "" }: VersionSpan,
+  { after, through, start = "", reads }: VersionSpan,
 ): Generator<ContentEntry | undefined, void, undefined> {
   const current = (): ContentEntry => {
     const { key, version, kind, source, valueStart, valueEnd } = cursor;
@@ -110,18 +114,37 @@ export function* entriesIn(
   const isWanted = (key: string) =>
     cursor.isValid && cursor.key === key && cursor.version > after && cursor.version <= through;
   let passedCount = 0;
-  for (cursor.seek(start, versionMax); cursor.isValid;) {
+  using mover = new CursorMover(cursor, reads);
+  yield* mover.seek(start, versionMax);
+  while (cursor.isValid) {
     const { key } = cursor;
     const newest = isWanted(key) ? current() : undefined;
-    cursor.next();
+    yield* mover.next();
     if (newest === undefined) {
       if (++passedCount % passedPerStep === 0) yield undefined;
     } else if (!isWanted(key)) {
       yield newest;
     } else {
       // A key may have more versions than fit into memory.
-      for (cursor.seekBefore(key, after); isWanted(key); cursor.previous()) yield current();
-      cursor.seek(`${key}\0`, versionMax);
+      yield* mover.seekBefore(key, after);
+      for (; isWanted(key); yield* mover.previous()) yield current();
+      yield* mover.seek(`${key}\0`, versionMax);
     }
+  }
+}
+
+/** See `Engine.versionsInSteps`. */
+export function* versionsInSteps(
+  tree: Pick<Tree, "files" | "memtables">,
+  { key, from, reads }: { key: string; from: number; reads: PendingReads },
+): Generator<FoundEntry | undefined, void, undefined> {
+  const range = { start: key, end: `${key}\0` };
+  const { inner, release } = openCursor(tree, range);
+  try {
+    using mover = new CursorMover(inner, reads, range);
+    yield* mover.seek(key, Math.min(from, tree.memtables.newestVersion));
+    for (; inner.isValid && inner.key === key; yield* mover.next()) yield inner;
+  } finally {
+    release();
   }
 }

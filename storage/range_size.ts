@@ -14,6 +14,7 @@
 import { EntryKind, versionMax } from "./cursor.ts";
 import { type Block, BlockCursor } from "./lsm/block_reader.ts";
 import type { Memtable } from "./lsm/memtable.ts";
+import { mapReads } from "./lsm/read_ahead.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { VisibleCursor } from "./mvcc/visible_cursor.ts";
 
@@ -71,7 +72,7 @@ export function rangeSize(range: Bounds, parts: {
   }
   const { count, sizeBytes } = sumOfSizes([
     ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),
-    ...runs().map((tables) => sizeInRun(tables, range)),
+    ...mapReads(runs(), (tables) => sizeInRun(tables, range)),
   ]);
   return { count: Math.max(first.count, Math.round(count)), sizeBytes: Math.round(sizeBytes) };
 }
@@ -129,14 +130,16 @@ function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
     return sizeInBlock(table, endBlock + place - endPlace, isInner ? undefined : range);
   };
   if (blockCount <= 2 + probedBlockCount) {
-    return sumOfSizes(Array.from({ length: blockCount }, (_, place) => read(place)));
+    return sumOfSizes(mapReads([...Array(blockCount).keys()], read));
   }
-  const ends = [read(0), read(blockCount - 1)];
   const innerCount = blockCount - 2;
-  const probed = sumOfSizes(Array.from(
+  const probedPlaces = Array.from(
     { length: probedBlockCount },
-    (_, place) => read(1 + Math.floor(innerCount * (place + 0.5) / probedBlockCount)),
-  ));
+    (_, place) => 1 + Math.floor(innerCount * (place + 0.5) / probedBlockCount),
+  );
+  const sizes = mapReads([0, blockCount - 1, ...probedPlaces], read);
+  const ends = sizes.slice(0, 2);
+  const probed = sumOfSizes(sizes.slice(2));
   return sumOfSizes([...ends, {
     count: probed.count * innerCount / probedBlockCount,
     sizeBytes: storedBytes - ends[0].storedBytes - ends[1].storedBytes,

@@ -8,16 +8,23 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
+import { Lookups } from "../../sharding/shard/model/lookups.ts";
+import {
+  PeekingCommits,
+  type VersionedChange,
+} from "../../sharding/shard/model/peeking_commits.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import {
+  blockMiss,
   type CatalogChanges,
   changesWithin,
   joinedChanges,
+  PendingReads,
   type PieceWrite,
   Slices,
 } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
-import { changesOf } from "../../sharding/shard/model/change_record.ts";
+import { type Change, changesOf } from "../../sharding/shard/model/change_record.ts";
 import type { SnapshotHold } from "../../sharding/shard/api/database.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import { treeKeyOf } from "../../sharding/shard/model/key_codec.ts";
@@ -160,15 +167,26 @@ async function readHeld(
   let reached = after;
   let stepCount = 0;
   const slices = new Slices(clock, { threadShare: shippingThreadShare });
-  for (const commit of changesOf(store, { after, through })) {
+  const reads = new PendingReads();
+  using lookups = new Lookups();
+  const commits = new PeekingCommits(changesOf(store, { after, through }, reads));
+  const keyOf = ({ key, entry }: Change) => entry ?? treeKeyOf(key);
+  const prefetch = ({ change, version }: VersionedChange) => store.entry(keyOf(change), version);
+  for (const commit of commits) {
+    if (commit === undefined) await slices.idle(reads.wait());
     if (++stepCount % writesPerStep === 0 || commit === undefined) await slices.next();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
     if (sizeBytes >= share * sizeBytesMax || writes.length >= share * writeCountMax) {
       return { writes, through: reached };
     }
-    for (const { key: userKey, entry: key = treeKeyOf(userKey) } of changes) {
-      const entry = store.entry(key, version);
+    for (const [slot, change] of changes.entries()) {
+      const key = keyOf(change);
+      const read = () => store.entry(key, version);
+      let entry = lookups.attempt(read);
+      for (; entry === blockMiss; entry = lookups.attempt(read)) {
+        await slices.idle(lookups.load(commits.upcoming(slot), prefetch));
+      }
       if (entry?.version !== version) return undefined;
       const { kind, source, valueStart, valueEnd } = entry;
       // A view would keep the whole block in memory.

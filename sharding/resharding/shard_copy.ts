@@ -32,6 +32,7 @@ import {
   linkedKeyOf,
   linkSpace,
   lockSpace,
+  PendingReads,
   requestSpace,
   type RetentionRule,
   Slices,
@@ -247,7 +248,9 @@ class ShardCopy implements Disposable {
     const slices = new Slices(clock, { threadShare, signal });
     let count = 0;
     let sizeBytes = 0;
-    for (const entry of merged(sources.map(({ engine }) => engine.entries(span)))) {
+    const reads = new PendingReads();
+    for (const entry of merged(sources.map(({ engine }) => engine.entries({ ...span, reads })))) {
+      if (reads.isPending) await slices.idle(reads.wait());
       if (entry === undefined || ++count % entriesPerStep === 0) await slices.next();
       if (entry === undefined) continue;
       sizeBytes += sizeOf(entry);

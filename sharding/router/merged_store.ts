@@ -10,6 +10,8 @@
 import {
   linkedKeyOf,
   linkSpace,
+  mapReads,
+  type PendingReads,
   type RangeSize,
   requestSpace,
   sumOfSizes,
@@ -56,6 +58,15 @@ export class MergedStore implements ReadStore {
     return this.#storeOf(treeKey).versions(treeKey, from);
   }
 
+  versionsInSteps(
+    treeKey: string,
+    from: number,
+    reads: PendingReads,
+  ): Iterable<StoreEntry | undefined> {
+    const store = this.#storeOf(treeKey);
+    return store.versionsInSteps?.(treeKey, from, reads) ?? store.versions(treeKey, from);
+  }
+
   cursor(range: StoreRange): StoreCursor {
     const only = this.#onlyStoreOf(range);
     return only === undefined ? new MergedCursor(this.#stores, range) : only.cursor(range);
@@ -63,7 +74,7 @@ export class MergedStore implements ReadStore {
 
   sizeOf(range: TreeRange): RangeSize {
     return this.#onlyStoreOf(range)?.sizeOf(range) ??
-      sumOfSizes(this.#stores.map((store) => store.sizeOf(range)));
+      sumOfSizes(mapReads(this.#stores, (store) => store.sizeOf(range)));
   }
 
   #storeOf(treeKey: string): ReadStore {

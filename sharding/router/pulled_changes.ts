@@ -13,16 +13,18 @@
  * @module
  */
 import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
-import { dropsOf, Slices } from "../../storage/mod.ts";
+import { blockMiss, dropsOf, PendingReads, Slices } from "../../storage/mod.ts";
+import { Lookups } from "../shard/model/lookups.ts";
 import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { ChangeKind } from "../shard/model/change_record.ts";
 import type { KeyRange } from "../shard/api/database.ts";
 import { ExpiryWalk } from "../shard/model/expiry_index.ts";
 import { resharding, toShardError } from "../shard/model/failures.ts";
+import { PeekingCommits, type VersionedChange } from "../shard/model/peeking_commits.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
-import { ChangeEvents, isWithin, type SharedEvent } from "../shard/watch/event.ts";
+import { ChangeEvents, isWithin, prefetchEvent, type SharedEvent } from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";
 import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
 import type { CallContext } from "../shard/reads/dispatcher.ts";
@@ -343,7 +345,9 @@ async function readChanges(
 ): Promise<Changes> {
   const index = new WatchIndex<KeyRange>();
   for (const range of ranges) index.add(range, range);
-  using expiries = new ExpiryWalk(store, { after, version: through });
+  const reads = new PendingReads();
+  using lookups = new Lookups();
+  using expiries = new ExpiryWalk(store, { after, version: through }, reads);
   const drops = dropsOf(replica.horizons);
   const slices = new Slices(clock, {});
   const endMs = clock.monotonicMs() + pieceMsMax;
@@ -351,22 +355,33 @@ async function readChanges(
   const found: Watchers<KeyRange>[] = [];
   let [count, sizeBytes] = [0, 0];
   const step = async () => {
+    await reads.wait();
     await slices.next();
     if (isEnded()) throw resharding();
   };
-  for (const commit of commitsOf(store, { after, through, expiries, drops })) {
+  const isWatched = ({ change }: Pick<VersionedChange, "change">) => {
+    index.findFor(change, found);
+    return found.length > 0;
+  };
+  const commits = new PeekingCommits(commitsOf(store, { after, through, expiries, drops }, reads));
+  for (const commit of commits) {
     if (commit === undefined) await step();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
-    for (const change of changes) {
+    for (const [slot, change] of changes.entries()) {
       if (++count % stepCount === 0) await step();
-      index.findFor(change, found);
-      if (found.length === 0) continue;
+      if (!isWatched({ change })) continue;
       if (change.kind !== ChangeKind.drop && !has(change.key)) {
         const message = "Cannot watch: an older release has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
       }
-      const event = new ChangeEvents(change, { store, version, drops }).of(wishes);
+      const read = () => new ChangeEvents(change, { store, version, drops }).of(wishes);
+      let event = lookups.attempt(read);
+      for (; event === blockMiss; event = lookups.attempt(read)) {
+        const upcoming = commits.upcoming(slot).filter(isWatched);
+        await lookups.load(upcoming, (one) => prefetchEvent(one, { store, ...wishes }));
+        await step();
+      }
       if (event === undefined) continue;
       events.push(event);
       sizeBytes += event.sizeBytes;

@@ -22,12 +22,14 @@ import { runsInside } from "../engine_reads.ts";
 import { type Disk, DiskError } from "../env/mod.ts";
 import { asStorageError } from "../errors.ts";
 import { hasHistory, type Horizons, userSpace } from "../key_space.ts";
+import { CursorMover } from "../lsm/cursor_mover.ts";
 import { MergeCursor } from "../lsm/merge_cursor.ts";
 import { SstableCursor } from "../lsm/sstable_cursor.ts";
 import type { SstableReader } from "../lsm/sstable_reader.ts";
 import { Collector } from "../mvcc/collect.ts";
 import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
+import { PendingReads } from "../pending_reads.ts";
 import type { Tree } from "../tree.ts";
 import { folderLayouts, ownEntries } from "../own_files.ts";
 
@@ -113,13 +115,15 @@ export async function vacuumReport(
       })),
     ];
     const tally = new Tally(memtables.applied, tree.options.table.expiryFlag);
+    const reads = new PendingReads();
     const walk = function* () {
       const cursor = new MergeCursor(sources.map((source) => source.cursor));
-      cursor.seek(start, versionMax);
+      using mover = new CursorMover(cursor, reads, { end });
+      yield* mover.seek(start, versionMax);
       for (let count = 1; cursor.isValid && (end === undefined || cursor.key < end); count++) {
         // A memtable that is walked may get entries that came after the report began.
         if (cursor.version <= lastVersion) tally.add(cursor, sources[cursor.rank].figures);
-        cursor.next();
+        yield* mover.next();
         if (count % entriesPerStep > 0) continue;
         yield;
         lifecycle.check();
@@ -130,7 +134,7 @@ export async function vacuumReport(
       const { doneBytes } = tally;
       onProgress?.({ doneBytes, totalBytes: Math.max(doneBytes, payloadBytes) });
     };
-    await runInSlices(walk(), { clock, onPause });
+    await runInSlices(walk(), { clock, onPause, reads });
     const stored = new Figures(levels);
     const sizeBytes = Math.round(
       levels.reduce((total, figures, level) => total + fileBytes(tables[level], figures), 0),

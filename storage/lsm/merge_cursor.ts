@@ -18,6 +18,7 @@
  */
 import type { Cursor } from "../cursor.ts";
 import { EntryKind } from "../cursor.ts";
+import { mapReads } from "./read_ahead.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -49,22 +50,22 @@ export class MergeCursor implements Cursor {
   }
 
   seek(key: string, version: number): void {
-    for (const { cursor } of this.#sources) cursor.seek(key, version);
+    mapReads(this.#sources, ({ cursor }) => cursor.seek(key, version));
     this.#rebuild(false);
   }
 
   seekBefore(key: string, version: number): void {
-    for (const { cursor } of this.#sources) cursor.seekBefore(key, version);
+    mapReads(this.#sources, ({ cursor }) => cursor.seekBefore(key, version));
     this.#rebuild(true);
   }
 
   seekToFirst(): void {
-    for (const { cursor } of this.#sources) cursor.seekToFirst();
+    mapReads(this.#sources, ({ cursor }) => cursor.seekToFirst());
     this.#rebuild(false);
   }
 
   seekToLast(): void {
-    for (const { cursor } of this.#sources) cursor.seekToLast();
+    mapReads(this.#sources, ({ cursor }) => cursor.seekToLast());
     this.#rebuild(true);
   }
 

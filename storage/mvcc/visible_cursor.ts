@@ -11,11 +11,17 @@
  * Pauses depend on compaction and on the cache of dead ranges, so they differ between replicas and
  * must not affect the result of a command.
  *
+ * With `reads`, the cursor also pauses for a block on a slow disk. That leaves the inner cursor in an
+ * undefined state, so `resume` seeks it to the first key that is not decided yet.
+ *
  * @module
  */
 import type { Drop } from "../catalog.ts";
 import type { Cursor } from "../cursor.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
+import { blockMiss } from "../lsm/block_pins.ts";
+import { ReadAhead } from "../lsm/read_ahead.ts";
+import type { PendingReads } from "../pending_reads.ts";
 import { DeadRangeSkipper, type WrittenKeys } from "./dead_range_skipper.ts";
 import type { DeadRange, DeadRanges } from "./dead_ranges.ts";
 import { hiddenThrough } from "./drops.ts";
@@ -38,6 +44,8 @@ export interface VisibleRange extends TreeRange {
   readonly reverse?: boolean;
   /** The number of keys without a value before a pause; unlimited by default. */
   readonly pauseAfterCount?: number;
+  /** Makes the cursor pause instead of blocking on a slow disk, and receives the read that it waits for. */
+  readonly reads?: PendingReads;
 }
 
 /** Options of a {@linkcode VisibleCursor}. */
@@ -78,7 +86,15 @@ export class VisibleCursor {
   readonly #isReverse: boolean;
   readonly #pauseAfterCount: number;
   readonly #skipper: DeadRangeSkipper | undefined;
+  readonly #reads: PendingReads | undefined;
+  readonly #readAhead: ReadAhead | undefined;
   #release: (() => void) | undefined;
+  /** The scan has decided all keys before this one in its direction. Undefined at an open end. */
+  #reachedKey: string | undefined;
+  #isReachedKeyDecided: boolean;
+  /** The reached key at the last miss. */
+  #missedKey: string | undefined;
+  #needsSeek = true;
 
   /** @param inner All entries. Used by this cursor only. */
   constructor(inner: Cursor, options: VisibleOptions) {
@@ -100,29 +116,29 @@ export class VisibleCursor {
       isReverse: this.#isReverse,
       writtenKeys: options.skipping.writtenKeys,
     });
-    if (!this.#isReverse) {
-      inner.seek(options.start, versionMax);
-      this.#showForward();
-    } else {
-      if (options.end === undefined) inner.seekToLast();
-      else inner.seekBefore(options.end, versionMax);
-      this.#showReverse();
-    }
+    this.#reads = options.reads;
+    this.#readAhead = options.reads && new ReadAhead(options);
+    this.#reachedKey = this.#isReverse ? options.end : options.start;
+    this.#isReachedKeyDecided = this.#isReverse;
+    this.resume();
   }
 
   /** Moves to the next value. Only if `isValid`. */
   next(): void {
-    if (this.#isReverse) return this.#showReverse();
-    this.#inner.next();
-    this.#skipKey(this.key);
-    this.#showForward();
+    const readAhead = this.#readAhead;
+    if (readAhead === undefined) return VisibleCursor.#move(this);
+    if (readAhead.attempt(VisibleCursor.#move, this) !== blockMiss) return;
+    const hasAdvanced = this.#reachedKey !== this.#missedKey;
+    this.#missedKey = this.#reachedKey;
+    this.#reads?.add(readAhead.load(hasAdvanced ? this.#reachedKey : undefined));
+    this.#needsSeek = true;
+    this.#pause();
   }
 
   /** Continues after a pause. Only if `isPaused`. */
   resume(): void {
     this.isPaused = false;
-    if (this.#isReverse) this.#showReverse();
-    else this.#showForward();
+    this.next();
   }
 
   /** Closes the cursor and releases its files. Harmless when repeated. */
@@ -131,7 +147,31 @@ export class VisibleCursor {
     this.isPaused = false;
     const release = this.#release;
     this.#release = undefined;
+    this.#readAhead?.release();
     release?.();
+  }
+
+  /** Static, so that a step allocates no closure. */
+  static #move(cursor: VisibleCursor): void {
+    if (cursor.#needsSeek) cursor.#seekUndecided();
+    if (cursor.#isReverse) return cursor.#showReverse();
+    if (cursor.isValid) cursor.#skipKey(cursor.key);
+    cursor.#showForward();
+  }
+
+  #seekUndecided(): void {
+    const key = this.#reachedKey;
+    const isDecided = this.#isReachedKeyDecided;
+    if (key === undefined) this.#inner.seekToLast();
+    else if (this.#isReverse) this.#inner.seekBefore(isDecided ? key : `${key}\0`, versionMax);
+    else this.#inner.seek(isDecided ? `${key}\0` : key, versionMax);
+    this.#needsSeek = false;
+  }
+
+  /** Must precede every move of the inner cursor from a new key. */
+  #reach(key: string, isDecided: boolean): void {
+    this.#reachedKey = key;
+    this.#isReachedKeyDecided = isDecided;
   }
 
   /** Moves forward to the next visible value. The inner cursor is on the newest entry of a key. */
@@ -144,6 +184,7 @@ export class VisibleCursor {
     while (inner.isValid && (end === undefined || inner.key < end)) {
       if (passedCount >= this.#pauseAfterCount) return this.#pause();
       if (inner.version > readVersion) {
+        this.#reach(inner.key, false);
         this.#skipper?.endRun(inner.key);
         passedCount++;
         if (++newerCount % skippedCountMax === 0) inner.seek(inner.key, readVersion);
@@ -157,10 +198,8 @@ export class VisibleCursor {
       }
       passedCount++;
       const dead = this.#skipper?.pass(key);
-      if (dead === undefined) {
-        inner.next();
-        this.#skipKey(key);
-      } else if (this.#skipRange(dead)) passedCount += keysPerSkip;
+      if (dead === undefined) this.#skipKey(key);
+      else if (this.#skipRange(dead)) passedCount += keysPerSkip;
       else break;
     }
     this.#skipper?.endRun();
@@ -171,17 +210,21 @@ export class VisibleCursor {
   #skipRange({ start, end }: DeadRange): boolean {
     if (this.#isReverse) {
       if (start <= this.#start) return false;
+      this.#reach(start, true);
       this.#inner.seekBefore(start, versionMax);
     } else {
       if (this.#end !== undefined && end >= this.#end) return false;
+      this.#reach(end, false);
       this.#inner.seek(end, versionMax);
     }
     return true;
   }
 
-  /** Skips the other entries of a key. */
+  /** Moves beyond the current key. */
   #skipKey(key: string): void {
     const inner = this.#inner;
+    this.#reach(key, true);
+    inner.next();
     for (let count = 0; inner.isValid && inner.key === key; count++) {
       if (count === skippedCountMax) return inner.seek(`${key}\0`, versionMax);
       inner.next();
@@ -196,6 +239,7 @@ export class VisibleCursor {
       if (passedCount >= this.#pauseAfterCount) return this.#pause();
       passedCount++;
       const key = inner.key;
+      this.#reach(key, false);
       const isVisible = this.#showNewestBackward(key);
       for (let count = 0; inner.isValid && inner.key === key; count++) {
         if (count === skippedCountMax) inner.seekBefore(key, versionMax);

@@ -7,6 +7,7 @@
  */
 import { linkSpaces } from "../../../storage/mod.ts";
 import { type KeyRange, prefixRange } from "../model/key_codec.ts";
+import type { CursorEntry } from "../model/lookups.ts";
 import { type WalkOptions, walkRange } from "../model/range_walk.ts";
 import {
   decodeValue,
@@ -16,7 +17,7 @@ import {
   writerNames,
 } from "../model/value.ts";
 import { countEnvelope } from "./count.ts";
-import { readRecord, type RecordReading } from "./record.ts";
+import { prefetchRecord, readRecord, type RecordReading } from "./record.ts";
 import type { LinkSettings } from "./settings.ts";
 import { byRank, restOf, type View, viewOf } from "./view.ts";
 import { nameText, type Write } from "./write.ts";
@@ -79,7 +80,8 @@ export async function readConflicts(
   const conflicts: Conflict[] = [];
   let sizeBytes = 0;
   let hasMore = false;
-  await walkRange({ ...reading, range: markers }, (cursor) => {
+  const prefetch = ({ key }: CursorEntry) => prefetchRecord(key.slice(marker.length), reading);
+  await walkRange({ ...reading, range: markers, prefetch }, (cursor) => {
     for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading)) {
       if (after !== undefined && byName(conflict, after) <= 0) continue;
       const { key, shown, lost } = conflict;

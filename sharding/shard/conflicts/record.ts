@@ -102,6 +102,15 @@ export function readRecord(key: string, reading: RecordReading): StoredRecord {
   );
 }
 
+/** Reads the blocks that `readRecord` usually needs. */
+export function prefetchRecord(
+  key: string,
+  { store, version }: Pick<RecordReading, "store" | "version">,
+): void {
+  store.get(treeKeyOf(key), version);
+  store.get(linkSpaces.record + key, version);
+}
+
 /** Returns the record of a key whose value and bytes were read already. */
 export function recordOf(
   key: string,

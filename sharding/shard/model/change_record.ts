@@ -27,7 +27,13 @@ import {
   MalformedBytesError,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
-import { changeSpace, linkedKeyOf, linkSpace, versionMax } from "../../../storage/mod.ts";
+import {
+  changeSpace,
+  linkedKeyOf,
+  linkSpace,
+  type PendingReads,
+  versionMax,
+} from "../../../storage/mod.ts";
 import { versionCharacters } from "./key_codec.ts";
 import type { ReadStore } from "./replica_store.ts";
 
@@ -168,6 +174,7 @@ export class ChangeRecordBuilder {
 export function* changesOf(
   store: Pick<ReadStore, "cursor">,
   { after, through }: ChangeSpan,
+  reads?: PendingReads,
 ): Generator<SweptCommit | undefined, void, undefined> {
   const records = store.cursor({
     start: changeTreeKey(after + 1),
@@ -175,14 +182,15 @@ export function* changesOf(
     // The last commit that counts may stand in a record that ends later.
     version: versionMax,
     pauseAfterCount: passedPerPause,
+    reads,
   });
   try {
     /** The last commit that was read. Each shard of a transaction has a record with its part. */
     let last: SweptCommit | undefined;
     while (records.isValid || records.isPaused) {
       if (records.isPaused) {
-        records.resume();
         yield undefined;
+        records.resume();
         continue;
       }
       const record = records.source.subarray(records.valueStart, records.valueEnd);

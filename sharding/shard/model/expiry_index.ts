@@ -24,12 +24,13 @@
  *
  * @module
  */
-import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import { MalformedBytesError, type Steps } from "../../../storage/env/mod.ts";
 import {
   type Drop,
   EntryKind,
   expirySpace,
   hiddenThrough,
+  type PendingReads,
   userTreeKey,
 } from "../../../storage/mod.ts";
 import { type Change, ChangeKind } from "./change_record.ts";
@@ -84,14 +85,16 @@ export class ExpiryWalk implements Disposable {
   /**
    * @param options.after The first version that is left out.
    * @param options.version The version at which the index is read.
+   * @param reads Makes the walk non-blocking. Call `ready` first, and `takeInSteps` instead of `take`.
    * @throws {StorageError} So do all steps.
    */
   constructor(
     store: Pick<ReadStore, "cursor">,
     { after, version }: { readonly after: number; readonly version: number },
+    reads?: PendingReads,
   ) {
     const start = expiryTreeKey(after + 1, "");
-    this.#cursor = store.cursor({ start, end: expirySpaceEnd, version });
+    this.#cursor = store.cursor({ start, end: expirySpaceEnd, version, reads });
     this.#look();
   }
 
@@ -103,6 +106,26 @@ export class ExpiryWalk implements Disposable {
       changes.push({ key: this.#key, kind: ChangeKind.expire });
       this.#cursor.next();
       this.#look();
+    }
+    return changes;
+  }
+
+  /** Pauses until `due` is known. */
+  *ready(): Steps {
+    while (this.#cursor.isPaused) {
+      yield;
+      this.#cursor.resume();
+      this.#look();
+    }
+  }
+
+  /** As `take`, with pauses for the disk. */
+  *takeInSteps(): Steps<Change[]> {
+    const { due } = this;
+    let changes: Change[] = [];
+    while (this.due === due) {
+      changes = changes.concat(this.take());
+      yield* this.ready();
     }
     return changes;
   }

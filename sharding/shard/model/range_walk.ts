@@ -2,13 +2,15 @@
  * Walks a range of a tree and lets other work run in between.
  *
  * A short walk runs without a pause. A longer one takes a hold, yields every few milliseconds and then
- * checks its deadline, also while it passes deleted keys.
+ * checks its deadline, also while it passes deleted keys. It waits for a slow disk in the same way.
  *
  * @module
  */
 import { buggify, type Clock, runSteps, type Steps } from "../../../storage/env/mod.ts";
+import { blockMiss, PendingReads } from "../../../storage/mod.ts";
 import type { TreeRange } from "./key_codec.ts";
 import { checkDeadline } from "./failures.ts";
+import { type CursorEntry, Lookups, PeekingCursor } from "./lookups.ts";
 import type { ReadStore, StoreCursor } from "./replica_store.ts";
 
 const sliceMsMax = 2;
@@ -29,6 +31,11 @@ export interface WalkOptions {
   isLookDue?(): boolean;
   /** Called after each pause. An error that it throws ends the walk. */
   onPause?(): void;
+  /**
+   * Reads the keys that the visitor looks up for an entry. With it, those lookups do not block either: a visit may be
+   * aborted at any read and repeated, so it must have no effect before its last one.
+   */
+  prefetch?(entry: CursorEntry): void;
   /** Takes a hold at `version`. Called at most once, before the first yield. */
   hold(): { readonly isEnded: boolean; release(): void };
 }
@@ -43,27 +50,47 @@ export async function walkRange(
   options: WalkOptions,
   visit: (cursor: StoreCursor) => boolean | Steps,
 ): Promise<void> {
-  const { store, clock, range, version, reverse, deadlineMs, isLookDue } = options;
+  const { store, clock, range, version, reverse, deadlineMs, isLookDue, prefetch } = options;
   checkDeadline(clock.monotonicMs(), deadlineMs);
   if (range.start >= range.end) return;
   const { start, end } = range;
-  const cursor = store.cursor({ start, end, version, reverse, pauseAfterCount: passedPerLook });
+  const reads = new PendingReads();
+  let cursor = store.cursor({
+    start,
+    end,
+    version,
+    reverse,
+    pauseAfterCount: passedPerLook,
+    reads,
+  });
+  const lookups = prefetch && new Lookups();
+  const visitCurrent = () => visit(cursor);
   let held: { release(): void } | undefined;
   try {
     let sliceStartMs = clock.monotonicMs();
     let stepCount = 0;
     const pause = async () => {
       held ??= options.hold();
-      await clock.yield();
+      // A background walk throttles itself in `yield`.
+      await (reads.isPending ? Promise.all([reads.wait(), clock.yield()]) : clock.yield());
       sliceStartMs = clock.monotonicMs();
       checkDeadline(sliceStartMs, deadlineMs);
       options.onPause?.();
     };
     while (cursor.isValid || cursor.isPaused) {
       if (cursor.isPaused) {
+        if (reads.isPending) await pause();
         cursor.resume();
       } else {
-        const visited = visit(cursor);
+        const visited = lookups === undefined ? visit(cursor) : lookups.attempt(visitCurrent);
+        if (visited === blockMiss) {
+          held ??= options.hold();
+          const peeking = cursor instanceof PeekingCursor ? cursor : new PeekingCursor(cursor);
+          cursor = peeking;
+          await lookups?.load(peeking.upcoming(), (entry) => prefetch?.(entry));
+          await pause();
+          continue;
+        }
         if (visited === false) break;
         if (visited !== true) {
           held ??= options.hold();
@@ -79,6 +106,7 @@ export async function walkRange(
       await pause();
     }
   } finally {
+    lookups?.[Symbol.dispose]();
     cursor.close();
     held?.release();
   }

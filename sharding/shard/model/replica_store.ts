@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { Drop, EntryKind, RangeSize } from "../../../storage/mod.ts";
+import type { Drop, EntryKind, PendingReads, RangeSize } from "../../../storage/mod.ts";
 
 /** A live value of a tree key. */
 export interface StoreValue {
@@ -36,6 +36,8 @@ export interface StoreRange {
   readonly reverse?: boolean;
   /** Number of keys without a value after which the cursor pauses; never by default. */
   readonly pauseAfterCount?: number;
+  /** Makes the cursor pause instead of blocking on a slow disk, and receives the read that it waits for. */
+  readonly reads?: PendingReads;
 }
 
 /** Cursor over the live values of a range. */
@@ -70,6 +72,12 @@ export interface ReadStore {
    * be missing. An entry is valid until the next step.
    */
   versions(key: string, from: number): Iterable<StoreEntry>;
+  /** As `versions`, but yields undefined instead of blocking on a slow disk. A store in memory needs none. */
+  versionsInSteps?(
+    key: string,
+    from: number,
+    reads: PendingReads,
+  ): Iterable<StoreEntry | undefined>;
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
   /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */

@@ -9,18 +9,16 @@
  */
 import { oddValues, partsOf } from "../indexes/entries.ts";
 import type { TreeRange } from "../model/key_codec.ts";
+import type { CursorEntry } from "../model/lookups.ts";
 import type { ReadStore, StoreCursor, StoreRange } from "../model/replica_store.ts";
 import { overlap } from "./key_spans.ts";
 import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./path.ts";
 
 /** An entry of a tree. */
-export type WalkedEntry = Pick<
-  StoreCursor,
-  "key" | "version" | "source" | "valueStart" | "valueEnd"
->;
+export type WalkedEntry = CursorEntry;
 
 /** A walk over a path. */
-export interface PathWalk extends Pick<StoreRange, "version" | "pauseAfterCount"> {
+export interface PathWalk extends Pick<StoreRange, "version" | "pauseAfterCount" | "reads"> {
   readonly store: Pick<ReadStore, "cursor">;
   readonly path: Path;
   /** The entries of odd keys that are left; undefined for none. */
@@ -141,8 +139,8 @@ export class PathCursor implements StoreCursor {
 
   *#plain({ start, end }: TreeRange, reverse: boolean): Entries {
     if (start >= end) return;
-    const { store, version, pauseAfterCount } = this.#walk;
-    const cursor = store.cursor({ start, end, version, reverse, pauseAfterCount });
+    const { store, version, pauseAfterCount, reads } = this.#walk;
+    const cursor = store.cursor({ start, end, version, reverse, pauseAfterCount, reads });
     try {
       while (cursor.isValid || cursor.isPaused) {
         yield cursor.isValid ? cursor : undefined;

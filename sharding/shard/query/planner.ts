@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
+import { type Catalog, endOfPrefix, mapReads, sumOfSizes } from "../../../storage/mod.ts";
 import { isWholeAt } from "../model/declarations.ts";
 import {
   type KeyRange,
@@ -284,7 +284,7 @@ class Costing {
     let count = this.#counts.get(name);
     if (count !== undefined) return count;
     const some = evenly(spans, Math.ceil(countedSpanCountMax / this.#paths.length));
-    count = some.reduce((sum, span) => sum + this.#source.store.sizeOf(span).count, 0);
+    count = sumOfSizes(mapReads(some, (span) => this.#source.store.sizeOf(span))).count;
     count *= spans.length / Math.max(1, some.length);
     this.#counts.set(name, count);
     return count;

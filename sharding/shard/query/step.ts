@@ -10,7 +10,12 @@
  * @module
  */
 import { finishSteps, latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, emptyCatalog, indexedKeyOf } from "../../../storage/mod.ts";
+import {
+  type DeclaredIndex,
+  emptyCatalog,
+  indexedKeyOf,
+  readWithoutBlocking,
+} from "../../../storage/mod.ts";
 import { isWholeAt } from "../model/declarations.ts";
 import {
   decodeFieldValue,
@@ -137,15 +142,20 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   // An older node has no wishes, and would take the entry of an index for a key.
   if (course === undefined && step.wishes !== undefined) {
     const request = { ...asked, ...step.wishes, at, after, wantedCount: limit && share };
-    const data = {
-      store,
-      catalog: catalogNow(),
-      samplesOf: (keys: KeyRange) => replica.samplesOf(keys),
-    };
-    if (needsLegacyIndex(request, data)) {
+    let planned = readWithoutBlocking(() => {
+      const data = {
+        store,
+        catalog: catalogNow(),
+        samplesOf: (keys: KeyRange) => replica.samplesOf(keys),
+      };
+      return needsLegacyIndex(request, data) ? undefined : planOf(request, data);
+    });
+    // The query pins its version, and the walk checks that it is still readable.
+    if (planned instanceof Promise) planned = await planned;
+    if (planned === undefined) {
       return { ...new Examiner(step, scanPath(asked), store).result(), needsLegacyIndex: true };
     }
-    ({ path, ...plan } = planOf(request, data));
+    ({ path, ...plan } = planned);
     if (path.index !== undefined) replica.noteIndexUse(path.index.version);
   } else {
     path = course?.index === undefined ? scanPath(asked) : indexPath(course.index, asked);
@@ -159,18 +169,20 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
     await walkRange({ ...walk, store, range: spans[0], reverse: isReverse }, visit);
     return { ...examiner.result(), plan };
   }
-  const cursor = ({ pauseAfterCount }: StoreRange) =>
+  const cursor = ({ pauseAfterCount, reads }: StoreRange) =>
     new PathCursor({
       store,
       path,
       version: at,
       pauseAfterCount,
+      reads,
       ...startOf(path, asked.keySpans, step),
     });
   // No cursor of an index checks that the version is still kept, and none is open for the whole walk.
   const held = hold();
   try {
-    await walkRange({ ...walk, store: { cursor } }, visit);
+    const prefetch = index && ((entry: WalkedEntry) => examiner.prefetch(entry));
+    await walkRange({ ...walk, store: { cursor }, prefetch }, visit);
     // An operator has ended the hold. A new one fails if entries may be gone by now.
     if (held.isEnded) hold().release();
   } finally {
@@ -296,16 +308,24 @@ class Examiner {
       return false;
     }
     const path = this.#path;
-    this.#lastKey = entry.key;
-    this.#sizeBytes += entry.key.length + entry.valueEnd - entry.valueStart;
     let match: boolean | Steps<boolean>;
     if (path.index === undefined) {
       const key = userKeyOf(entry.key);
       match = this.#filter.takesKey(key) && this.#examine(key, entry);
     } else match = this.#follow(entry, path.index);
+    this.#lastKey = entry.key;
+    this.#sizeBytes += entry.key.length + entry.valueEnd - entry.valueStart;
     return typeof match === "boolean"
       ? this.#endVisit(entry, match)
       : this.#endVisitAfter(entry, match);
+  }
+
+  /** Reads the value that a visit of an index entry may need. */
+  prefetch(entry: WalkedEntry): void {
+    const key = indexedKeyOf(entry.key);
+    const treeKey = treeKeyOf(key);
+    const isInRange = this.#keys.start <= treeKey && treeKey < this.#keys.end;
+    if (isInRange && this.#filter.takesKey(key)) this.#store.get(treeKey, this.#step.at);
   }
 
   *#endVisitAfter(entry: WalkedEntry, match: Steps<boolean>): Steps {

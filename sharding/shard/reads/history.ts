@@ -18,6 +18,7 @@ import {
   hiddenThrough,
   horizonOf,
   type Horizons,
+  PendingReads,
   ruleOf,
 } from "../../../storage/mod.ts";
 import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "../api/database.ts";
@@ -61,10 +62,13 @@ export async function readHistory(
   const walk = new HistoryWalk(treeKey, options, horizons);
   let sliceStartMs = clock.monotonicMs();
   let count = 0;
-  for (const entry of withEnds(treeKey, source)) {
-    if (!walk.takes(entry)) break;
-    if (++count % stepsPerLook !== 0 || clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
-    await clock.yield();
+  const reads = new PendingReads();
+  for (const entry of withEnds(treeKey, source, reads)) {
+    if (entry !== undefined) {
+      if (!walk.takes(entry)) break;
+      if (++count % stepsPerLook !== 0 || clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
+    }
+    await (reads.wait() ?? clock.yield());
     sliceStartMs = clock.monotonicMs();
     checkDeadline(sliceStartMs, options.deadlineMs);
   }
@@ -80,12 +84,19 @@ export async function readHistory(
 function* withEnds(
   treeKey: string,
   { store, horizons, version }: HistorySource,
-): Generator<StoreEntry, void, undefined> {
+  reads: PendingReads,
+): Generator<StoreEntry | undefined, void, undefined> {
   const drops = dropsOver(dropsOf(horizons), treeKey);
   const goneVersion = hiddenThrough(dropsOf(horizons), treeKey, horizonOf(horizons, treeKey));
   // The next newer version. An expiry at that very version was no event.
   let newerVersion = version + 1;
-  for (const entry of store.versions(treeKey, version)) {
+  const entries = store.versionsInSteps?.(treeKey, version, reads) ??
+    store.versions(treeKey, version);
+  for (const entry of entries) {
+    if (entry === undefined) {
+      yield entry;
+      continue;
+    }
     if (entry.version <= goneVersion) return;
     if (entry.kind === EntryKind.value) {
       const due = valueExpiry(entry.source, entry.valueStart, entry.valueEnd);

@@ -10,7 +10,7 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { type Engine, indexPrefix, type Slices } from "../../../storage/mod.ts";
+import { type Engine, indexPrefix, PendingReads, type Slices } from "../../../storage/mod.ts";
 import { numberEnd } from "../indexes/entries.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 
@@ -69,14 +69,16 @@ export async function valuesIn(
   { store, version, slices }: { store: ReadStore; version: number; slices: Slices },
 ): Promise<string[]> {
   const values: string[] = [];
+  const reads = new PendingReads();
   for (const [first, end] of stretches) {
     for (let start: string | undefined = first; start !== undefined;) {
-      const cursor = store.cursor({ start, end, version, pauseAfterCount: 1_024 });
+      const cursor = store.cursor({ start, end, version, pauseAfterCount: 1_024, reads });
       start = undefined;
       try {
         let value: string | undefined;
         for (let passedCount = 0; start === undefined && (cursor.isValid || cursor.isPaused);) {
           if (cursor.isPaused) {
+            await slices.idle(reads.wait());
             await slices.next();
             cursor.resume();
           } else if (value === undefined || !cursor.key.startsWith(value)) {

@@ -9,7 +9,7 @@
  * commit, the remaining watches have caught up and become live in the same step, so they neither miss
  * the next commit nor see it twice.
  *
- * A sweep lets other work run every two milliseconds.
+ * A sweep lets other work run every two milliseconds, and while it waits for the disk.
  *
  * Invariants:
  *
@@ -19,9 +19,18 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { type Drop, dropsOf, type Horizons, linkSpaces, userSpace } from "../../../storage/mod.ts";
+import {
+  blockMiss,
+  type Drop,
+  dropsOf,
+  type Horizons,
+  linkSpaces,
+  PendingReads,
+  userSpace,
+} from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import {
+  type Change,
   ChangeKind,
   changesOf,
   type ChangeSpan,
@@ -31,8 +40,10 @@ import type { KeyRange } from "../api/database.ts";
 import { ExpiryWalk } from "../model/expiry_index.ts";
 import { toShardError } from "../model/failures.ts";
 import { userKeyOf } from "../model/key_codec.ts";
+import { Lookups } from "../model/lookups.ts";
+import { PeekingCommits, type VersionedChange } from "../model/peeking_commits.ts";
 import type { ReadStore } from "../model/replica_store.ts";
-import { ChangeEvents, type SharedEvent } from "./event.ts";
+import { ChangeEvents, prefetchEvent, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import type { WatchOptions } from "./queue.ts";
 
@@ -155,13 +166,23 @@ export class CatchUp {
     const { store, replica: { horizons } } = this.#config;
     // Older programs wrote change records for expiries. The horizon of their tree tells up to where.
     const after = Math.max(this.#position, horizons.expiryVersion);
-    using expiries = new ExpiryWalk(store, { after, version: newest });
+    const reads = new PendingReads();
+    using lookups = new Lookups();
+    using expiries = new ExpiryWalk(store, { after, version: newest }, reads);
     this.#drops = dropsOf(horizons);
     const span = { after: this.#position, through: newest };
-    for (const commit of commitsOf(store, { ...span, expiries, drops: this.#drops })) {
-      if (commit !== undefined && commit.version > this.#position) {
-        if (commit.changes.length <= changesPerLook) this.#takeChanges(commit, 0);
-        else await this.#takeLongCommit(commit);
+    const commits = new PeekingCommits(
+      commitsOf(store, { ...span, expiries, drops: this.#drops }, reads),
+    );
+    for (const commit of commits) {
+      if (commit === undefined) await reads.wait();
+      else if (commit.version > this.#position) {
+        for (let slot = 0; slot < commit.changes.length; slot++) {
+          if (slot > 0 && slot % changesPerLook === 0 && this.#isSliceOver()) await this.#giveWay();
+          while (!this.#takeChange(commit.changes[slot], commit.version, lookups)) {
+            await this.#prefetch(commits.upcoming(slot), lookups);
+          }
+        }
         this.#finishCommit(commit.version);
       }
       if (this.#isSliceOver()) {
@@ -173,36 +194,58 @@ export class CatchUp {
     return true;
   }
 
-  async #takeLongCommit(commit: SweptCommit): Promise<void> {
-    for (let start = 0; start < commit.changes.length; start += changesPerLook) {
-      if (start > 0 && this.#isSliceOver()) await this.#giveWay();
-      this.#takeChanges(commit, start);
-    }
+  /** Gives the event of a change to all its watches, or returns false if it has to wait for the disk. */
+  #takeChange(change: Change, version: number, lookups: Lookups): boolean {
+    const members = this.#membersOf(change, version);
+    if (members.length === 0) return true;
+    const { store } = this.#config;
+    const events = new ChangeEvents(change, { store, version, drops: this.#drops });
+    const failures: [Member, unknown][] = [];
+    const found = lookups.attempt(() =>
+      members.map((member) => {
+        try {
+          return events.of(member.request);
+        } catch (error) {
+          if (error === blockMiss || !(toShardError(error) instanceof ShardError)) throw error;
+          failures.push([member, error]);
+          return undefined;
+        }
+      })
+    );
+    if (found === blockMiss) return false;
+    members.forEach((member, slot) => {
+      const event = found[slot];
+      if (event === undefined) return;
+      member.events.push(event);
+      member.sizeBytes += event.sizeBytes;
+      this.#touched.add(member);
+    });
+    for (const [member, error] of failures) this.#fail(member, error);
+    return true;
   }
 
-  #takeChanges({ version, changes }: SweptCommit, start: number): void {
-    const { store } = this.#config;
-    const end = Math.min(start + changesPerLook, changes.length);
-    for (let slot = start; slot < end; slot++) {
-      const change = changes[slot];
-      this.#index.findFor(change, this.#found);
-      if (this.#found.length === 0) continue;
-      const events = new ChangeEvents(change, { store, version, drops: this.#drops });
-      for (const member of this.#found.flatMap((watchers) => [...watchers])) {
+  #membersOf(change: Change, version: number): Member[] {
+    this.#index.findFor(change, this.#found);
+    const members: Member[] = [];
+    for (const watchers of this.#found) {
+      for (const member of watchers) {
         // The watch may have ended since the last turn, and its versions may be gone.
         if (version <= member.request.after || !member.request.isWanted()) continue;
-        try {
-          const event = events.of(member.request);
-          if (event === undefined) continue;
-          member.events.push(event);
-          member.sizeBytes += event.sizeBytes;
-          this.#touched.add(member);
-        } catch (error) {
-          if (!(toShardError(error) instanceof ShardError)) throw error;
-          this.#fail(member, error);
-        }
+        members.push(member);
       }
     }
+    return members;
+  }
+
+  #prefetch(upcoming: IteratorObject<VersionedChange>, lookups: Lookups): Promise<void> {
+    const { store } = this.#config;
+    const watched = upcoming
+      .map((one) => ({ ...one, members: this.#membersOf(one.change, one.version) }))
+      .filter(({ members }) => members.length > 0);
+    return lookups.load(watched, (one) => {
+      const withPrevious = one.members.some(({ request }) => request.withPrevious);
+      prefetchEvent(one, { store, withPrevious });
+    });
   }
 
   #finishCommit(version: number): void {
@@ -289,23 +332,32 @@ export function* commitsOf(
     readonly expiries: ExpiryWalk;
     readonly drops: readonly Drop[];
   },
+  reads: PendingReads,
 ): Generator<SweptCommit | undefined, void, undefined> {
-  for (const commit of withDrops(store, drops, { after, through })) {
+  const span = { after, through };
+  // Opening the records before the first pause keeps both cursors on the same tree.
+  for (const commit of withDrops(changesOf(store, span, reads), drops, span)) {
+    yield* expiries.ready();
     if (commit === undefined) {
       yield undefined;
       continue;
     }
     const { version, changes } = commit;
-    while (expiries.due < version) yield { version: expiries.due, changes: expiries.take() };
-    const expired = expiries.due === version ? expiries.take() : [];
+    while (expiries.due < version) {
+      yield { version: expiries.due, changes: yield* expiries.takeInSteps() };
+    }
+    const expired = expiries.due === version ? yield* expiries.takeInSteps() : [];
     yield { version, changes: expired.length === 0 ? changes : [...expired, ...changes] };
   }
-  while (expiries.due <= through) yield { version: expiries.due, changes: expiries.take() };
+  yield* expiries.ready();
+  while (expiries.due <= through) {
+    yield { version: expiries.due, changes: yield* expiries.takeInSteps() };
+  }
 }
 
 /** Yields the commits of the change records, and the drops of user keys between them. Each is a commit of its own. */
 function* withDrops(
-  store: Pick<ReadStore, "cursor">,
+  commits: Iterable<SweptCommit | undefined>,
   drops: readonly Drop[],
   span: ChangeSpan,
 ): Generator<SweptCommit | undefined, void, undefined> {
@@ -319,7 +371,7 @@ function* withDrops(
       changes: [{ key: userKeyOf(prefix), kind: ChangeKind.drop }],
     }));
   let place = 0;
-  for (const commit of changesOf(store, span)) {
+  for (const commit of commits) {
     while (place < dropped.length && dropped[place].version < (commit?.version ?? 0)) {
       yield dropped[place++];
     }

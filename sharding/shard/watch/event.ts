@@ -11,6 +11,7 @@ import type { KeyRange, StoredValue, WatchEvent, WatchRequest } from "../api/dat
 import { hasExpired } from "../model/expiry_index.ts";
 import { commonRange, prefixRange } from "../model/key_codec.ts";
 import { decodeMarker } from "../conflicts/record.ts";
+import type { VersionedChange } from "../model/peeking_commits.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
 
@@ -83,6 +84,16 @@ export class ChangeEvents {
     if (kind === ChangeKind.link) return this.#isTrue ??= hasNewConflict(key, this.#source);
     return this.#isTrue ??= kind !== ChangeKind.expire || hasExpired(store, key, version, drops);
   }
+}
+
+/** Reads the blocks that the event of a change needs. Unlike the event, it tolerates missing versions. */
+export function prefetchEvent(
+  { change: { key, kind }, version }: VersionedChange,
+  { store, withPrevious }: Pick<EventSource, "store"> & Pick<WatchRequest, "withPrevious">,
+): void {
+  if (kind === ChangeKind.drop || kind === ChangeKind.link) return;
+  if (kind !== ChangeKind.delete) store.entry(userTreeKey(key), version);
+  if (withPrevious) store.entry(userTreeKey(key), version - 1);
 }
 
 /** Tells whether an event is about a key of some ranges. */
