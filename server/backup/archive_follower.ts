@@ -31,6 +31,7 @@ import {
   hasLinks,
   isFull,
   type ObjectStore,
+  PendingReads,
   type Piece,
   PieceMerge,
   planRoute,
@@ -418,7 +419,7 @@ export class ArchiveFollower {
     const merge = await runScratchJob(() =>
       PieceMerge.open(steps, { scratch, clock, keeps, drops })
     );
-    const own = isFull(first) ? new OwnKeys(this.#openOwn()) : undefined;
+    const own = isFull(first) ? new OwnKeys((reads) => this.#openOwn(reads)) : undefined;
     try {
       for (let keyCount = 1; merge.cursor !== undefined; keyCount++) {
         if (keyCount % keysPerTurn === 0) {
@@ -438,7 +439,7 @@ export class ArchiveFollower {
           if (version > from) writes.push({ ...name, version, kind, value });
           merge.next();
         }
-        for (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);
+        for await (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);
         const isHere = own?.take(treeKey) ?? true;
         // The newest comes first, and a tombstone of what is not here says nothing.
         if (!isHere && writes.at(0)?.kind === EntryKind.tombstone) continue;
@@ -447,7 +448,7 @@ export class ArchiveFollower {
           : undefined;
         for (const write of writes.reverse()) await this.#add(renewed(write, renewing));
       }
-      for (const key of own?.before(carriedKeys.end) ?? []) await this.#bury(key, first.to);
+      for await (const key of own?.before(carriedKeys.end) ?? []) await this.#bury(key, first.to);
     } finally {
       own?.close();
       merge.close();
@@ -455,11 +456,11 @@ export class ArchiveFollower {
   }
 
   /** Returns a cursor over all living keys and entries of links, also those of a step that was not ended. */
-  #openOwn(): StoreCursor {
+  #openOwn(reads: PendingReads): StoreCursor {
     const { replica, shards } = this.#config;
     const targets = shards.map(({ replica: { following } }) => following?.target ?? 0);
     const version = Math.max(replica.watermark, ...targets);
-    return replica.store.cursor({ ...carriedKeys, version });
+    return replica.store.cursor({ ...carriedKeys, version, reads });
   }
 
   /** Deletes a key that a full backup lacks: it was deleted before. */
@@ -622,19 +623,22 @@ export async function catchUp(
 /** The living keys that are here, in order. */
 class OwnKeys {
   readonly #cursor: StoreCursor;
+  readonly #reads = new PendingReads();
 
-  constructor(cursor: StoreCursor) {
-    this.#cursor = cursor;
+  constructor(open: (reads: PendingReads) => StoreCursor) {
+    this.#cursor = open(this.#reads);
   }
 
   /** Yields the keys before another one. */
-  *before(treeKey: string): Generator<string, void, undefined> {
-    for (; this.#cursor.isValid && this.#cursor.key < treeKey; this.#cursor.next()) {
-      yield this.#cursor.key;
+  async *before(treeKey: string): AsyncGenerator<string, void, undefined> {
+    for (const cursor = this.#cursor;; cursor.next()) {
+      for (; cursor.isPaused; cursor.resume()) await this.#reads.wait();
+      if (!cursor.isValid || cursor.key >= treeKey) return;
+      yield cursor.key;
     }
   }
 
-  /** Passes a key. Returns whether it is here. */
+  /** Passes a key after `before`. Returns whether it is here. */
   take(treeKey: string): boolean {
     if (!this.#cursor.isValid || this.#cursor.key !== treeKey) return false;
     this.#cursor.next();

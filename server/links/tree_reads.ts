@@ -3,8 +3,17 @@
  *
  * @module
  */
+import { Lookups } from "../../sharding/shard/model/lookups.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
-import { linkedKeyOf, linkSpaces, type RangeSize, versionMax } from "../../storage/mod.ts";
+import {
+  blockMiss,
+  linkedKeyOf,
+  linkSpaces,
+  mapReads,
+  type RangeSize,
+  readWithoutBlocking,
+  versionMax,
+} from "../../storage/mod.ts";
 import { changesOf, changeTreeKey } from "../../sharding/shard/model/change_record.ts";
 import {
   type KeyRange,
@@ -15,6 +24,7 @@ import {
 import {
   decodeMarker,
   dueKeyOf,
+  prefetchRecord,
   readRecord,
   recordOf,
   type StoredRecord,
@@ -99,7 +109,8 @@ const sample = { keyCountMax: 128, walkedCountMax: 4_096 };
 export const stateRead: TreeRead<{ name: string; at: number }, StoreValue | undefined> = {
   name: "link_state",
   needsNoHold: true,
-  read: ({ name, at }, { replica }) => replica.store.get(linkSpaces.state + name, at),
+  read: ({ name, at }, { replica }) =>
+    readWithoutBlocking(() => replica.store.get(linkSpaces.state + name, at)),
 };
 
 export const settingsRead: TreeRead<{ at: number }, Links | undefined> = {
@@ -116,17 +127,19 @@ export const settingsRead: TreeRead<{ at: number }, Links | undefined> = {
 export const commitRead: TreeRead<{ at: number }, { version: number; horizon: number }> = {
   name: "link_commit",
   needsNoHold: true,
-  read({ at }, { replica: { store, watermark } }) {
-    const range = { start: changeTreeKey(0), end: changeTreeKey(at + 1) };
-    const before = store.cursor({ ...range, version: versionMax, reverse: true });
-    let version = before.isValid ? before.version : 0;
-    before.close();
-    // A record that ends later may begin in time.
-    for (const commit of changesOf(store, { after: at, through: at })) {
-      version = Math.max(version, commit?.version ?? 0);
-    }
-    return { version, horizon: watermark };
-  },
+  read: ({ at }, { replica }) =>
+    readWithoutBlocking(() => {
+      const { store, watermark } = replica;
+      const range = { start: changeTreeKey(0), end: changeTreeKey(at + 1) };
+      const before = store.cursor({ ...range, version: versionMax, reverse: true });
+      let version = before.isValid ? before.version : 0;
+      before.close();
+      // A record that ends later may begin in time.
+      for (const commit of changesOf(store, { after: at, through: at })) {
+        version = Math.max(version, commit?.version ?? 0);
+      }
+      return { version, horizon: watermark };
+    }),
 };
 
 /** The keys as of the last commit that was read. If `stop` is not above that, they did not fit: ask for less. */
@@ -141,12 +154,13 @@ export const changesRead: TreeRead<
     const bounds = { keyCountMax, walkedCountMax: isWhole ? Infinity : walkedCountMax };
     const { changed, version, stop } = await changedKeys({ ...question, ...bounds }, tree);
     const offer = offering({ ...question, at: version }, tree);
+    using records = new RecordReads(tree, changed, version);
     const rows: PackedKey[] = [];
     let sizeBytes = 0;
     let stepCount = 0;
-    for (const change of changed) {
+    for (const [slot, change] of changed.entries()) {
       if (++stepCount % (stepsPerPause / 4) === 0) await tree.pause();
-      const row = offer(change);
+      const row = await records.read(slot, () => offer(change));
       if (row === undefined) continue;
       sizeBytes += sizeOfRow(row);
       if (rows.push(row) > keyCountMax || sizeBytes > tree.share * question.sizeBytesMax) {
@@ -166,11 +180,12 @@ export const waitingRead: TreeRead<
   async read(question, tree) {
     const { changed, version, stop } = await changedKeys({ ...question, ...sample }, tree);
     const offer = offering({ ...question, at: version }, tree);
+    using records = new RecordReads(tree, changed, version);
     const tried = changed.slice(0, sample.keyCountMax);
     const found = { keyCount: 0, sizeBytes: 0, oldest: stop };
-    for (const change of tried) {
+    for (const [slot, change] of tried.entries()) {
       await tree.pause();
-      const row = offer(change);
+      const row = await records.read(slot, () => offer(change));
       if (row === undefined) continue;
       found.keyCount++;
       found.sizeBytes += sizeOfRow(row);
@@ -180,7 +195,10 @@ export const waitingRead: TreeRead<
     const recordsTo = (last: number) =>
       tree.replica.store.sizeOf({ start, end: changeTreeKey(last + 1) }).count || 1;
     const times = changed.length / (tried.length || 1) *
-      (stop === Infinity ? 1 : Math.max(1, recordsTo(question.at) / recordsTo(version)));
+      (stop === Infinity ? 1 : Math.max(
+        1,
+        await readWithoutBlocking(() => recordsTo(question.at) / recordsTo(version)),
+      ));
     return { ...found, keyCount: found.keyCount * times, sizeBytes: found.sizeBytes * times };
   },
 };
@@ -220,8 +238,10 @@ export const sumsRead: TreeRead<KeysAt & { keyCountMax: number }, Part<[string, 
 export const sizeRead: TreeRead<Pick<KeysAt, "ranges" | "at">, RangeSize[]> = {
   name: "link_size",
   needsNoHold: true,
-  read: ({ ranges }, { replica: { store } }) =>
-    ranges.map(treeRange).filter(({ start, end }) => start < end).map((one) => store.sizeOf(one)),
+  read({ ranges }, { replica: { store } }) {
+    const spans = ranges.map(treeRange).filter(({ start, end }) => start < end);
+    return readWithoutBlocking(() => mapReads(spans, (one) => store.sizeOf(one)));
+  },
 };
 
 /** `stepCount` has the markers that are gone too, about. */
@@ -252,12 +272,18 @@ export const dueRead: TreeRead<
   async read({ start, now, at, links, keyCountMax }, tree) {
     const reading = { store: tree.replica.store, links, version: at };
     const rows: [entry: string, droppedCount: number][] = [];
+    const due: { entry: string; key: string }[] = [];
     let next: string | undefined;
     await walk({ start, end: dueKeyOf(now + 1, ""), at }, tree, ({ key }) => {
-      if (rows.length >= tree.share * keyCountMax) next = key;
-      else rows.push([key, readRecord(linkedKeyOf(key), reading).droppedCount]);
+      if (due.length >= tree.share * keyCountMax) next = key;
+      else due.push({ entry: key, key: linkedKeyOf(key) });
       return next === undefined;
     });
+    using records = new RecordReads(tree, due, at);
+    for (const [slot, { entry, key }] of due.entries()) {
+      if ((slot + 1) % stepsPerPause === 0) await tree.pause();
+      rows.push([entry, await records.read(slot, () => readRecord(key, reading).droppedCount)]);
+    }
     return { rows, next };
   },
 };
@@ -314,6 +340,35 @@ function sizeOfRow([key, bytes]: PackedKey): number {
   return key.length + bytes.length;
 }
 
+/** Reads the records of a list of keys in order, without blocking on a slow disk. */
+class RecordReads implements Disposable {
+  readonly #lookups = new Lookups();
+  readonly #tree: Tree;
+  readonly #keys: readonly { readonly key: string }[];
+  readonly #version: number;
+
+  constructor(tree: Tree, keys: readonly { readonly key: string }[], version: number) {
+    this.#tree = tree;
+    this.#keys = keys;
+    this.#version = version;
+  }
+
+  /** @param read Reads the record of the key in that slot. It is repeated after a miss. */
+  async read<Result>(slot: number, read: () => Result): Promise<Result> {
+    for (;;) {
+      const result = this.#lookups.attempt(read);
+      if (result !== blockMiss) return result;
+      const reading = { store: this.#tree.replica.store, version: this.#version };
+      await this.#lookups.load(this.#keys.slice(slot), ({ key }) => prefetchRecord(key, reading));
+      await this.#tree.pause();
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#lookups[Symbol.dispose]();
+  }
+}
+
 /** A key whose value or record has changed. */
 interface Changed {
   readonly key: string;
@@ -332,7 +387,7 @@ async function changedKeys(
   let version = after;
   let walkedCount = 0;
   let pausedCount = 0;
-  for (const commit of changesOf(tree.replica.store, { after, through: at })) {
+  for (const commit of changesOf(tree.replica.store, { after, through: at }, tree.reads)) {
     if (commit === undefined || walkedCount - pausedCount >= stepsPerPause) {
       pausedCount = walkedCount;
       await tree.pause();
@@ -393,7 +448,10 @@ async function walkRecords(
     if (start >= end) continue;
     using open = new DisposableStack();
     const cursorOf = (bounds: { start: string; end: string | undefined }) =>
-      open.adopt(store.cursor({ ...bounds, version, pauseAfterCount }), (one) => one.close());
+      open.adopt(
+        store.cursor({ ...bounds, version, pauseAfterCount, reads: tree.reads }),
+        (one) => one.close(),
+      );
     const values = cursorOf({ start, end });
     const records = cursorOf({
       start: linkSpaces.record + start.slice(valueAt),
@@ -414,7 +472,9 @@ async function walkRecords(
         ? { version: values.version, bytes: bytesAt(values) }
         : undefined;
       const bytes = key === ofRecord ? bytesAt(records) : undefined;
-      const record = recordOf(key, { shown, bytes }, reading);
+      // The values of hidden writes are separate entries.
+      let record = readWithoutBlocking(() => recordOf(key, { shown, bytes }, reading));
+      if (record instanceof Promise) record = await record;
       const isLeftOut = record.writes.length === 0 ||
         (withoutDead && shown === undefined && viewOf(record.writes, version).lost.length === 0);
       if (!isLeftOut && !visit(key, record)) return key;
@@ -432,11 +492,17 @@ async function walk(
   visit: (cursor: StoreCursor) => boolean,
 ): Promise<number> {
   if (start >= end) return 0;
-  const cursor = tree.replica.store.cursor({ start, end, version: at, pauseAfterCount });
+  const cursor = tree.replica.store.cursor({
+    start,
+    end,
+    version: at,
+    pauseAfterCount,
+    reads: tree.reads,
+  });
   let stepCount = 0;
   try {
     while (cursor.isPaused || (cursor.isValid && visit(cursor))) {
-      stepCount += cursor.isPaused ? pauseAfterCount : 1;
+      if (!tree.reads.isPending) stepCount += cursor.isPaused ? pauseAfterCount : 1;
       if (cursor.isPaused || stepCount % stepsPerPause === 0) await tree.pause();
       if (cursor.isPaused) cursor.resume();
       else cursor.next();

@@ -5,7 +5,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { Slices } from "../../storage/mod.ts";
+import { PendingReads, Slices } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import type { Router } from "../../sharding/router/router.ts";
@@ -34,6 +34,8 @@ export interface Tree {
   readonly replica: ReplicaView;
   /** The part of all keys that it has, about. */
   readonly share: number;
+  /** For its cursors. `pause` awaits them. */
+  readonly reads: PendingReads;
   /** Lets requests in, if it is time. Called after less than a millisecond of work. */
   pause(): Promise<void>;
 }
@@ -134,7 +136,9 @@ export class Trees {
     const { clock, signal } = this.#config;
     const { at, after: version = at } = question;
     const slices = new Slices(clock);
+    const reads = new PendingReads();
     const pause = async () => {
+      await reads.wait();
       await slices.next();
       if (signal.aborted) throw new ShardError("stopped", "Cannot read: the node is shutting down");
       checkDeadline(clock.monotonicMs(), deadlineMs);
@@ -143,7 +147,7 @@ export class Trees {
       kind.needsNoHold ? undefined : replica.hold(linkHolder, { version, readsChanges: true });
     const held = hold();
     try {
-      const answer = await kind.read(question, { replica, share, pause });
+      const answer = await kind.read(question, { replica, share, reads, pause });
       // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
       if (replica.closedVersion < at || held?.isEnded) throw resharding();
       hold()?.release();

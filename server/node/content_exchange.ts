@@ -9,7 +9,12 @@
  */
 import type { NodeId, RaftGroup } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import type { ContentRequest, Engine, TableRepairOutcome } from "../../storage/mod.ts";
+import {
+  type ContentRequest,
+  type Engine,
+  readWithoutBlocking,
+  type TableRepairOutcome,
+} from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type CallKind, type GroupCalls, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 
@@ -49,7 +54,7 @@ export class ContentExchange {
     calls.handle(contentKind, group, async (request, options) => {
       await group.whenApplied(request.index, options);
       try {
-        return engine.content(request);
+        return await readWithoutBlocking(() => engine.content(request));
       } catch (error) {
         met(error);
         throw error;

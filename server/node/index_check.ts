@@ -9,6 +9,7 @@ import {
   Engine,
   InlineCompactionExecutor,
   MemoryBudget,
+  readWithoutBlocking,
   treeOptions,
   treeOptionsDefault,
   VersionClock,
@@ -41,7 +42,7 @@ export async function checkNodeIndexes(
     const shard = parts.shards.find(({ has }) => has(treeKey.slice(1)));
     if (shard === undefined) return await router.placed.reads.span(treeKey, options);
     await reachHere(shard, at, options);
-    return spanOf(shard.replica, treeKey);
+    return await readWithoutBlocking(() => spanOf(shard.replica, treeKey));
   };
   for (let count = 1;; count++) {
     const replicas = parts.shards.map(({ replica }) => replica);

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { endOfPrefix, indexPrefix, StorageError } from "../../storage/mod.ts";
+import { endOfPrefix, indexPrefix, readWithoutBlocking, StorageError } from "../../storage/mod.ts";
 import { sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
 
@@ -33,13 +33,15 @@ export async function indexFigures(
   const all: ReplicaIndexFigures[] = [];
   for (const { groupId, replica } of shards) {
     const sizeOf = (start: string, end = endOfPrefix(start)) =>
-      replica.store.sizeOf({ start, end });
+      readWithoutBlocking(() => replica.store.sizeOf({ start, end }));
     for (const { version, prefix, position, wholeVersion } of replica.catalog.indexes) {
       if (!versions.includes(version)) continue;
       try {
-        const { count: entryCount, sizeBytes } = sizeOf(indexPrefix(version));
-        const totalBytes = sizeOf(prefix).sizeBytes;
-        const passedBytes = wholeVersion === 0 ? sizeOf(prefix, position).sizeBytes : totalBytes;
+        const { count: entryCount, sizeBytes } = await sizeOf(indexPrefix(version));
+        const totalBytes = (await sizeOf(prefix)).sizeBytes;
+        const passedBytes = wholeVersion === 0
+          ? (await sizeOf(prefix, position)).sizeBytes
+          : totalBytes;
         all.push({
           ...{ groupId, indexVersion: version, entryCount, sizeBytes, totalBytes },
           doneBytes: Math.min(passedBytes, totalBytes),

@@ -6,7 +6,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { Slices, StorageError } from "../../storage/mod.ts";
+import { readWithoutBlocking, Slices, StorageError } from "../../storage/mod.ts";
 import { prefixRange, treeRange } from "../../sharding/shard/model/key_codec.ts";
 import type { HashRange } from "../../sharding/shard/model/shard_map.ts";
 import type { ShardParts } from "./shard.ts";
@@ -29,7 +29,7 @@ export async function prefixBytes(
     const sizesBytes: number[] = [];
     try {
       for (const range of ranges) {
-        sizesBytes.push(engine.bytesOf(range));
+        sizesBytes.push(await readWithoutBlocking(() => engine.bytesOf(range)));
         await slices.next();
       }
       all.push({ start, end, sizesBytes });

@@ -5,6 +5,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
+import { readWithoutBlocking } from "../../storage/mod.ts";
 import type { GetResult, KeyRange } from "../shard/api/database.ts";
 import { spanOf, type StoredSpan } from "../shard/maintenance/claim_check.ts";
 import { reachHere } from "../shard/reads/calls.ts";
@@ -38,7 +39,7 @@ const spanKind: HolderKind<{ readonly treeKey: string; readonly at: number }, St
   name: "span",
   async answer({ treeKey, at }, { shard, deadlineMs }) {
     await reachHere(shard, at, { deadlineMs });
-    return spanOf(shard.replica, treeKey);
+    return await readWithoutBlocking(() => spanOf(shard.replica, treeKey));
   },
 };
 

@@ -25,6 +25,7 @@
 import { StorageError } from "../errors.ts";
 import { hasHistory, type Horizons } from "../key_space.ts";
 import { BlockCursor } from "../lsm/block_reader.ts";
+import { mapReads, readWithoutBlocking } from "../lsm/read_ahead.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import { findTable } from "../lsm/sstable_cursor.ts";
 import type { TableSet } from "../lsm/version_set.ts";
@@ -85,13 +86,15 @@ export class Autovacuum {
     if (this.#isHeld || (!options.isAutovacuumOn && overdue === undefined)) return false;
     try {
       if (await this.#merger.dropDead() !== undefined) return true;
-      const plan = overdue ?? pickReclaim({
-        ...this.#merger.state,
-        horizons: files.applied.horizons,
-        memory: this.#merger.memory,
-        shadowShareOf: (level, table) => this.#shadowShareOf(level, table),
-        freeSpaceBytes: disk.freeSpaceBytes(directory),
-      });
+      const plan = overdue ?? await readWithoutBlocking(() =>
+        pickReclaim({
+          ...this.#merger.state,
+          horizons: files.applied.horizons,
+          memory: this.#merger.memory,
+          shadowShareOf: (level, table) => this.#shadowShareOf(level, table),
+          freeSpaceBytes: disk.freeSpaceBytes(directory),
+        })
+      );
       if (plan === undefined) return false;
       this.#isRunning = true;
       await this.#merger.run(plan, options.vacuumIoBytesPerSecond);
@@ -240,9 +243,12 @@ export function shadowShare(
   const cursor = new BlockCursor();
   let entryCount = 0;
   let shadowingCount = 0;
-  for (let index = 0; index < sampledCount; index++) {
-    const block = Math.floor(index * blockCount / sampledCount);
-    cursor.setBlock(table.loadBlock(block, false));
+  const blocks = Array.from(
+    { length: sampledCount },
+    (_, slot) => Math.floor(slot * blockCount / sampledCount),
+  );
+  for (const loaded of mapReads(blocks, (block) => table.loadBlock(block, false))) {
+    cursor.setBlock(loaded);
     cursor.seekToFirst();
     let lastKey: string | undefined;
     for (let taken = 0; taken < keysPerBlock && cursor.isValid; taken++, cursor.next()) {

@@ -16,6 +16,7 @@ import type { Drop } from "../catalog.ts";
 import { StorageError } from "../errors.ts";
 import { type Horizons, keyOfOwner } from "../key_space.ts";
 import { BlockCursor } from "../lsm/block_reader.ts";
+import { mapReads } from "../lsm/read_ahead.ts";
 import type { SstableReader } from "../lsm/sstable_reader.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import { dropsOf, hiddenThrough, isPassed } from "../mvcc/drops.ts";
@@ -114,8 +115,12 @@ function sampleOf(table: SstableReader): Sample {
   const cursor = new BlockCursor();
   const read: { key: string; version: number; endBytes: number }[] = [];
   let endBytes = 0;
-  for (let slot = 0; slot < readCount; slot++) {
-    cursor.setBlock(table.loadBlock(Math.floor((slot + 0.5) * blockCount / readCount), false));
+  const blocks = Array.from(
+    { length: readCount },
+    (_, slot) => Math.floor((slot + 0.5) * blockCount / readCount),
+  );
+  for (const loaded of mapReads(blocks, (block) => table.loadBlock(block, false))) {
+    cursor.setBlock(loaded);
     for (cursor.seekToFirst(); cursor.isValid; cursor.next()) {
       const { key, version, valueStart, valueEnd } = cursor;
       endBytes += key.length + valueEnd - valueStart;

@@ -11,7 +11,7 @@
  * @module
  */
 import type { Clock, Logger } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
+import { type DeclaredIndex, endOfPrefix, PendingReads } from "../../../storage/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
 import type { Build } from "../commands/build.ts";
 import type { Database } from "../api/database.ts";
@@ -177,12 +177,14 @@ export class IndexBuilder {
     const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
     const stepSizeBytesMax = this.#isIdle ? idleStepSizeBytes : busyStepSizeBytes;
     const limit = endOfPrefix(prefix);
+    const reads = new PendingReads();
     const cursor = replica.store.cursor({
-      ...{ start: position, end: limit, pauseAfterCount: passedPerLook },
+      ...{ start: position, end: limit, pauseAfterCount: passedPerLook, reads },
       version: replica.lastVersion,
     });
     try {
       for (let count = 1; cursor.isPaused; count++) {
+        if (reads.isPending) await reads.wait();
         if (count % looksPerTurn === 0) await clock.yield();
         if (this.#stop.signal.aborted) return undefined;
         cursor.resume();
@@ -202,6 +204,11 @@ export class IndexBuilder {
           }
         }
         cursor.next();
+        while (reads.isPending) {
+          await reads.wait();
+          if (this.#stop.signal.aborted) return undefined;
+          cursor.resume();
+        }
       }
       if (!cursor.isValid && !cursor.isPaused) end = limit;
       const bounds = { keyCountMax, sizeBytesMax: stepSizeBytesMax };

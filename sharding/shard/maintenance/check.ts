@@ -24,9 +24,9 @@ import { ShardError } from "../model/errors.ts";
 import type { SnapshotHold } from "../api/database.ts";
 import { indexOfVersion, isBuiltFor } from "../model/declarations.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
+import type { CursorEntry } from "../model/lookups.ts";
 import { walkRange } from "../model/range_walk.ts";
 import type { Replica } from "../replica/replica.ts";
-import type { StoreCursor } from "../model/replica_store.ts";
 import { valueExpiry } from "../model/value.ts";
 import { claimFaults, type SpanReader } from "./claim_check.ts";
 import { documentIn, entriesOf, entryValue } from "../indexes/entries.ts";
@@ -93,15 +93,13 @@ export async function checkIndexes(
     report.shardCount++;
     using check = new ShardCheck(replica, clock);
     for (const index of check.indexes) {
-      await check.walk(index.prefix, (cursor) => {
-        report.keyCount++;
-        note(check.faultOfKey(index, cursor));
-      });
+      report.keyCount += await check.walk(
+        index.prefix,
+        (entry) => check.faultOfKey(index, entry),
+        note,
+      );
     }
-    await check.walk(indexSpace, ({ key }) => {
-      report.entryCount++;
-      note(check.faultOfEntry(key));
-    });
+    report.entryCount += await check.walk(indexSpace, ({ key }) => check.faultOfEntry(key), note);
     for await (const found of readSpan ? claimFaults(replica, readSpan) : []) {
       found.forEach(note);
       await clock.yield();
@@ -133,14 +131,23 @@ class ShardCheck implements Disposable {
     this.#byStart = new Map(this.indexes.map((index) => [indexPrefix(index.version), index]));
   }
 
-  /** Visits the live values under a prefix of tree keys. */
-  walk(start: string, visit: (cursor: StoreCursor) => void): Promise<void> {
+  /** Checks the live values under a prefix of tree keys, and returns their number. */
+  async walk(
+    start: string,
+    faultOf: (entry: CursorEntry) => IndexFault | undefined,
+    note: (fault: IndexFault | undefined) => void,
+  ): Promise<number> {
     const held = this.#held;
-    return walkRange({
+    let count = 0;
+    await walkRange({
       ...{ store: this.#replica.store, clock: this.#clock, version: held.version },
       ...{ range: { start, end: endOfPrefix(start) }, deadlineMs: Infinity },
       // One value may be large, and have many entries.
       isLookDue: () => true,
+      prefetch: (entry) => {
+        if (start === indexSpace) this.#get(treeKeyOf(indexedKeyOf(entry.key)));
+        else faultOf(entry);
+      },
       hold: () => ({ ...held, release: () => {} }),
     }, (cursor) => {
       if (held.isEnded) {
@@ -149,12 +156,14 @@ class ShardCheck implements Disposable {
           "Cannot check the indexes: the snapshot was released",
         );
       }
-      visit(cursor);
+      note(faultOf(cursor));
+      count++;
       return true;
     });
+    return count;
   }
 
-  faultOfKey(index: DeclaredIndex, cursor: StoreCursor): IndexFault | undefined {
+  faultOfKey(index: DeclaredIndex, cursor: CursorEntry): IndexFault | undefined {
     const key = userKeyOf(cursor.key);
     const seen = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
     if (this.#difference(index, key, seen) === undefined) return undefined;

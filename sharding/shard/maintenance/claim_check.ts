@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { claimSpace, type DeclaredIndex, endOfPrefix, horizonOf } from "../../../storage/mod.ts";
+import {
+  claimSpace,
+  type DeclaredIndex,
+  endOfPrefix,
+  horizonOf,
+  PendingReads,
+} from "../../../storage/mod.ts";
 import { indexOfVersion } from "../model/declarations.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -33,6 +39,7 @@ type SpannedReplica = Pick<Replica, "store" | "catalog" | "horizons" | "closedVe
 
 /** Keys that are compared at a time. */
 const stepKeyCount = 64;
+const pauseAfterCount = 2_048;
 
 /** Returns the span of a tree key that ends at the closed version. @throws {StorageError} */
 export function spanOf(replica: SpannedReplica, treeKey: string): StoredSpan {
@@ -65,9 +72,16 @@ export async function* claimFaults(
     while (start < end && indexOfVersion(replica.catalog, index.version) !== undefined) {
       const through = replica.closedVersion;
       const found: Promise<ClaimFault[]>[] = [];
-      const cursor = replica.store.cursor({ start, end, version: through });
+      const reads = new PendingReads();
+      const cursor = replica.store.cursor({ start, end, version: through, pauseAfterCount, reads });
       try {
+        while (cursor.isPaused) {
+          await reads.wait();
+          yield [];
+          cursor.resume();
+        }
         for (let count = 0; cursor.isValid && count < stepKeyCount; count++, cursor.next()) {
+          start = `${cursor.key}\0`;
           const key = userKeyOf(cursor.key);
           const held = { since: Math.max(cursor.version, index.wholeVersion), through };
           const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
@@ -75,7 +89,7 @@ export async function* claimFaults(
             found.push(faultOf(key, name, held));
           }
         }
-        start = cursor.isValid ? cursor.key : end;
+        if (!cursor.isValid && !cursor.isPaused) start = end;
       } finally {
         cursor.close();
         // Also after a failure, so that no rejection is lost.

@@ -12,6 +12,7 @@ import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { pause, untilStopped } from "../model/pause.ts";
 import { documentForm, documentOf } from "../documents/fields.ts";
+import { firstEntries } from "../model/range_walk.ts";
 import type { Replica } from "../replica/replica.ts";
 import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
 import { claimsIn, ownerIn } from "../indexes/claims.ts";
@@ -55,20 +56,17 @@ export async function sweepClaims(config: SweepConfig): Promise<void> {
 /** Sweeps the claims from a tree key on. Returns the start of the next step, if there is one. */
 async function sweepStep(start: string, config: SweepConfig): Promise<string | undefined> {
   const { replica, database, clock } = config;
-  const claims: { readonly name: string; readonly owner: string }[] = [];
-  const range = { start, end: endOfPrefix(claimSpace), version: replica.lastVersion };
-  const cursor = replica.store.cursor(range);
-  let next: string | undefined;
-  try {
-    for (; cursor.isValid && claims.length < stepClaimCount; cursor.next()) {
-      const { key, version, source, valueStart, valueEnd } = cursor;
-      const owner = ownerIn({ version, bytes: source.subarray(valueStart, valueEnd) });
-      claims.push({ name: key.slice(claimSpace.length), owner });
-    }
-    next = cursor.isValid ? cursor.key : undefined;
-  } finally {
-    cursor.close();
-  }
+  const { entries, nextKey: next } = await firstEntries({
+    store: replica.store,
+    clock,
+    range: { start, end: endOfPrefix(claimSpace) },
+    version: replica.lastVersion,
+    onPause: () => config.signal.throwIfAborted(),
+  }, stepClaimCount);
+  const claims = entries.map(({ key, version, source, valueStart, valueEnd }) => ({
+    name: key.slice(claimSpace.length),
+    owner: ownerIn({ version, bytes: source.subarray(valueStart, valueEnd) }),
+  }));
   if (claims.length === 0) return undefined;
   const deadlineMs = clock.monotonicMs() + stepMsMax;
   const ofOwner = Map.groupBy(claims, ({ owner }) => owner);

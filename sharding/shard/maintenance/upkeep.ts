@@ -30,7 +30,13 @@ import {
   PeriodicTask,
   type Timer,
 } from "../../../storage/env/mod.ts";
-import { type Engine, type Horizons, isPassed, standingDrops } from "../../../storage/mod.ts";
+import {
+  type Engine,
+  type Horizons,
+  isPassed,
+  readWithoutBlocking,
+  standingDrops,
+} from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { encodeCommand, type UpkeepCommand } from "../commands/command.ts";
 import type { AppliedResult } from "../model/command_result.ts";
@@ -179,8 +185,10 @@ export class Upkeep {
         await this.#propose({ kind: "advance", horizons: [] });
         pauseMs = expiryPauseMs;
       }
-      const { lastVersion } = replica;
-      this.#nextDue = nextDue(engine, { after: lastVersion, version: lastVersion });
+      await readWithoutBlocking(() => {
+        const { lastVersion } = replica;
+        this.#nextDue = nextDue(engine, { after: lastVersion, version: lastVersion });
+      });
       this.#retryMs = retryMsMin;
     } catch (error) {
       pauseMs = this.#retryMs;

@@ -17,6 +17,7 @@ const sliceMsMax = 2;
 const stepsPerLook = 64;
 const passedPerLook = 2_048;
 const smallSizeBytes = 16_384;
+const firstSizeBytesMax = 1_048_576;
 
 /** Options of a walk. */
 export interface WalkOptions {
@@ -110,4 +111,23 @@ export async function walkRange(
     cursor.close();
     held?.release();
   }
+}
+
+/** Returns the first entries of a range, and the key that follows them. The cursor alone keeps them readable. */
+export async function firstEntries(
+  options: Omit<WalkOptions, "deadlineMs" | "hold">,
+  countMax: number,
+): Promise<{ entries: CursorEntry[]; nextKey: string | undefined }> {
+  const entries: CursorEntry[] = [];
+  let nextKey: string | undefined;
+  let sizeBytes = 0;
+  const hold = () => ({ isEnded: false, release() {} });
+  await walkRange({ ...options, deadlineMs: Infinity, hold }, (cursor) => {
+    const { key, version, source, valueStart, valueEnd } = cursor;
+    if (entries.length >= countMax || sizeBytes >= firstSizeBytesMax) nextKey = key;
+    else entries.push({ key, version, source, valueStart, valueEnd });
+    sizeBytes += valueEnd - valueStart;
+    return nextKey === undefined;
+  });
+  return { entries, nextKey };
 }

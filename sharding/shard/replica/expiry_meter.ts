@@ -8,8 +8,10 @@
  * @module
  */
 import type { Clock, Logger, Timer } from "../../../storage/env/mod.ts";
-import { dropsOf, StorageError } from "../../../storage/mod.ts";
+import { blockMiss, dropsOf, readWithoutBlocking, StorageError } from "../../../storage/mod.ts";
 import { expiryTreeKey, hasExpired, nextDue, parseExpiryKey } from "../model/expiry_index.ts";
+import { Lookups } from "../model/lookups.ts";
+import { firstEntries } from "../model/range_walk.ts";
 import type { Replica } from "./replica.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 
@@ -60,6 +62,8 @@ export class ExpiryMeter {
   /** Last version of the entry that was counted last. */
   #countedVersion = 0;
   #timer: Timer | undefined;
+  /** A step ends if this changes while it waits. */
+  #resetCount = 0;
   #isStopped = false;
 
   constructor(config: ExpiryMeterConfig) {
@@ -69,6 +73,7 @@ export class ExpiryMeter {
 
   /** Continues after the replica's last version, for example after a Raft snapshot. */
   reset(): void {
+    this.#resetCount++;
     this.#nextDue = this.#config.replica.lastVersion + 1;
     this.#position = expiryTreeKey(this.#nextDue, "");
     this.#pending = [];
@@ -108,24 +113,28 @@ export class ExpiryMeter {
 
   stop(): void {
     this.#isStopped = true;
+    this.#resetCount++;
     this.#timer?.cancel();
   }
 
   #schedule(): void {
     if (this.#isStopped) return;
-    this.#timer ??= this.#config.clock.setTimer(pauseMs, () => {
-      this.#timer = undefined;
+    this.#timer ??= this.#config.clock.setTimer(pauseMs, async () => {
       try {
-        this.#step();
+        await this.#step();
       } catch (error) {
         this.#config.logger.log("debug", "expiry_not_counted", { error: String(error) });
         this.reset();
       }
+      this.#timer = undefined;
+      if (this.#nextDue <= this.#config.replica.lastVersion) this.#schedule();
     });
   }
 
-  #step(): void {
-    const { engine, shardCount, replica: { lastVersion: version, horizons } } = this.#config;
+  async #step(): Promise<void> {
+    const { engine, clock, shardCount, replica } = this.#config;
+    const { lastVersion: version, horizons } = replica;
+    const resetCount = this.#resetCount;
     const drops = dropsOf(horizons);
     const end = expiryTreeKey(version + 1, "");
     let left = stepKeyCount / shardCount;
@@ -136,19 +145,30 @@ export class ExpiryMeter {
         return found;
       },
     };
-    const cursor = engine.cursor({ start: this.#position, end, version });
-    try {
-      for (; cursor.isValid; cursor.next(), left--) {
-        this.#position = cursor.key;
-        if (left <= 0) return this.#schedule();
-        const { due, key } = parseExpiryKey(cursor.key);
-        if (hasExpired(metered, key, due, drops)) this.#count(due);
+    const range = { start: this.#position, end };
+    const { entries, nextKey } = await firstEntries({ store: engine, clock, range, version }, left);
+    const expiries = entries.map(({ key }) => parseExpiryKey(key));
+    using lookups = new Lookups();
+    for (let slot = 0; slot < entries.length && resetCount === this.#resetCount;) {
+      this.#position = entries[slot].key;
+      if (left <= 0) return;
+      const { due, key } = expiries[slot];
+      const isExpired = lookups.attempt(() => hasExpired(metered, key, due, drops));
+      if (isExpired === blockMiss) {
+        await lookups.load(expiries.slice(slot), (one) => hasExpired(engine, one.key, one.due));
+        continue;
       }
-    } finally {
-      cursor.close();
+      if (isExpired) this.#count(due);
+      slot++;
+      left--;
     }
-    this.reset();
-    this.#nextDue = nextDue(engine, { after: version, version });
+    await readWithoutBlocking(() => {
+      if (resetCount !== this.#resetCount) return;
+      this.#position = nextKey ?? end;
+      if (nextKey !== undefined) return;
+      this.#nextDue = nextDue(engine, { after: version, version: replica.lastVersion });
+      this.#pending = this.#pending.filter((last) => last >= this.#nextDue);
+    });
   }
 
   #count(due: number): void {

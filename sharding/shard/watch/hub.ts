@@ -31,7 +31,14 @@
  * @module
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
-import { type Drop, dropsOf, horizonOver, type Horizons } from "../../../storage/mod.ts";
+import {
+  blockMiss,
+  type Drop,
+  dropsOf,
+  horizonOver,
+  type Horizons,
+  tryRead,
+} from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { AppliedChange } from "../commands/commit.ts";
 import { treeRange } from "../model/key_codec.ts";
@@ -47,7 +54,7 @@ import { ExpiryWalk, nextDue } from "../model/expiry_index.ts";
 import { toShardError } from "../model/failures.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { CatchUp, type CatchUpPiece, type CatchUpRequest } from "./catch_up.ts";
-import { ChangeEvents } from "./event.ts";
+import { ChangeEvents, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import {
   type WatchHome,
@@ -221,7 +228,7 @@ export class WatchHub {
     if (all.length === 0) return;
     const firstVersion = all[0].version;
     const drops = expired.length === 0 ? undefined : dropsOf(this.#config.replica.horizons);
-    for (const change of all) this.#queueChange(change, drops);
+    for (const change of all) this.#queueChange(change, drops, firstVersion);
     if (this.#touched.size === 0) return;
     for (const watch of this.#touched) {
       if (watch.isFull) this.#fallBehind(watch, firstVersion);
@@ -306,7 +313,11 @@ export class WatchHub {
     this.#config.onLive?.();
   }
 
-  #queueChange(change: AppliedChange, drops: readonly Drop[] | undefined): void {
+  #queueChange(
+    change: AppliedChange,
+    drops: readonly Drop[] | undefined,
+    firstVersion: number,
+  ): void {
     this.#live.findFor(change, this.#found);
     if (this.#found.length === 0) return;
     const { version, envelope } = change;
@@ -318,7 +329,9 @@ export class WatchHub {
         if (change.version <= watch.version) continue;
         this.#touched.add(watch);
         try {
-          const event = events.of(watch.request);
+          const event = envelope !== undefined && !watch.request.withPrevious
+            ? events.of(watch.request)
+            : this.#readEvent(events, watch, firstVersion);
           if (event !== undefined) watch.push(event);
         } catch (error) {
           if (!(toShardError(error) instanceof ShardError)) throw error;
@@ -328,6 +341,24 @@ export class WatchHub {
         }
       }
     }
+  }
+
+  /**
+   * Returns an event that may need the tree. Apply cannot wait for a slow disk, so the watch starts to lag instead,
+   * unless the history that it would need is not retained.
+   */
+  #readEvent(
+    events: ChangeEvents,
+    watch: WatchQueue,
+    firstVersion: number,
+  ): SharedEvent | undefined {
+    if (watch.isFull) return undefined;
+    const event = tryRead(() => events.of(watch.request));
+    if (event !== blockMiss) return event;
+    const neededVersion = Math.min(watch.untoldVersion ?? Infinity, firstVersion) - 1;
+    if (neededVersion < this.#oldestVersion(watch.request.range)) return events.of(watch.request);
+    watch.isFull = true;
+    return undefined;
   }
 
   /**
