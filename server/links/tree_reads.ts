@@ -443,6 +443,7 @@ async function walkRecords(
   const valueAt = treeKeyOf("").length;
   const recordAt = linkSpaces.record.length;
   let stepCount = 0;
+  using lookups = new Lookups();
   for (const range of ranges) {
     const { start, end } = treeRange(range);
     if (start >= end) continue;
@@ -473,8 +474,12 @@ async function walkRecords(
         : undefined;
       const bytes = key === ofRecord ? bytesAt(records) : undefined;
       // The values of hidden writes are separate entries.
-      let record = readWithoutBlocking(() => recordOf(key, { shown, bytes }, reading));
-      if (record instanceof Promise) record = await record;
+      const record = lookups.attempt(() => recordOf(key, { shown, bytes }, reading));
+      if (record === blockMiss) {
+        await lookups.loaded();
+        await tree.pause();
+        continue;
+      }
       const isLeftOut = record.writes.length === 0 ||
         (withoutDead && shown === undefined && viewOf(record.writes, version).lost.length === 0);
       if (!isLeftOut && !visit(key, record)) return key;

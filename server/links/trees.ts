@@ -142,6 +142,7 @@ export class Trees {
       await slices.next();
       if (signal.aborted) throw new ShardError("stopped", "Cannot read: the node is shutting down");
       checkDeadline(clock.monotonicMs(), deadlineMs);
+      if (held?.isEnded) throw resharding();
     };
     const hold = () =>
       kind.needsNoHold ? undefined : replica.hold(linkHolder, { version, readsChanges: true });

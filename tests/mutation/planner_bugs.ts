@@ -127,8 +127,8 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a second page through an index is read at another version",
     file: "sharding/shard/query/step.ts",
-    find: "this.#store.get(treeKey, this.#step.at)",
-    replace: "this.#store.get(treeKey, Number.MAX_SAFE_INTEGER)",
+    find: "found = this.#store.get(treeKey, this.#step.at)",
+    replace: "found = this.#store.get(treeKey, Number.MAX_SAFE_INTEGER)",
     ...odd,
   },
 ];

@@ -79,8 +79,8 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "keys that were deleted in a gap stay in a standby",
-    find: "for (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);",
-    replace: "for (const _ of own?.before(treeKey) ?? []);",
+    find: "for await (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);",
+    replace: "for await (const _ of own?.before(treeKey) ?? []);",
   },
   {
     ...follower,

@@ -57,7 +57,12 @@ export class Lookups implements Disposable {
       this.#batch.release();
       await this.#batch.prefetch(items, read);
     }
-    await this.#current.loaded();
+    await this.loaded();
+  }
+
+  /** Waits for the missed block only. */
+  loaded(): Promise<void> {
+    return this.#current.loaded();
   }
 
   /** Unpins all blocks. */

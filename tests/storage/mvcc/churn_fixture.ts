@@ -7,6 +7,7 @@ import type { Engine } from "../../../storage/engine.ts";
 import { ByteWriter, latin1Decode } from "../../../storage/env/mod.ts";
 import type { VisibleRange } from "../../../storage/mvcc/visible_cursor.ts";
 import type { TreeOptions } from "../../../storage/options.ts";
+import type { EngineConfig } from "../../../storage/tree.ts";
 import { applyEntry, memoryDisk, openEngine, tinyOptions } from "../engine_fixture.ts";
 import { bring } from "../snapshot_fixture.ts";
 
@@ -15,9 +16,10 @@ const expiryFlag = 0x80;
 /** Opens an engine in which values can expire. */
 export async function openChurnEngine(
   given: Partial<TreeOptions> = {},
+  config: Partial<EngineConfig> = {},
 ): Promise<Engine & AsyncDisposable> {
   const options = { ...tinyOptions, table: { ...tinyOptions.table, expiryFlag }, ...given };
-  const engine = await openEngine({ disk: memoryDisk(), options });
+  const engine = await openEngine({ disk: memoryDisk(), options, ...config });
   return Object.assign(engine, { [Symbol.asyncDispose]: () => engine.close() });
 }
 

@@ -1,5 +1,6 @@
 /**
- * Compares interleaved scans with point reads, which never skip, under random operations.
+ * Compares interleaved scans with point reads, which never skip, under random operations. Half of the
+ * scans are non-blocking, so that writes, compactions, VACUUM and snapshots also occur while they wait for blocks.
  *
  * @module
  */
@@ -8,6 +9,7 @@ import { EntryKind, versionMax } from "../../../storage/cursor.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { latin1Bytes, type Random, SeededRandom } from "../../../storage/env/mod.ts";
+import { BlockCache, PendingReads } from "../../../storage/mod.ts";
 import type { VisibleCursor } from "../../../storage/mvcc/visible_cursor.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { keysUnder, withDrop } from "../drop_fixture.ts";
@@ -21,6 +23,7 @@ type Row = readonly [key: string, version: number];
 
 interface OpenScan {
   readonly cursor: VisibleCursor;
+  readonly reads: PendingReads;
   readonly expected: readonly Row[];
   readonly rows: Row[];
   /** Keys with a late write since the scan began. Locks keep real readers away from those. */
@@ -49,9 +52,14 @@ class Workload {
       else if (choice < 76) await engine.vacuum();
       else if (choice < 77) await installKeys(engine, keys.filter(() => random.below(9) === 0));
       else this.#advance(this.#open(), random.below(2) === 0 ? Infinity : 0);
-      for (const scan of this.#scans) this.#advance(scan, random.below(3));
+      for (const scan of this.#scans) {
+        if (scan.reads.isPending) await scan.reads.wait();
+        this.#advance(scan, random.below(3));
+      }
     }
-    for (const scan of this.#scans) this.#advance(scan, Infinity);
+    for (const scan of this.#scans) {
+      for (; this.#scans.has(scan); this.#advance(scan, Infinity)) await scan.reads.wait();
+    }
   }
 
   #apply(): void {
@@ -103,8 +111,11 @@ class Workload {
     return Math.max(horizons.userVersion, lastVersion + offset);
   }
 
-  #open(version: number = this.#drawVersion()): OpenScan {
+  /** @param uncommittedVersion Set for a scan within apply, which cannot wait. */
+  #open(uncommittedVersion?: number): OpenScan {
     const random = this.#random;
+    const version = uncommittedVersion ?? this.#drawVersion();
+    const mayWait = uncommittedVersion === undefined && random.below(2) === 0;
     const first = random.below(2) * random.below(keys.length);
     const last = first + 1 + random.below(2 * keys.length);
     const reverse = random.below(2) === 0;
@@ -114,8 +125,13 @@ class Workload {
     });
     if (reverse) expected.reverse();
     const range = { start: keys[first], end: keys.at(last), version, reverse };
-    const cursor = this.#engine.cursor({ ...range, pauseAfterCount: 1 + random.below(6) });
-    const scan: OpenScan = { cursor, expected, rows: [], lateKeys: new Set() };
+    const reads = new PendingReads();
+    const cursor = this.#engine.cursor({
+      ...range,
+      pauseAfterCount: 1 + random.below(6),
+      ...mayWait && { reads },
+    });
+    const scan: OpenScan = { cursor, reads, expected, rows: [], lateKeys: new Set() };
     this.#scans.add(scan);
     return scan;
   }
@@ -123,7 +139,7 @@ class Workload {
   #advance(scan: OpenScan, stepCount: number): void {
     const { cursor, rows, expected, lateKeys } = scan;
     for (let step = 0; cursor.isValid || cursor.isPaused; step++) {
-      if (step === stepCount) return;
+      if (step === stepCount || scan.reads.isPending) return;
       if (cursor.isPaused) cursor.resume();
       else {
         rows.push([cursor.key, cursor.version]);
@@ -147,7 +163,8 @@ Deno.test(
       await using engine = await openChurnEngine({
         memtableSizeBytesMax: seed % 2 === 0 ? 4_096 : 65_536,
         vacuumIoBytesPerSecond: 0,
-      });
+      }, { blockCache: new BlockCache([0, 2_048, 65_536][seed % 3]) });
+      engine.readPolicy.mode = "async";
       await new Workload(engine, random).run();
     }
   }),
