@@ -12,6 +12,7 @@ import { readManifest } from "./lsm/manifest.ts";
 import { SstableReader } from "./lsm/sstable_reader.ts";
 import { tableFileName } from "./lsm/table_footer.ts";
 import type { LeveledTable } from "./lsm/version_edit.ts";
+import { PendingReads } from "./pending_reads.ts";
 
 /** A damaged or missing file. */
 export interface CheckProblem {
@@ -86,9 +87,15 @@ export async function checkTables(
   for (const { meta } of tables) {
     const file = tableFileName(meta.number);
     try {
-      const reader = SstableReader.open({ disk, path: `${directory}/${file}`, meta, cache });
-      const steps = reader.verify().map((sizeBytes) => checkedBytes += sizeBytes);
-      await runInSlices(steps, { clock, onPause }).finally(() => reader.close());
+      const reader = await SstableReader.openAsync({
+        disk,
+        path: `${directory}/${file}`,
+        meta,
+        cache,
+      });
+      const reads = new PendingReads();
+      const steps = reader.verify(reads).map((sizeBytes) => checkedBytes += sizeBytes);
+      await runInSlices(steps, { clock, onPause, reads }).finally(() => reader.close());
     } catch (error) {
       note(file, error);
     }

@@ -60,7 +60,7 @@ import {
   SnapshotRegistry,
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
-import type { PendingReads } from "./pending_reads.ts";
+import { PendingReads } from "./pending_reads.ts";
 import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
 import {
   type Bounds,
@@ -602,7 +602,9 @@ export class Engine {
     const set = this.#files.current.hold();
     try {
       for (const table of set.tables()) {
-        for (const _ of table.scrub()) {
+        const reads = new PendingReads();
+        for (const _ of table.scrub(reads)) {
+          await slices.idle(reads.wait());
           await slices.next();
           this.#lifecycle.check();
         }

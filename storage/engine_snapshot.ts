@@ -45,6 +45,8 @@ export interface EngineSnapshot {
    * @throws {StorageError} `io`; `corruption` for a block that is not as written. Each is checked once.
    */
   read(part: number, position: number, sizeBytes: number): Uint8Array;
+  /** As `read`, without blocking the thread. The snapshot may be released meanwhile. */
+  load(part: number, position: number, sizeBytes: number): Promise<Uint8Array>;
   /** Returns the path of a part's file, which is there until the release. */
   pathOf(part: number): string;
   /** Lets go of the tables. Harmless the second time. */
@@ -76,6 +78,10 @@ export function takeSnapshot(files: TreeFiles): EngineSnapshot {
     read(part, position, sizeBytes) {
       invariant(!isReleased, "A snapshot is read before it is released");
       return live[part].checkedBytesAt(position, sizeBytes);
+    },
+    async load(part, position, sizeBytes) {
+      invariant(!isReleased, "A snapshot is loaded before it is released");
+      return await live[part].loadCheckedBytes(position, sizeBytes);
     },
     pathOf: (part) => files.pathOf(tables[part].meta.number),
     release() {

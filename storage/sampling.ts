@@ -86,13 +86,16 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
     const runDeferred = async () => {
       for (const steps of deferred.splice(0)) for (const _ of steps) await slices.next();
     };
-    const offer = (entry: Cursor, rank: number, newer: readonly Memtable[], run: number) => {
+    const isCandidate = (entry: Cursor, rank: number, newer: readonly Memtable[]) => {
       const { key, kind, source, valueStart, valueEnd } = entry;
-      if (rank >= sink.limit || kind !== EntryKind.value) return;
+      if (rank >= sink.limit || kind !== EntryKind.value) return false;
       const due = expiryOf(key, kind, source, valueStart, valueEnd, tree.options.table.expiryFlag);
-      if (due <= request.version || entry.version <= hiddenThrough(drops, key, versionMax)) return;
-      if (newer.some((memtable) => memtable.get(key, newestVersion) !== undefined)) return;
-      if (runs.some((reader, place) => place < run && reader.mayHave(key))) return;
+      if (due <= request.version || entry.version <= hiddenThrough(drops, key, versionMax)) {
+        return false;
+      }
+      return !newer.some((memtable) => memtable.get(key, newestVersion) !== undefined);
+    };
+    const add = (entry: Cursor, rank: number) => {
       const steps = sink.add(entry, rank);
       if (steps !== undefined) deferred.push(steps);
     };
@@ -104,7 +107,8 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
       for (let count = 1, sizeBytes = 0; cursor.isValid && cursor.key < end; cursor.next()) {
         if (cursor.key !== last && cursor.version <= newestVersion) {
           last = cursor.key;
-          offer(cursor, random.fraction(), newer, 0);
+          const rank = random.fraction();
+          if (isCandidate(cursor, rank, newer)) add(cursor, rank);
         }
         sizeBytes += cursor.valueEnd - cursor.valueStart;
         if (deferred.length > 0) await runDeferred();
@@ -114,7 +118,7 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
       }
     }
     for (const { table, run, block } of evenlyOf(spans, share, random.fraction())) {
-      const cursor = runs[run].read(table, block);
+      const cursor = await runs[run].read(table, block);
       let last: string | undefined;
       for (cursor?.seek(start, versionMax); cursor?.isValid && cursor.key < end; cursor.next()) {
         const { key } = cursor;
@@ -123,7 +127,10 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
           ? table.index.find(key, versionMax) === block
           : key !== last;
         last = key;
-        if (isNewest) offer(cursor, share * random.fraction(), memtables, run);
+        if (!isNewest) continue;
+        const rank = share * random.fraction();
+        if (!isCandidate(cursor, rank, memtables)) continue;
+        if (!await mayAnyHave(runs.slice(0, run), key)) add(cursor, rank);
       }
       if (deferred.length > 0) await runDeferred();
       await slices.next();
@@ -175,9 +182,9 @@ class RunReader {
   }
 
   /** Returns a cursor over a block, valid until the next call; undefined if it cannot be read. */
-  read(table: SstableReader, block: number): BlockCursor | undefined {
+  async read(table: SstableReader, block: number): Promise<BlockCursor | undefined> {
     if (this.#last?.table !== table || this.#last.block !== block) {
-      const found = table.peekBlock(block);
+      const found = await table.peekBlock(block);
       if (found === undefined) this.unreadCount++;
       else this.#cursor.setBlock(found);
       this.#last = { table, block, isRead: found !== undefined };
@@ -186,13 +193,18 @@ class RunReader {
   }
 
   /** Tells whether the tables have an entry of a key, or its block cannot be read. */
-  mayHave(key: string): boolean {
+  async mayHave(key: string): Promise<boolean> {
     const table = this.tables.at(findTable(this.tables, key));
     if (table?.mayContain(key) !== true) return false;
-    const cursor = this.read(table, table.index.find(key, versionMax));
+    const cursor = await this.read(table, table.index.find(key, versionMax));
     cursor?.seek(key, versionMax);
     return cursor === undefined || (cursor.isValid && cursor.key === key);
   }
+}
+
+async function mayAnyHave(runs: readonly RunReader[], key: string): Promise<boolean> {
+  for (const run of runs) if (await run.mayHave(key)) return true;
+  return false;
 }
 
 function spansOf(runs: readonly Pick<RunReader, "tables">[], range: Bounds): Span[] {

@@ -22,6 +22,7 @@ import {
 import { BlockCache } from "./lsm/block_cache.ts";
 import { SstableReader } from "./lsm/sstable_reader.ts";
 import type { TableMeta } from "./lsm/table_footer.ts";
+import { PendingReads } from "./pending_reads.ts";
 import { removeFile } from "./tree_files.ts";
 
 export function incomingName(number: number): string {
@@ -132,7 +133,8 @@ export class IncomingPart {
     const { meta, path } = this;
     const reader = await SstableReader.openAsync({ disk, path, meta, cache: new BlockCache(0) });
     try {
-      await runInSlices(reader.verifyBlocks(), { clock });
+      const reads = new PendingReads();
+      await runInSlices(reader.verifyBlocks(reads), { clock, reads });
     } finally {
       reader.close();
     }

@@ -34,6 +34,7 @@ import { isUnreadable, type StorageError } from "./errors.ts";
 import type { LeveledTable } from "./lsm/version_edit.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import { SstableWriter } from "./lsm/sstable_writer.ts";
+import { PendingReads } from "./pending_reads.ts";
 import { type ContentRequest, decodePiece } from "./range_content.ts";
 import type { Tree } from "./tree.ts";
 import type { TreeFiles } from "./tree_files.ts";
@@ -154,7 +155,8 @@ async function findDamage({ tree, merger }: RepairParts): Promise<void> {
       // The reload of evicted metadata may have failed only once.
       const isUnconfirmed = table.isLost && !table.hasMetadata;
       if (!isUnconfirmed && !merger.suspects.includes(table.meta.number)) continue;
-      await runInSlices(table.findDamage(), { clock });
+      const reads = new PendingReads();
+      await runInSlices(table.findDamage(reads), { clock, reads });
     }
     merger.suspects = [];
   } finally {

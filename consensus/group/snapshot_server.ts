@@ -150,7 +150,7 @@ export class SnapshotServer {
     const isThere = part < transfer.source.parts.length &&
       position + sizeBytes <= transfer.source.parts[part];
     if (!isThere) throw refused(`part ${part} has no ${sizeBytes} bytes at ${position}`);
-    const bytes = transfer.source.read(part, position, sizeBytes);
+    const bytes = await transfer.source.read(part, position, sizeBytes);
     this.#servedBytes += bytes.length;
     return encodeChunk(bytes);
   }

@@ -142,8 +142,8 @@ export interface SnapshotSource extends EntryId {
   readonly head: Uint8Array;
   /** Sizes of its parts in bytes. */
   readonly parts: readonly number[];
-  /** Reads from a part. @throws {StorageError} `io`, `corruption`. */
-  read(part: number, position: number, sizeBytes: number): Uint8Array;
+  /** Reads from a part. The source may be released meanwhile. @throws {StorageError} `io`, `corruption`. */
+  read(part: number, position: number, sizeBytes: number): Uint8Array | Promise<Uint8Array>;
   /** Harmless the second time. */
   release(): void;
 }

@@ -226,7 +226,7 @@ async function meetDamage(
     for (let start = 0; part >= 0 && start < sizeBytes; start += metSizeBytes) {
       const stepSizeBytes = Math.min(metSizeBytes, sizeBytes - start);
       try {
-        snapshot.read(part, start, stepSizeBytes);
+        await snapshot.load(part, start, stepSizeBytes);
       } catch (error) {
         if (!(error instanceof StorageError)) throw error;
       }

@@ -107,7 +107,7 @@ export class PlacedData {
       if (isEnd === true || lease?.shard.engine.failure?.code === "disk_full") this.#end(number);
       if (lease === undefined || !this.#leases.has(number)) return undefined;
       this.#renew(number);
-      return sizeBytes === 0 ? new Uint8Array(0) : lease.snapshot.read(part, start, sizeBytes);
+      return sizeBytes === 0 ? new Uint8Array(0) : lease.snapshot.load(part, start, sizeBytes);
     },
   };
 

@@ -170,12 +170,15 @@ export class KeptTables {
   ): Promise<ReadTable> {
     const path = this.#paths.get(name) ?? "";
     const cache = new BlockCache(0);
-    const reader = SstableReader.open({ disk: this.#place.disk, path, meta, cache });
+    const reader = await SstableReader.openAsync({ disk: this.#place.disk, path, meta, cache });
     try {
       const bytes = new Uint8Array(meta.sizeBytes);
       let checksum = 0;
       for (let start = 0; start < bytes.length; start += stepSizeBytes) {
-        const step = reader.checkedBytesAt(start, Math.min(stepSizeBytes, bytes.length - start));
+        const step = await reader.loadCheckedBytes(
+          start,
+          Math.min(stepSizeBytes, bytes.length - start),
+        );
         bytes.set(step, start);
         checksum = crc32(step, checksum);
         await pacer.pause(step.length);

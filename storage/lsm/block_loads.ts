@@ -82,6 +82,14 @@ export class BlockLoads {
     return pins;
   }
 
+  /** Makes `drain` wait for another read of the file. */
+  track<Result>(read: Promise<Result>): Promise<Result> {
+    this.#pendingCount++;
+    return read.finally(() => {
+      if (--this.#pendingCount === 0) this.#drained?.resolve();
+    });
+  }
+
   /** Ends one hold on a block. */
   unpin(pin: PinnedBlock): void {
     if (--pin.holderCount === 0) this.#pinned.delete(pin.block);

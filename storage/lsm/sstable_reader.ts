@@ -25,11 +25,13 @@ import {
 } from "../env/mod.ts";
 import { asStorageError, attempt, isCorruption, StorageError } from "../errors.ts";
 import { repeated } from "../lifecycle.ts";
+import type { PendingReads } from "../pending_reads.ts";
 import type { BlockCache, CachedTable } from "./block_cache.ts";
 import { BlockLoads, metadataBlock } from "./block_loads.ts";
 import { blockMiss, cacheOnly } from "./block_pins.ts";
 import { Block, BlockCursor } from "./block_reader.ts";
 import { BloomFilter } from "./bloom_filter.ts";
+import { ChunkedFile } from "./chunked_file.ts";
 import type { MetadataEntry, TableMetadata } from "./metadata_cache.ts";
 import {
   type BlockHandle,
@@ -249,9 +251,14 @@ export class SstableReader {
   }
 
   /** Returns a data block from the disk; undefined if it cannot be read. Fills no cache, and notes no damage. */
-  peekBlock(block: number): Block | undefined {
+  async peekBlock(block: number): Promise<Block | undefined> {
+    if (this.damage !== undefined) return undefined;
     try {
-      return this.damage ? undefined : this.#readDataBlock(this.index.handleOf(block));
+      const handle = this.index.handleOf(block);
+      if (this.policy?.mayBlock() !== false) return this.#readDataBlock(handle);
+      const file = this.#chunkedFile();
+      await file.load(handle.offset, handle.offset + handle.sizeBytes);
+      return this.#blockFrom(file, handle);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       return undefined;
@@ -264,18 +271,22 @@ export class SstableReader {
   }
 
   /** Reads all parts and blocks, one per step, to fill `damagedBlocks`. Without its parts it has none. */
-  *findDamage(): Generator<void, void, undefined> {
+  *findDamage(reads?: PendingReads): Generator<void, void, undefined> {
+    const file = this.#chunkedFile();
     try {
-      this.#checkParts();
+      if (file.requests(this.#tail, reads)) yield;
+      this.#checkParts(file);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       return;
     }
     for (let block = 0; block < this.blockCount; block++) {
       try {
+        const handle = this.index.handleOf(block);
+        if (this.damage === undefined && file.requests(handle, reads)) yield;
         this.#noting(block, () => {
           if (this.damage !== undefined) throw repeated(this.damage);
-          this.#readDataBlock(this.index.handleOf(block));
+          this.#blockFrom(file, handle);
         });
       } catch (error) {
         if (!(error instanceof StorageError)) throw error;
@@ -290,15 +301,18 @@ export class SstableReader {
    * @returns Yields the number of verified bytes of each step.
    * @throws {StorageError} `corruption`, `io`: from `next()`.
    */
-  *verify(): Generator<number, void, undefined> {
-    const parts = readParts(this.#file, this.meta, this.#keys);
+  *verify(reads?: PendingReads): Generator<number, void, undefined> {
+    const file = this.#chunkedFile();
+    if (file.requests(this.#tail, reads)) yield 0;
+    const parts = readParts(file, this.meta, this.#keys);
     const { index, properties } = parts;
     yield this.meta.sizeBytes - index.dataEnd;
     const tally = new TableTally(properties.expiryFlag);
     const cursor = new BlockCursor();
     for (let block = 0; block < index.blockCount; block++) {
       const handle = index.handleOf(block);
-      cursor.setBlock(this.#readDataBlock(handle));
+      if (file.requests(handle, reads)) yield 0;
+      cursor.setBlock(this.#blockFrom(file, handle));
       for (cursor.seekToFirst(); cursor.isValid; cursor.next()) {
         const problem = problemOf(cursor, { block, tally, parts });
         if (problem !== undefined) throw corruptionAt(this.#file.path, handle.offset, problem);
@@ -317,20 +331,23 @@ export class SstableReader {
    * @returns Yields the number of verified bytes of each step.
    * @throws {StorageError} `corruption`, `io`: from `next()`.
    */
-  *verifyBlocks(): Generator<number, void, undefined> {
+  *verifyBlocks(reads?: PendingReads): Generator<number, void, undefined> {
+    const file = this.#chunkedFile();
     for (let block = 0; block < this.blockCount; block++) {
-      yield readStored(this.#file, this.index.handleOf(block), this.meta.seed).length;
+      const handle = this.index.handleOf(block);
+      if (file.requests(handle, reads)) yield 0;
+      yield readStored(file, handle, this.meta.seed).length;
     }
   }
 
   /** Reads each data block, one per step, and notes those that are damaged as a read does. */
-  *scrub(): Generator<void, void, undefined> {
+  *scrub(reads: PendingReads): Generator<void, void, undefined> {
+    const file = this.#chunkedFile();
     for (let block = 0; block < this.blockCount && this.damage === undefined; block++) {
       try {
-        this.#noting(
-          block,
-          () => readStored(this.#file, this.index.handleOf(block), this.meta.seed),
-        );
+        const handle = this.index.handleOf(block);
+        if (file.requests(handle, reads)) yield;
+        this.#noting(block, () => readStored(file, handle, this.meta.seed));
       } catch (error) {
         if (!(error instanceof StorageError)) throw error;
       }
@@ -344,31 +361,65 @@ export class SstableReader {
    *
    * @throws {StorageError} `corruption`, `io`.
    */
-  checkedBytesAt(position: number, sizeBytes: number): Uint8Array {
+  checkedBytesAt(position: number, sizeBytes: number, file: TableSource = this.#file): Uint8Array {
     const { index, meta, damage } = this;
     if (damage !== undefined) throw repeated(damage);
     const { seed } = meta;
     const end = position + sizeBytes;
-    const bytes = this.#bytesAt(position, sizeBytes);
+    const bytes = this.#bytesAt(file, position, sizeBytes);
     for (let block = index.firstFrom(position); block < index.blockCount; block++) {
       const handle = index.handleOf(block);
       const { offset } = handle;
       if (offset >= end) break;
       const blockEnd = offset + handle.sizeBytes;
       this.#noting(block, () => {
-        if (bytes === undefined || blockEnd > end) return readStored(this.#file, handle, seed);
+        if (bytes === undefined || blockEnd > end) return readStored(file, handle, seed);
         const stored = bytes.subarray(offset - position, blockEnd - position);
         return checkStored(stored, { path: this.#file.path, offset, seed });
       });
     }
-    if (position <= index.dataEnd && index.dataEnd < end) this.#checkParts();
-    return bytes ?? readBytes(this.#file, position, sizeBytes);
+    if (position <= index.dataEnd && index.dataEnd < end) this.#checkParts(file);
+    return bytes ?? readBytes(file, position, sizeBytes);
+  }
+
+  /** As `checkedBytesAt`, without blocking the thread. `drain` waits for it. */
+  loadCheckedBytes(position: number, sizeBytes: number): Promise<Uint8Array> {
+    return this.loads.track(this.#loadCheckedBytes(position, sizeBytes));
+  }
+
+  async #loadCheckedBytes(position: number, sizeBytes: number): Promise<Uint8Array> {
+    const { index, meta } = this;
+    const offsetFrom = (offset: number) => {
+      const block = index.firstFrom(offset);
+      return block < index.blockCount ? index.handleOf(block).offset : index.dataEnd;
+    };
+    // The checks also need the rest of the last block that begins among the bytes.
+    let end = position + sizeBytes;
+    if (end > index.dataEnd) end = meta.sizeBytes;
+    else if (offsetFrom(position) < end) end = offsetFrom(end);
+    const file = this.#chunkedFile();
+    if (this.damage === undefined) await file.load(position, end);
+    return this.checkedBytesAt(position, sizeBytes, file);
+  }
+
+  #chunkedFile(): ChunkedFile {
+    return new ChunkedFile(this.#file, this.meta.sizeBytes);
+  }
+
+  /** Everything after the data blocks. */
+  get #tail(): BlockHandle {
+    const offset = this.index.dataEnd;
+    return { offset, sizeBytes: this.meta.sizeBytes - offset };
+  }
+
+  #blockFrom(file: TableSource, handle: BlockHandle): Block {
+    return this.#decode(handle, readBytes(file, handle.offset, handle.sizeBytes));
   }
 
   /** Returns bytes of the file; undefined if they cannot be read at once, so that a single block is to blame. */
-  #bytesAt(position: number, sizeBytes: number): Uint8Array | undefined {
+  #bytesAt(file: TableSource, position: number, sizeBytes: number): Uint8Array | undefined {
     try {
-      return readBytes(this.#file, position, sizeBytes);
+      return readBytes(file, position, sizeBytes);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       return undefined;
@@ -472,9 +523,9 @@ export class SstableReader {
   }
 
   /** Reads filter, index, properties and footer. Without them all blocks are damaged. */
-  #checkParts(): void {
+  #checkParts(file: TableSource): void {
     try {
-      readParts(this.#file, this.meta, this.#keys);
+      readParts(file, this.meta, this.#keys);
       this.#hasParts = true;
     } catch (error) {
       if (error instanceof StorageError) this.#loseParts();

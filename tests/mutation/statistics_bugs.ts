@@ -14,14 +14,14 @@ export const statisticsBugs: readonly PlantedBug[] = [
   {
     name: "a sample has values that the memtable has replaced",
     file: "storage/sampling.ts",
-    find: "if (newer.some((memtable) => memtable.get(key, newestVersion) !== undefined)) return;",
-    replace: "",
+    find: "!newer.some((memtable) => memtable.get(key, newestVersion) !== undefined)",
+    replace: "true",
     tests: sampling,
   },
   {
     name: "a sample has values that a newer table has replaced",
     file: "storage/sampling.ts",
-    find: "place < run && reader.mayHave(key)",
+    find: "await run.mayHave(key)",
     replace: "false",
     tests: sampling,
   },
@@ -56,8 +56,8 @@ export const statisticsBugs: readonly PlantedBug[] = [
   {
     name: "a sample marks its node as damaged",
     file: "storage/lsm/sstable_reader.ts",
-    find: "this.damage ? undefined : this.#readDataBlock(this.index.handleOf(block))",
-    replace: "this.#loadFromDisk(block)",
+    find: "return this.#readDataBlock(handle)",
+    replace: "return this.#loadFromDisk(block)",
     tests: sampling,
   },
   {

@@ -111,7 +111,19 @@ export class ModelEngine extends ModelStore implements ReplicaEngine {
     const { index, term } = applied;
     const read = () => new Uint8Array(0);
     const pathOf = () => "";
-    return { index, term, head, tables: [], parts: [], applied, read, pathOf, release: () => {} };
+    const load = () => Promise.resolve(read());
+    return {
+      index,
+      term,
+      head,
+      tables: [],
+      parts: [],
+      applied,
+      read,
+      load,
+      pathOf,
+      release: () => {},
+    };
   }
 
   receive(head: Uint8Array): ReturnType<ReplicaEngine["receive"]> {

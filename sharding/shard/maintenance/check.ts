@@ -134,7 +134,7 @@ class ShardCheck implements Disposable {
   /** Checks the live values under a prefix of tree keys, and returns their number. */
   async walk(
     start: string,
-    faultOf: (entry: CursorEntry) => IndexFault | undefined,
+    findFault: (entry: CursorEntry) => IndexFault | undefined,
     note: (fault: IndexFault | undefined) => void,
   ): Promise<number> {
     const held = this.#held;
@@ -146,7 +146,7 @@ class ShardCheck implements Disposable {
       isLookDue: () => true,
       prefetch: (entry) => {
         if (start === indexSpace) this.#get(treeKeyOf(indexedKeyOf(entry.key)));
-        else faultOf(entry);
+        else findFault(entry);
       },
       hold: () => ({ ...held, release: () => {} }),
     }, (cursor) => {
@@ -156,7 +156,7 @@ class ShardCheck implements Disposable {
           "Cannot check the indexes: the snapshot was released",
         );
       }
-      note(faultOf(cursor));
+      note(findFault(cursor));
       count++;
       return true;
     });

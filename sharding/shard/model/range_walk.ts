@@ -37,6 +37,8 @@ export interface WalkOptions {
    * aborted at any read and repeated, so it must have no effect before its last one.
    */
   prefetch?(entry: CursorEntry): void;
+  /** Limits a wait for the disk, which may hang, to the deadline. */
+  limitWait?(wait: Promise<unknown>): Promise<unknown>;
   /** Takes a hold at `version`. Called at most once, before the first yield. */
   hold(): { readonly isEnded: boolean; release(): void };
 }
@@ -70,10 +72,13 @@ export async function walkRange(
   try {
     let sliceStartMs = clock.monotonicMs();
     let stepCount = 0;
-    const pause = async () => {
+    const pause = async (loading?: Promise<void>) => {
       held ??= options.hold();
       // A background walk throttles itself in `yield`.
-      await (reads.isPending ? Promise.all([reads.wait(), clock.yield()]) : clock.yield());
+      if (reads.isPending || loading !== undefined) {
+        const wait = Promise.all([reads.wait(), loading, clock.yield()]);
+        await (options.limitWait?.(wait) ?? wait);
+      } else await clock.yield();
       sliceStartMs = clock.monotonicMs();
       checkDeadline(sliceStartMs, deadlineMs);
       options.onPause?.();
@@ -88,8 +93,7 @@ export async function walkRange(
           held ??= options.hold();
           const peeking = cursor instanceof PeekingCursor ? cursor : new PeekingCursor(cursor);
           cursor = peeking;
-          await lookups?.load(peeking.upcoming(), (entry) => prefetch?.(entry));
-          await pause();
+          await pause(lookups?.load(peeking.upcoming(), (entry) => prefetch?.(entry)));
           continue;
         }
         if (visited === false) break;

@@ -126,13 +126,14 @@ const noBytes = new Uint8Array(0);
 const encoder = new TextEncoder();
 
 /** The data that a step reads. */
-export interface StepSource extends Pick<WalkOptions, "clock" | "deadlineMs" | "hold"> {
+export interface StepSource
+  extends Pick<WalkOptions, "clock" | "deadlineMs" | "hold" | "limitWait"> {
   readonly replica: Pick<ReplicaView, "store" | "horizons" | "samplesOf" | "noteIndexUse">;
 }
 
 /** Runs a step on a tree. @throws {ShardError} `deadline_exceeded`, `version_vacuumed`. */
 export async function walkStep(source: StepSource, step: QueryStep): Promise<StepResult> {
-  const { replica, clock, deadlineMs, hold } = source;
+  const { replica, clock, deadlineMs, hold, limitWait } = source;
   const { store } = replica;
   const { query, range, at, isReverse, after, course, limit, share = limit } = step;
   const asked = { query, isReverse, keySpans: keySpansOf(range, query.where) };
@@ -151,7 +152,10 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
       return needsLegacyIndex(request, data) ? undefined : planOf(request, data);
     });
     // The query pins its version, and the walk checks that it is still readable.
-    if (planned instanceof Promise) planned = await planned;
+    if (planned instanceof Promise) {
+      await limitWait?.(planned);
+      planned = await planned;
+    }
     if (planned === undefined) {
       return { ...new Examiner(step, scanPath(asked), store).result(), needsLegacyIndex: true };
     }
@@ -163,7 +167,15 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   const { index, spans } = path;
   const examiner = new Examiner(step, path, store);
   const isLookDue = () => examiner.isLookDue();
-  const walk = { clock, deadlineMs, hold, version: at, isLookDue, range: treeRange(range) };
+  const walk = {
+    clock,
+    deadlineMs,
+    hold,
+    limitWait,
+    version: at,
+    isLookDue,
+    range: treeRange(range),
+  };
   const visit = (entry: WalkedEntry) => examiner.visit(entry);
   if (index === undefined && spans.length === 1) {
     await walkRange({ ...walk, store, range: spans[0], reverse: isReverse }, visit);

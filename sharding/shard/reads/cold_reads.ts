@@ -73,12 +73,12 @@ export function readOrLoad<Source, Result>(
 
 /** Waits for loads. @throws {ShardError} `deadline_exceeded`. */
 export function waitForDisk(
-  loaded: Promise<void>,
+  loaded: Promise<unknown>,
   { clock, deadlineMs }: WaitLimits,
-): Promise<void> {
+): Promise<unknown> {
   const leftMs = Math.max(0, Math.ceil(deadlineMs - clock.monotonicMs()));
   if (leftMs > timerMsMax) return loaded;
-  return new Promise((resolve, reject) => {
+  return new Promise<void>((resolve, reject) => {
     const timer = clock.setTimer(leftMs, () => {
       const message = "Cannot read: the disk did not respond before the deadline";
       reject(new ShardError("deadline_exceeded", message));

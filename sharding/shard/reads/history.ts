@@ -33,6 +33,7 @@ import {
   valueWriter,
   writerNames,
 } from "../model/value.ts";
+import { waitForDisk } from "./cold_reads.ts";
 
 const noBytes = new Uint8Array(0);
 const sizeBytesMax = 16_777_216;
@@ -68,7 +69,10 @@ export async function readHistory(
       if (!walk.takes(entry)) break;
       if (++count % stepsPerLook !== 0 || clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
     }
-    await (reads.wait() ?? clock.yield());
+    const loading = reads.wait();
+    await (loading
+      ? waitForDisk(loading, { clock, deadlineMs: options.deadlineMs })
+      : clock.yield());
     sliceStartMs = clock.monotonicMs();
     checkDeadline(sliceStartMs, options.deadlineMs);
   }

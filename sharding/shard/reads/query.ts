@@ -75,5 +75,6 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
 function readStep(step: QueryStep, context: ReadContext): Promise<StepResult> {
   const { replica, clock, deadlineMs, placed } = context;
   if (isPlaced(placed)) throw resharding();
-  return walkStep({ replica, clock, deadlineMs, hold: walkOf(step, context).hold }, step);
+  const { hold, limitWait } = walkOf(step, context);
+  return walkStep({ replica, clock, deadlineMs, hold, limitWait }, step);
 }

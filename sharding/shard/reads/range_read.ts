@@ -7,6 +7,7 @@ import type { KeyRange, SnapshotHolder } from "../api/database.ts";
 import { treeRange } from "../model/key_codec.ts";
 import type { WalkOptions } from "../model/range_walk.ts";
 import { refuseOlderHolder } from "./calls.ts";
+import { waitForDisk } from "./cold_reads.ts";
 import type { ReadContext, ShardCall, ShardRead } from "./dispatcher.ts";
 import { withRemoteTimeout } from "./remote_timeout.ts";
 
@@ -80,6 +81,7 @@ export function walkOf(
     version,
     deadlineMs,
     reverse,
+    limitWait: (wait) => waitForDisk(wait, { clock, deadlineMs }),
     onPause: () => onStep?.(0),
     hold: () => replica.hold(readHolder, { version, range }),
   };

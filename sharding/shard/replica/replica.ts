@@ -416,9 +416,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     const source = this.#engine.snapshot();
     return {
       ...source,
-      read: (part, position, sizeBytes) => {
+      read: async (part, position, sizeBytes) => {
         try {
-          return source.read(part, position, sizeBytes);
+          return await source.load(part, position, sizeBytes);
         } catch (error) {
           if (isCorruption(error)) this.#observer?.damaged(error);
           throw error;

@@ -243,7 +243,7 @@ Deno.test("MetaMachine.receive() puts a member's durable state in the place of i
   const sink = target.receive(head);
   for (let at = 0; at < parts[0]; at += 100) {
     deepEqual(sink.received, [at]);
-    await sink.write(0, read(0, at, 100));
+    await sink.write(0, await read(0, at, 100));
   }
   release();
   equal(target.appliedIndex, 0);
@@ -264,7 +264,7 @@ Deno.test("MetaMachine.receive() waits for a flush that is on its way", async ()
   const target = await open(disk);
   apply(target, create);
   const sink = target.receive(head);
-  await sink.write(0, read(0, 0, parts[0]));
+  await sink.write(0, await read(0, 0, parts[0]));
   await Promise.all([target.flush(), sink.install()]);
   deepEqual([target.appliedIndex, target.durableIndex], [2, 2]);
   deepEqual((await open(disk)).state, source.state);
@@ -280,7 +280,7 @@ Deno.test("MetaMachine.flush() during an install writes nothing older over it", 
   const target = await open(disk);
   apply(target, create);
   const sink = target.receive(head);
-  await sink.write(0, read(0, 0, parts[0]));
+  await sink.write(0, await read(0, 0, parts[0]));
   const installing = sink.install();
   await Promise.all([installing, target.flush()]);
   deepEqual([target.appliedIndex, target.durableIndex], [6, 6]);
@@ -292,7 +292,7 @@ Deno.test("MetaMachine.receive() takes no snapshot that is damaged", async () =>
   apply(source, create);
   await source.flush();
   const { head, parts, read } = source.snapshot();
-  const bytes = read(0, 0, parts[0]).slice();
+  const bytes = (await read(0, 0, parts[0])).slice();
   bytes[bytes.indexOf("n1".charCodeAt(0))] ^= 1;
   const target = await open(await emptyDisk());
   const sink = target.receive(head);

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Watch, WatchEvent } from "../../../../sharding/shard/api/database.ts";
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
@@ -52,8 +52,8 @@ async function eventsOf(watch: Watch, count: number): Promise<WatchEvent[]> {
   return events;
 }
 
-async function buildIndex(test: TestNode): Promise<void> {
-  await test.commit(createIndex("c/", "n", true));
+async function buildIndex(test: TestNode, isUnique: boolean): Promise<void> {
+  await test.commit(createIndex("c/", "n", isUnique));
   while ((await test.database.catalog(test.soon)).indexes[0].wholeVersion === 0) {
     await test.clock.yield();
   }
@@ -70,10 +70,7 @@ for (const shardCount of [1, 3]) {
     await data.set(keysOf("a/", 12), "ours".repeat(300));
     await data.join(keysOf("a/", 12), offerOf(5, "theirs".repeat(300)));
     for (let n = 0; n < 5; n++) await test.commit(putJson("versions", documentOf(n)));
-    await test.commit(createIndex("c/", "n"));
-    while ((await database.catalog(test.soon)).indexes[0].wholeVersion === 0) {
-      await test.clock.yield();
-    }
+    await buildIndex(test, false);
     await node.flush();
     const at = await data.present();
     const options = { ...data.soon, at, limit: 50, sizeBytesMax: 1e6, examinedCountMax: 1e6 };
@@ -116,7 +113,7 @@ for (const shardCount of [1, 3]) {
 Deno.test("Index builds, checks and statistics do not block on a slow disk", async () => {
   await using cold = await coldNode(1);
   const { test, test: { node } } = cold;
-  await cold.slowly(() => buildIndex(test), inCommands);
+  await cold.slowly(() => buildIndex(test, true), inCommands);
   await node.flush();
   const { keyCount, entryCount, faultCount } = await cold.slowly(() => node.checkIndexes());
   deepEqual([keyCount, entryCount, faultCount], [keys.length, keys.length, 0]);
@@ -167,4 +164,29 @@ Deno.test("A list keeps its version if its keys are overwritten and vacuumed whi
     await test.node.vacuum();
   };
   deepEqual(await cold.slowly(list, inCommands), expected);
+});
+
+Deno.test("Scans keep their deadline on a disk that hangs", async () => {
+  await using cold = await coldNode(1);
+  const { test, test: { database, clock }, counts } = cold;
+  await buildIndex(test, false);
+  await test.node.flush();
+  const hanging = Promise.withResolvers<void>();
+  using _ = { [Symbol.dispose]: () => hanging.resolve() };
+  counts.delay = () => hanging.promise;
+  simulation.takesRareWay = (point) => point === "read_slow";
+  const query = { where: [parseCondition("n=1")], order: [] };
+  const options = {
+    deadlineMs: clock.monotonicMs() + 20,
+    limit: 5,
+    sizeBytesMax: 1e6,
+    examinedCountMax: 1e6,
+  };
+  const scans = [
+    database.scan(range, options),
+    database.history(keys[0], options),
+    database.query(range, { ...options, query }),
+  ];
+  await Promise.all(scans.map((scan) => rejects(scan, { code: "deadline_exceeded" })));
+  deepEqual(database.holders().filter(({ kind }) => kind === "read"), []);
 });
