@@ -6,9 +6,12 @@
  *
  * @module
  */
+import type { BlockPins } from "./lsm/block_pins.ts";
 
 /** The disk reads that a task should await before it resumes its cursors. Resuming earlier only wastes time. */
 export class PendingReads {
+  /** Also receives the blocks that cursors load, for a caller that will read them again. */
+  pins: Pick<BlockPins, "add"> | undefined;
   #pending: Promise<unknown> | undefined;
 
   get isPending(): boolean {

@@ -52,12 +52,14 @@ const sharedSizes = new WeakMap<ReadPolicy, number>();
 /** Loads and pins the blocks of one scan. */
 export class ReadAhead implements MissHandler, Disposable {
   readonly #bounds: ScanBounds;
+  readonly #callerPins: Pick<BlockPins, "add"> | undefined;
   #windows: Map<SstableReader, Window> | undefined;
   #misses: { readonly table: SstableReader; readonly block: number }[] | undefined;
   #stalledCount = 0;
   #stalledBytes = 0;
 
-  constructor(bounds: ScanBounds = {}) {
+  constructor(bounds: ScanBounds = {}, callerPins?: Pick<BlockPins, "add">) {
+    this.#callerPins = callerPins;
     this.#bounds = bounds;
   }
 
@@ -145,7 +147,9 @@ export class ReadAhead implements MissHandler, Disposable {
       window.next = block + direction * count;
       window.blockCount = count;
     }
-    window.pins.add(table, direction > 0 ? block : block + 1 - count, count);
+    const first = direction > 0 ? block : block + 1 - count;
+    window.pins.add(table, first, count);
+    this.#callerPins?.add(table, first, count);
     window.pinnedBytes += sizeBytes;
     this.#stalledBytes += sizeBytes;
     addSharedBytes(table, sizeBytes);

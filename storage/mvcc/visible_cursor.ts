@@ -117,7 +117,7 @@ export class VisibleCursor {
       writtenKeys: options.skipping.writtenKeys,
     });
     this.#reads = options.reads;
-    this.#readAhead = options.reads && new ReadAhead(options);
+    this.#readAhead = options.reads && new ReadAhead(options, options.reads.pins);
     this.#reachedKey = this.#isReverse ? options.end : options.start;
     this.#isReachedKeyDecided = this.#isReverse;
     this.resume();

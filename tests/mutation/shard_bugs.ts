@@ -318,4 +318,11 @@ export const shardBugs: readonly PlantedBug[] = [
     replace: "key >= start",
     tests: ["tests/sharding/shard/commands/locks_test.ts"],
   },
+  {
+    name: "a write overtakes one that waits for the disk",
+    file: leader.file,
+    find: "if (own !== undefined) own.isElsewhere = true;\n    await Promise.allSettled",
+    replace: "await Promise.allSettled",
+    tests: ["tests/sharding/shard/commands/prefetcher_test.ts"],
+  },
 ];

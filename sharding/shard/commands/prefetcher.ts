@@ -6,11 +6,11 @@
  * @module
  */
 import { type Clock, runSteps, type Steps } from "../../../storage/env/mod.ts";
-import { blockMiss, BlockPins } from "../../../storage/mod.ts";
+import { blockMiss, BlockPins, PendingReads } from "../../../storage/mod.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 
 /** Work that yields undefined where it may be paused, and a promise where it has to wait. */
-export type LoadSteps<Result = void> = Generator<Promise<void> | undefined, Result, undefined>;
+export type LoadSteps<Result = void> = Generator<Promise<unknown> | undefined, Result, undefined>;
 
 /** A few lookups, each of which may depend on the one before. */
 export type Read = () => unknown;
@@ -39,7 +39,7 @@ export function runLoadSteps<Result>(
   steps: LoadSteps<Result>,
   clock: Pick<Clock, "monotonicMs" | "yield">,
 ): Result | Promise<Result> {
-  const proceed = ({ done, value }: IteratorResult<Promise<void>, Result>) =>
+  const proceed = ({ done, value }: IteratorResult<Promise<unknown>, Result>) =>
     done ? value : value.then(() => runLoadSteps(steps, clock));
   const step = runSteps(untilWait(steps), clock);
   return step instanceof Promise ? step.then(proceed) : proceed(step);
@@ -95,11 +95,14 @@ export class Prefetcher implements Disposable {
     const { start, end, version, keyCountMax, sizeBytesMax = Infinity } = range;
     const keys: string[] = [];
     if (start >= end) return keys;
-    const cursor = store.cursor({ start, end, version, pauseAfterCount: skippedPerStep });
+    const reads = new PendingReads();
+    reads.pins = { add: (...blocks) => this.#batch.add(...blocks) };
+    const cursor = store.cursor({ start, end, version, reads, pauseAfterCount: skippedPerStep });
     try {
       for (let sizeBytes = 0; cursor.isValid || cursor.isPaused;) {
         if (cursor.isPaused) {
-          yield;
+          yield reads.wait();
+          if (this.#batch.sizeBytes >= batchSizeBytesMax) yield* this.flush();
           cursor.resume();
           continue;
         }
@@ -123,7 +126,7 @@ export class Prefetcher implements Disposable {
 
 function* untilWait<Result>(
   steps: LoadSteps<Result>,
-): Steps<IteratorResult<Promise<void>, Result>> {
+): Steps<IteratorResult<Promise<unknown>, Result>> {
   for (;; yield) {
     const step = steps.next();
     if (step.done) return step;

@@ -92,6 +92,7 @@ const cases: Record<string, [setup: AnyCommand[], AnyCommand | ((cold: Cold) => 
     condition: { kind: "exists" },
   }],
   "a delete": [[setAll()], deletion],
+  "a range delete": [[index, setAll()], { kind: "delete_range", range: {}, keyCountMax: 100 }],
   "additions": [[addAll], addAll],
   "appends": [[setAll()], onAll((key) => ({ op: "append", key, value: json(1) }))],
   "a new time to live": [[setAll()], onAll((key) => ({ op: "touch", key, ttlMicros: 1e6 }))],
@@ -105,6 +106,11 @@ const cases: Record<string, [setup: AnyCommand[], AnyCommand | ((cold: Cold) => 
     [unique, setAll(), setAll("new")],
     putJson(keys[0], { v: keys[50] }),
   ],
+  "an index build": [[setAll(), index], ({ replica }) => {
+    const [{ version: indexVersion, position }] = replica.catalog.indexes;
+    const step = { position, start: position, end: "kl", keyCountMax: 40, sizeBytesMax: 1e6 };
+    return { command: { kind: "build", indexVersion, ...step } };
+  }],
   "linked documents": [[linked, setAll()], setAll("new")],
   "linked counters": [[linked, addAll], addAll],
   "a prepare": [[addAll], prepare(addAll)],
@@ -205,4 +211,30 @@ Deno.test("A prefetch ends when it is released or its tree closes", async () => 
     ]);
     deepEqual([cold.reads.syncCount, cold.reads.asyncCount], [0, 1]);
   }
+});
+
+Deno.test("The prefetch and the probe of a range end when their tree closes", async () => {
+  await using cold = await coldReplica([setAll()]);
+  const command = { kind: "delete_range", range: {}, keyCountMax: 100 } as const;
+  const probing = probeInSlices(footprint(command), { ...cold, request: undefined });
+  const prefetch = cold.replica.prefetch(cold.seal({ command }), cold.clock);
+  prefetch.release();
+  const probed = Promise.resolve(probing).catch((error) => equal(error.code, "closed"));
+  await Promise.all([probed, prefetch.whenReady(), cold.engine.close()]);
+  equal(cold.reads.syncCount, 0);
+});
+
+Deno.test("A step of an index build pauses among deleted keys, which do not count", async () => {
+  const dead = Array.from({ length: 600 }, (_, at) => `k0${at}`);
+  const changes = [
+    transaction({ mutations: dead.map((key) => ({ op: "set", key, value: json(1) })) }),
+    transaction({ mutations: dead.map((key) => ({ op: "delete", key })) }),
+  ];
+  await using cold = await coldReplica([setAll(), ...changes, index]);
+  const { replica } = cold;
+  const [{ version: indexVersion, position }] = replica.catalog.indexes;
+  const step = { position, start: position, end: "kl", keyCountMax: 1, sizeBytesMax: 1e6 };
+  const entry = cold.seal({ command: { kind: "build", indexVersion, ...step } });
+  ok([...replica.applyInSlices(entry, () => true)].length >= 3);
+  equal(replica.catalog.indexes[0].position, `k${keys[1]}`);
 });

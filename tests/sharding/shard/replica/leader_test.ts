@@ -549,3 +549,16 @@ Deno.test("Leader serves those who wait for a key in their order, and whoever ma
   await Promise.all([first, second]);
   deepEqual(member.applied, ["a", "a"]);
 });
+
+Deno.test("A command is retried if the term changes while its probe waits for the disk", async () => {
+  await using opened = await open();
+  const [member] = opened.members;
+  const probe = async () => {
+    await Promise.resolve();
+    if (member.term > 1) return;
+    member.term++;
+    throw new StorageError("closed", "Cannot read: planned");
+  };
+  equal((await opened.put(1, "a", { probe })).outcome, "committed");
+  deepEqual([member.term, member.applied], [2, ["a"]]);
+});
