@@ -22,6 +22,7 @@ import { runsInside } from "./engine_reads.ts";
 import type { Random, Steps } from "./env/mod.ts";
 import { BlockCursor } from "./lsm/block_reader.ts";
 import type { Memtable } from "./lsm/memtable.ts";
+import { readWithoutBlocking } from "./lsm/read_ahead.ts";
 import { findTable } from "./lsm/sstable_cursor.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { BlockSpan } from "./lsm/table_index.ts";
@@ -195,8 +196,12 @@ class RunReader {
   /** Tells whether the tables have an entry of a key, or its block cannot be read. */
   async mayHave(key: string): Promise<boolean> {
     const table = this.tables.at(findTable(this.tables, key));
-    if (table?.mayContain(key) !== true) return false;
-    const cursor = await this.read(table, table.index.find(key, versionMax));
+    if (table === undefined) return false;
+    const block = await readWithoutBlocking(() =>
+      table.mayContain(key) ? table.index.find(key, versionMax) : undefined
+    );
+    if (block === undefined) return false;
+    const cursor = await this.read(table, block);
     cursor?.seek(key, versionMax);
     return cursor === undefined || (cursor.isValid && cursor.key === key);
   }

@@ -13,9 +13,11 @@
  * @module
  */
 import { versionMax } from "../cursor.ts";
+import { metadataBlock } from "./block_loads.ts";
 import { blockMiss, BlockPins, cacheOnly, type MissHandler } from "./block_pins.ts";
 import type { ReadPolicy } from "./read_policy.ts";
 import type { SstableReader } from "./sstable_reader.ts";
+import type { BlockSpan } from "./table_index.ts";
 
 /** The keys that a scan may read, and its direction. */
 export interface ScanBounds {
@@ -136,10 +138,15 @@ export class ReadAhead implements MissHandler, Disposable {
     const window = windows.get(table) ??
       { pins: new BlockPins(), pinnedBytes: 0, next: block, blockCount: 0 };
     windows.set(table, window);
+    if (block === metadataBlock || !table.hasMetadata) {
+      const { sizeBytes } = table.handleOf(metadataBlock);
+      return this.#pin(table, window, { first: metadataBlock, count: 1, sizeBytes });
+    }
     const direction = this.#bounds.reverse ? -1 : 1;
     const distance = (block - window.next) * direction;
     // The seek after a miss can need a block that the scan has passed.
-    const isRevisit = distance < 0 && -distance <= window.blockCount + firstBlockCount;
+    const isRevisit = window.blockCount > 0 && distance < 0 &&
+      -distance <= window.blockCount + firstBlockCount;
     const isSequential = distance >= 0 && distance < 2 * window.blockCount;
     const wantedCount = isSequential ? growthFactor * window.blockCount : firstBlockCount;
     const { count, sizeBytes } = this.#fit(table, block, isRevisit ? 1 : wantedCount);
@@ -148,6 +155,14 @@ export class ReadAhead implements MissHandler, Disposable {
       window.blockCount = count;
     }
     const first = direction > 0 ? block : block + 1 - count;
+    return this.#pin(table, window, { first, count, sizeBytes });
+  }
+
+  #pin(
+    table: SstableReader,
+    window: Window,
+    { first, count, sizeBytes }: BlockSpan,
+  ): Promise<void> {
     window.pins.add(table, first, count);
     this.#callerPins?.add(table, first, count);
     window.pinnedBytes += sizeBytes;

@@ -28,7 +28,7 @@ import { repeated } from "../lifecycle.ts";
 import type { PendingReads } from "../pending_reads.ts";
 import type { BlockCache, CachedTable } from "./block_cache.ts";
 import { BlockLoads, metadataBlock } from "./block_loads.ts";
-import { blockMiss, cacheOnly } from "./block_pins.ts";
+import { blockMiss, BlockPins, cacheOnly } from "./block_pins.ts";
 import { Block, BlockCursor } from "./block_reader.ts";
 import { BloomFilter } from "./bloom_filter.ts";
 import { ChunkedFile } from "./chunked_file.ts";
@@ -254,7 +254,8 @@ export class SstableReader {
   async peekBlock(block: number): Promise<Block | undefined> {
     if (this.damage !== undefined) return undefined;
     try {
-      const handle = this.index.handleOf(block);
+      using pins = new BlockPins();
+      const handle = await pins.run(() => this.handleOf(block));
       if (this.policy?.mayBlock() !== false) return this.#readDataBlock(handle);
       const file = this.#chunkedFile();
       await file.load(handle.offset, handle.offset + handle.sizeBytes);
@@ -274,7 +275,7 @@ export class SstableReader {
   *findDamage(reads?: PendingReads): Generator<void, void, undefined> {
     const file = this.#chunkedFile();
     try {
-      if (file.requests(this.#tail, reads)) yield;
+      if (file.requests(this.handleOf(metadataBlock), reads)) yield;
       this.#checkParts(file);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
@@ -303,7 +304,7 @@ export class SstableReader {
    */
   *verify(reads?: PendingReads): Generator<number, void, undefined> {
     const file = this.#chunkedFile();
-    if (file.requests(this.#tail, reads)) yield 0;
+    if (file.requests(this.handleOf(metadataBlock), reads)) yield 0;
     const parts = readParts(file, this.meta, this.#keys);
     const { index, properties } = parts;
     yield this.meta.sizeBytes - index.dataEnd;
@@ -342,6 +343,10 @@ export class SstableReader {
 
   /** Reads each data block, one per step, and notes those that are damaged as a read does. */
   *scrub(reads: PendingReads): Generator<void, void, undefined> {
+    using pins = new BlockPins();
+    pins.add(this, metadataBlock);
+    reads.add(pins.loaded());
+    yield;
     const file = this.#chunkedFile();
     for (let block = 0; block < this.blockCount && this.damage === undefined; block++) {
       try {
@@ -388,7 +393,9 @@ export class SstableReader {
   }
 
   async #loadCheckedBytes(position: number, sizeBytes: number): Promise<Uint8Array> {
-    const { index, meta } = this;
+    const { meta } = this;
+    using pins = new BlockPins();
+    const index = await pins.run(() => this.index);
     const offsetFrom = (offset: number) => {
       const block = index.firstFrom(offset);
       return block < index.blockCount ? index.handleOf(block).offset : index.dataEnd;
@@ -404,12 +411,6 @@ export class SstableReader {
 
   #chunkedFile(): ChunkedFile {
     return new ChunkedFile(this.#file, this.meta.sizeBytes);
-  }
-
-  /** Everything after the data blocks. */
-  get #tail(): BlockHandle {
-    const offset = this.index.dataEnd;
-    return { offset, sizeBytes: this.meta.sizeBytes - offset };
   }
 
   #blockFrom(file: TableSource, handle: BlockHandle): Block {

@@ -11,13 +11,13 @@ const keys = keysUnder("k", 400);
 /** Two values fill a block. */
 const value = "v".repeat(4_100);
 
-/** Opens an engine without a cache on a slow disk. Its table has 200 blocks. */
+/** Opens an engine without block and metadata caches on a slow disk. Its table has 200 blocks. */
 async function coldEngine() {
   const disk = memoryDisk();
   const counts = new TableReads(disk);
   const engine = await openEngine({
     disk,
-    blockCache: new BlockCache(0),
+    blockCache: new BlockCache(0, 0),
     options: treeOptionsDefault,
   });
   engine.readPolicy.mode = "async";

@@ -163,7 +163,7 @@ Deno.test(
       await using engine = await openChurnEngine({
         memtableSizeBytesMax: seed % 2 === 0 ? 4_096 : 65_536,
         vacuumIoBytesPerSecond: 0,
-      }, { blockCache: new BlockCache([0, 2_048, 65_536][seed % 3]) });
+      }, { blockCache: new BlockCache([0, 2_048, 65_536][seed % 3], seed % 5 < 2 ? 0 : Infinity) });
       engine.readPolicy.mode = "async";
       await new Workload(engine, random).run();
     }
