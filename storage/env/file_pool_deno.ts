@@ -4,14 +4,13 @@
  * An immutable file gives up its descriptor when too many are open, and reopens by path on its next read. The pool
  * follows renames, and gives a file a permanent descriptor before its name is removed.
  *
- * The runtime serializes reads on one descriptor, so each asynchronous read takes a handle of its own. The reads
- * share the thread's pool of 32 system threads with log syncs, and must never occupy all of them.
+ * The runtime serializes reads on one descriptor, so each asynchronous read takes a handle of its own.
+ * `read_depth.ts` limits their number.
  *
  * @module
  */
 import * as fs from "node:fs";
-
-const readCountMax = 24;
+import { baseReadCount, ReadDepth } from "./read_depth.ts";
 
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
 const descriptorCountDefault = 32;
@@ -41,7 +40,9 @@ export class FilePool {
   #idle: { readonly file: PooledFile; readonly handle: Deno.FsFile }[] = [];
   readonly #waiting: (() => void)[] = [];
   #descriptorCountMax = descriptorCountDefault;
-  #readCountMax = readCountMax;
+  readonly #depth = new ReadDepth();
+  #readCountMax = baseReadCount;
+  #idleCountMax = baseReadCount;
   #readCount = 0;
 
   /** The descriptors of immutable files and of asynchronous reads. */
@@ -55,9 +56,10 @@ export class FilePool {
       descriptorCountDefault,
       Math.floor(nodeDescriptorCount / threadCount),
     );
-    // A read slot takes up to three: its handle, the runtime's duplicate, and an idle handle.
-    this.#readCountMax = Math.min(readCountMax, Math.floor(descriptorCount / 5));
-    this.#descriptorCountMax = descriptorCount - 3 * this.#readCountMax;
+    // A read takes two: its handle, and a duplicate that the runtime makes.
+    this.#readCountMax = Math.floor(descriptorCount / 4);
+    this.#idleCountMax = Math.floor(descriptorCount / 16);
+    this.#descriptorCountMax = descriptorCount - 2 * this.#readCountMax - this.#idleCountMax;
   }
 
   /** Registers a file that has just been opened. */
@@ -127,7 +129,7 @@ export class FilePool {
 
   /** Reads off the thread. Resolves to the byte count, or to undefined if the file cannot be opened again. */
   async read(file: PooledFile, target: Uint8Array, position: number): Promise<number | undefined> {
-    if (this.#readCount < this.#readCountMax) this.#readCount++;
+    if (this.#mayStart) this.#readCount++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     const handle = this.#takeHandle(file);
     try {
@@ -142,17 +144,24 @@ export class FilePool {
       return filled;
     } finally {
       if (handle !== undefined) this.#idle.push({ file, handle });
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#readCount--;
-      else next();
+      if (this.#idle.length > this.#idleCountMax) this.#idle.shift()?.handle.close();
+      this.#depth.completed(performance.now());
+      this.#readCount--;
+      while (this.#waiting.length > 0 && this.#mayStart) {
+        this.#readCount++;
+        this.#waiting.shift()?.();
+      }
     }
+  }
+
+  get #mayStart(): boolean {
+    return this.#readCount < Math.min(this.#readCountMax, this.#depth.limit);
   }
 
   #takeHandle(file: PooledFile): Deno.FsFile | undefined {
     const slot = this.#idle.findLastIndex((idle) => idle.file === file);
     if (slot >= 0) return this.#idle.splice(slot, 1)[0].handle;
     if (file.path === undefined) return undefined;
-    if (this.#idle.length >= this.#readCountMax) this.#idle.shift()?.handle.close();
     try {
       return Deno.openSync(file.path);
     } catch {

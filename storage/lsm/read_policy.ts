@@ -10,8 +10,8 @@
  */
 import { buggify, type Clock } from "../env/mod.ts";
 
-/** A read from the page cache takes less than this, plus the time to copy its bytes. */
-const cachedReadMsMax = 0.06;
+/** A read that takes less than this, plus the time to copy its bytes, is cheaper than an asynchronous one. */
+const cachedReadMsMax = 0.1;
 const copiedBytesPerMs = 1_048_576;
 
 /** The share of the thread's time that slow reads may take, and how much of it one turn may use. */
