@@ -131,6 +131,8 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #clock: Clock;
   readonly #writers: WriterTexts;
   readonly #steps: StepQueue;
+  /** Consecutive gets that had to wait for the disk. */
+  #missCount = 0;
 
   constructor(config: LocalDatabaseConfig) {
     this.#replica = config.replica;
@@ -160,6 +162,7 @@ export class LocalDatabase implements Database, ShardReader {
       const found = loadCount++ < loadCountMax
         ? readOrLoad(getLocal, this.#replica, key, version)
         : getLocal(this.#replica, key, version);
+      if (loadCount === 1) this.#missCount = found instanceof BlockPins ? this.#missCount + 1 : 0;
       if (found instanceof BlockPins) return this.#afterLoad(found, options, start);
       const end = this.#overdue(found.value, options);
       return end === undefined ? found : this.#getAfter(end, { key, found }, options);
@@ -172,9 +175,12 @@ export class LocalDatabase implements Database, ShardReader {
     try {
       const { placed } = this.#config;
       if (isPlaced(placed)) return placed.getNow(key);
+      // The lookup would most likely miss, and `get` would repeat it.
+      if (this.#missCount > 1) return undefined;
       const version = this.#config.gate.versionNow(key);
       if (version === undefined) return undefined;
       const found = readCached(getLocal, this.#replica, key, version);
+      this.#missCount = 0;
       return this.#overdue(found.value) === undefined ? found : undefined;
     } catch {
       // `get` loads the missing block, or meets the same failure and has its cause repaired.

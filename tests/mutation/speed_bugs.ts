@@ -14,6 +14,13 @@ const step = {
 /** The table. */
 export const speedBugs: readonly PlantedBug[] = [
   {
+    name: "a cold get keeps its version while it waits for the disk",
+    file: "sharding/shard/database_local.ts",
+    find: "this.#afterLoad(found, options, start)",
+    replace: "this.#afterLoad(found, options, () => read(version))",
+    tests: ["tests/sharding/shard/reads/cold_reads_test.ts"],
+  },
+  {
     name: "a short cut: a page copies a value that only begins as JSON",
     ...page,
     find: "valueEnd(out.buffer, start, 0)) === end",

@@ -11,6 +11,7 @@ import { blockMiss, BlockPins, cacheOnly } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { isRetryable } from "../model/failures.ts";
 import type { ReadStore } from "../model/replica_store.ts";
+import { atDeadline } from "./deadline_timers.ts";
 
 /** The deadline of a wait. */
 export interface WaitLimits {
@@ -21,8 +22,6 @@ export interface WaitLimits {
 /** Keys whose loads start in one turn. A get that arrives later queues behind them. */
 const keysPerRound = 128;
 const prefetchSizeBytesMax = 32 * 1_048_576;
-/** Longer delays overflow the runtime's timers. */
-const timerMsMax = 2 ** 31 - 1;
 
 const ignoreMiss = { add(): void {} };
 
@@ -76,10 +75,8 @@ export function waitForDisk(
   loaded: Promise<unknown>,
   { clock, deadlineMs }: WaitLimits,
 ): Promise<unknown> {
-  const leftMs = Math.max(0, Math.ceil(deadlineMs - clock.monotonicMs()));
-  if (leftMs > timerMsMax) return loaded;
   return new Promise<void>((resolve, reject) => {
-    const timer = clock.setTimer(leftMs, () => {
+    const timer = atDeadline(clock, deadlineMs, () => {
       const message = "Cannot read: the disk did not respond before the deadline";
       reject(new ShardError("deadline_exceeded", message));
     });
