@@ -74,7 +74,7 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
   const set = tree.files.current.hold();
   try {
     const runs = runsInside(set, request).map(({ tables }) => new RunReader(tables));
-    const spans = spansOf(runs, request)
+    const spans = (await readWithoutBlocking(() => spansOf(runs, request)))
       .filter(({ table }) => !hidesAll(drops, table.meta, versionMax));
     const share = Math.min(
       1,
@@ -148,13 +148,14 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
  * larger. Reads no data block.
  */
 export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Promise<string[]> {
+  const memtables = tree.memtables.all;
   const set = tree.files.current.hold();
   using _held = { [Symbol.dispose]: () => set.release() };
-  const spans = spansOf(runsInside(set, range), range);
+  const spans = await readWithoutBlocking(() => spansOf(runsInside(set, range), range));
   const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
   const slices = new Slices(tree.clock);
   const borders: string[] = [];
-  for (const memtable of tree.memtables.all) {
+  for (const memtable of memtables) {
     const cursor = memtable.cursor();
     cursor.seek(range.start, versionMax);
     for (let count = 1; cursor.isValid && cursor.key < range.end; count++, cursor.next()) {
@@ -164,7 +165,8 @@ export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Pr
     }
   }
   for (const { table, block } of evenlyOf(spans, share, 0)) {
-    const border = table.index.rangeOf(block, "").end;
+    if (!table.hasMetadata) await slices.next();
+    const border = await readWithoutBlocking(() => table.index.rangeOf(block, "").end);
     if (border > range.start && border < range.end) borders.push(border);
     if (borders.length % entriesPerLook === 0) await slices.next();
   }
