@@ -22,6 +22,10 @@ const burstMs = 1;
 const debtMsMax = 100;
 const chargeMsMax = 1_000;
 
+/** One delay of this length after so many fast reads is attributed to preemption or garbage collection. */
+const pauseMsMax = 20;
+const fastCountMin = 128;
+
 /** How long the disk still counts as slow after the debt is repaid. */
 const slowForMs = 1_000;
 
@@ -33,6 +37,8 @@ export class ReadPolicy {
   /** The time at which the bucket is no longer empty. */
   #repaidAtMs = -Infinity;
   #wasExhausted = false;
+  /** Fast reads since the last slow one. */
+  #fastCount = 0;
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
     this.clock = clock;
@@ -57,9 +63,13 @@ export class ReadPolicy {
   observe(startMs: number, sizeBytes: number): void {
     const nowMs = this.clock.monotonicMs();
     const tookMs = nowMs - startMs;
-    if (tookMs > cachedReadMsMax + sizeBytes / copiedBytesPerMs) {
-      this.#charge(nowMs, Math.min(tookMs, chargeMsMax));
+    if (tookMs <= cachedReadMsMax + sizeBytes / copiedBytesPerMs) {
+      this.#fastCount++;
+      return;
     }
+    const isPause = this.#fastCount >= fastCountMin && tookMs <= pauseMsMax;
+    this.#fastCount = 0;
+    if (!isPause) this.#charge(nowMs, Math.min(tookMs, chargeMsMax));
   }
 
   #charge(nowMs: number, tookMs: number): void {

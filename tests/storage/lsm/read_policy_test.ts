@@ -20,8 +20,8 @@ function server() {
   };
 }
 
-Deno.test("ReadPolicy keeps reads from the page cache synchronous", () => {
-  const { asyncCount, isSlow } = server()((request) => request % 1_000 === 0 ? 0.5 : 0.01);
+Deno.test("ReadPolicy keeps reads from the page cache synchronous, despite preemption", () => {
+  const { asyncCount, isSlow } = server()((request) => request % 1_000 === 500 ? 8 : 0.01);
   equal(asyncCount, 0);
   equal(isSlow, false);
 });
