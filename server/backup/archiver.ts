@@ -33,7 +33,7 @@ import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
 import type { Member } from "../../sharding/cluster/member.ts";
 import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
 import type { EventText } from "../../sharding/cluster/meta_state.ts";
-import type { AdminGroup, MetaProposer } from "../../sharding/cluster/parts.ts";
+import { type AdminGroup, knownMembers, type MetaProposer } from "../../sharding/cluster/parts.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type GroupCalls, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ReadGate } from "../../sharding/shard/replica/read_gate.ts";
@@ -180,13 +180,13 @@ export async function isArchiving(
  */
 export function olderMember(
   { machine, channel, identity }: {
-    readonly identity: Pick<NodeIdentity, "nodeId">;
+    readonly identity: Pick<NodeIdentity, "nodeId" | "founders">;
     readonly machine: Pick<MetaMachine, "state">;
     readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
   },
   version: number = protocolSince.archives,
 ): Member | undefined {
-  return machine.state.members.find(({ nodeId }) =>
+  return knownMembers(machine, identity).find(({ nodeId }) =>
     nodeId === identity.nodeId
       ? channel.ownProtocol < version
       : channel.isConnected(nodeId) && channel.protocolOf(nodeId) < version

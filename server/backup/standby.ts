@@ -78,7 +78,7 @@ export interface StandbyConfig {
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
   readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
-  readonly identity: Pick<NodeIdentity, "nodeId" | "clusterId">;
+  readonly identity: Pick<NodeIdentity, "nodeId" | "clusterId" | "founders">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;

@@ -54,7 +54,7 @@ import { memberOfId } from "../../sharding/cluster/meta_state.ts";
 import { keeps } from "../../sharding/cluster/placement_state.ts";
 import { fenceOf } from "../../sharding/cluster/reconciliation_state.ts";
 import { mapOf, type ShardRecord } from "../../sharding/cluster/shards_state.ts";
-import { proposeMeta, whyUnknown } from "../../sharding/cluster/parts.ts";
+import { knownMembers, proposeMeta, whyUnknown } from "../../sharding/cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
 import { Router } from "../../sharding/router/router.ts";
@@ -144,6 +144,7 @@ export interface NodeParts extends StatisticsSources {
   readonly control: ClusterControl;
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
+  readonly metaGroup: Pick<ShardParts["group"], "statistics" | "membership">;
   /** Those of all shards here, also of shards that do not serve yet. */
   readonly trees: readonly Engine[];
   readonly archives: Archives;
@@ -360,7 +361,7 @@ function openShards(
     nodeId,
     metaGroup,
     dataNodes: () =>
-      (machine.state.members.length === 0 ? identity.founders : machine.state.members)
+      knownMembers(machine, identity)
         .filter(({ role, isExpected }) => !isExpected && (role === "data" || role === "learner"))
         .map(({ nodeId }) => nodeId),
     retentionMicros: Math.floor(options.retentionMs * 1_000),
@@ -371,7 +372,8 @@ function openShards(
     calls,
     clock,
     random: config.random.fork("router"),
-    whyUnknown: (version) => whyUnknown({ machine, channel: given.channel, identity }, version),
+    whyUnknown: (version) =>
+      whyUnknown({ machine, channel: given.channel, identity, metaGroup }, version),
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });

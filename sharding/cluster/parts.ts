@@ -8,7 +8,7 @@ import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
 import type { GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { NodeIdentity } from "./identity.ts";
 import type { LogEnds } from "./log_ends.ts";
-import type { AdminOutcome, MemberIntroduction } from "./member.ts";
+import type { AdminOutcome, Member, MemberIntroduction } from "./member.ts";
 import { encodeMetaCommand, type MetaMachine } from "./meta_machine.ts";
 import type { MetaCommand } from "./meta_state.ts";
 import { onlyHeldBy } from "./placement_state.ts";
@@ -184,17 +184,37 @@ export function proposeMeta(
   return metaGroup.propose(encode, { ...options, isUpkeep: true });
 }
 
+/** Returns the members or, until the meta group has applied any, those that this node started with. */
+export function knownMembers(
+  { state: { members } }: Pick<MetaMachine, "state">,
+  { founders }: Pick<NodeIdentity, "founders">,
+): readonly Member[] {
+  return members.length > 0 ? members : founders;
+}
+
+interface ProtocolParts extends Pick<ClusterParts, "machine" | "channel" | "identity"> {
+  readonly metaGroup: Pick<AdminGroup, "membership">;
+}
+
 /** Names a member that is away or runs a program before a version of the peers' protocol; undefined if none does. */
 export function whyUnknown(
-  { machine, channel, identity }: Pick<ClusterParts, "machine" | "channel" | "identity">,
+  { machine, channel, identity, metaGroup }: ProtocolParts,
   version: number,
 ): string | undefined {
   // A lone node has nobody else who would hold it to that.
   if (channel.ownProtocol < version) {
     return `${identity.nodeName} runs with an older --peer-protocol`;
   }
+  let members: readonly Pick<Member, "nodeId" | "name" | "isExpected">[] = machine.state.members;
+  if (members.length === 0) {
+    // The log, which is not applied yet, may have members that joined after this node.
+    const { voters, votersOutgoing, learners } = metaGroup.membership;
+    const logged = [...voters, ...votersOutgoing, ...learners]
+      .map((nodeId) => ({ nodeId, name: `node ${nodeId}`, isExpected: false }));
+    members = [...identity.founders, ...logged];
+  }
   // One that is away may be older too, and would stop at the first entry that it does not know.
-  const unknown = machine.state.members.find(({ nodeId, isExpected }) =>
+  const unknown = members.find(({ nodeId, isExpected }) =>
     !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < version
   );
   if (unknown === undefined) return undefined;
