@@ -705,10 +705,14 @@ function inOrderOfKeys(
   return (command, options) => {
     const key = firstKey(footprint(command));
     const before = tails.get(key);
-    const own: OrderedCommand = { decided: Promise.resolve(), isElsewhere: false };
+    // A command can be rejected before its turn. The next one must still follow all earlier ones.
+    const isElsewhere = before?.isElsewhere === true;
+    const own: OrderedCommand = { decided: Promise.resolve(), isElsewhere };
     tails.set(key, own);
     const result = propose(command, options, { own, before });
-    own.decided = result;
+    own.decided = before === undefined
+      ? result
+      : Promise.allSettled([before.decided, result]).then(() => {});
     return result;
   };
 }

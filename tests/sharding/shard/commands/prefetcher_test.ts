@@ -70,3 +70,31 @@ for (const shardCount of [1, 3]) {
     equal(await cluster.text("a", "ordered"), '{"v":1}');
   });
 }
+
+Deno.test("A batch keeps the order of a key across a rejected operation", async () => {
+  await using cluster = await TestCluster.open({ blockCacheBytes: 0, valueSizeBytesMax: 1_024 });
+  const leader = await cluster.leader();
+  const cases = [...cluster.nodes.keys()].flatMap((node) =>
+    [1, 2_048].map((sizeBytes) => ({ node, sizeBytes, key: `${node}/${sizeBytes}` }))
+  );
+  for (const { key } of cases) await cluster.put(leader, key, "old");
+  new SlowReads(() => cluster.clock.sleep(30)).cover(cluster.disk(leader), ".sst");
+  await cluster.node(leader).flush();
+  using cleanup = new DisposableStack();
+  simulation.takesRareWay = (point) => point === "read_slow";
+  cleanup.defer(() => simulation.takesRareWay = undefined);
+  const lost: string[] = [];
+  for (const { node, sizeBytes, key } of cases) {
+    const results = await cluster.database(node).batch([
+      { op: "delete", key },
+      { op: "set", key, value: user("x".repeat(sizeBytes)) },
+      { op: "set", key, value: user(1) },
+    ], cluster.soon);
+    deepEqual(
+      results.map((one) => one.kind === "write" && one.result.outcome === "committed"),
+      [true, sizeBytes === 1, true],
+    );
+    if (await cluster.text(node, key) !== '{"v":1}') lost.push(key);
+  }
+  deepEqual(lost, []);
+});
