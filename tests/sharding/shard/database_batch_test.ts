@@ -28,7 +28,8 @@ function recorder(answer: (count: number) => Error | undefined = () => undefined
       return heldCount;
     },
     target: {
-      clock: new SystemClock(),
+      // Time stands still, so that no time slice ends.
+      clock: Object.assign(new SystemClock(), { monotonicMs: () => 0 }),
       get(key: string) {
         got.push(key);
         const bytes = new Uint8Array(sizeBytes);
