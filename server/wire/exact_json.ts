@@ -27,6 +27,8 @@ const rawJson = JSON as unknown as {
  */
 const candidatePattern =
   /(?:^|[:,[])(?!\d{1,15}[,\]}])\s*((?:-0(?!\.)|-?(?:[\d.]{17}|9\d{15}|0\.0{6}|\d+\.\d*0(?!\d)|[\d.]+[eE]))[-+.\deE]*)/g;
+/** The `JSON.parse` of V8 15.0 can replace a field name that has an escape with a name from earlier JSON. */
+const escapedNamePattern = /\\.[^"\\]*"\s*:/;
 const stepCandidateCount = 1_024;
 const stepTokenCount = 2_048;
 /** Shorter spellings, such as 1.0, tend to repeat, so they share one converted value. */
@@ -61,7 +63,8 @@ export function* parseExactJsonInSteps(
 ): Generator<undefined, unknown, void> {
   const rounded = JSON.parse(json);
   if (rawJson.isRawJSON === undefined) return rounded;
-  for (let end = 0, outside = 0, count = 1;; count++) {
+  const hasEscapedName = json.includes("\\") && escapedNamePattern.test(json);
+  for (let end = 0, outside = 0, count = 1; !hasEscapedName; count++) {
     if (count % stepCandidateCount === 0) yield;
     candidatePattern.lastIndex = Math.max(end, outside);
     const text = candidatePattern.exec(json)?.[1];

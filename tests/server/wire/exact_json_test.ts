@@ -74,3 +74,10 @@ Deno.test("parseExactJson() reads any JSON beside a raw number as a reviver woul
     { examples: [[awkward]] },
   );
 });
+
+Deno.test("An escaped field name is not mistaken for one with a backslash from earlier JSON", () => {
+  for (const [escaped, name] of [["\\\\", "\\"], ["\\u00e9", "é"], ['\\"', '"'], ["\\n", "\n"]]) {
+    const value = parseExactJson(`{"precedesEscape":1,"caf${escaped}" :2}`);
+    deepEqual(Object.keys(value as object), ["precedesEscape", `caf${name}`]);
+  }
+});
