@@ -8,6 +8,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import { blockMiss, BlockPins, cacheOnly } from "../../../storage/mod.ts";
+import { LastingPins } from "../commands/prefetcher.ts";
 import { ShardError } from "../model/errors.ts";
 import { isRetryable } from "../model/failures.ts";
 import type { ReadStore } from "../model/replica_store.ts";
@@ -96,7 +97,7 @@ export async function prefetchKeys(
   keys: readonly string[],
   options: WaitLimits & { readonly version: number },
 ): Promise<Disposable> {
-  const pins = new BlockPins(prefetchSizeBytesMax);
+  const pins = new LastingPins(prefetchSizeBytesMax);
   const read = (key: string) => {
     try {
       source.store.get(key, options.version);

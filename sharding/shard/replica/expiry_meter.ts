@@ -64,6 +64,7 @@ export class ExpiryMeter {
   #timer: Timer | undefined;
   /** A step ends if this changes while it waits. */
   #resetCount = 0;
+  #running: Promise<void> | undefined;
   #isStopped = false;
 
   constructor(config: ExpiryMeterConfig) {
@@ -111,17 +112,19 @@ export class ExpiryMeter {
     return { expiryLagMs, expiryBacklogCount };
   }
 
-  stop(): void {
+  /** Waits for a running step, whose cursor keeps tables open. The step logs its own failure. */
+  async stop(): Promise<void> {
     this.#isStopped = true;
     this.#resetCount++;
     this.#timer?.cancel();
+    await this.#running?.catch(() => {});
   }
 
   #schedule(): void {
     if (this.#isStopped) return;
     this.#timer ??= this.#config.clock.setTimer(pauseMs, async () => {
       try {
-        await this.#step();
+        await (this.#running = this.#step());
       } catch (error) {
         this.#config.logger.log("debug", "expiry_not_counted", { error: String(error) });
         this.reset();
