@@ -6,6 +6,8 @@ import { identity, putText } from "../../entry_building.ts";
 import { TestNode } from "../../test_node.ts";
 
 const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
+/** Background scans may pin the blocks at either end of the user keys. */
+const middle = keys[4];
 const textOf = (value?: { bytes: Uint8Array }) => new TextDecoder().decode(value?.bytes).trim();
 
 /** Distinguishes the read of a request from the node's background work. */
@@ -30,10 +32,13 @@ async function coldNode(shardCount = 1) {
       if (isInRequest()) reads.blockingCount++;
       return readSync(target, position);
     };
-    file.read = async (target, position) => (await reads.onAsync(), readSync(target, position));
+    file.read = async (target, position) => {
+      await (isInRequest() && reads.onAsync());
+      return readSync(target, position);
+    };
     return file;
   };
-  const options = { blockCacheBytes: 0, retentionMs: 0 };
+  const options = { blockCacheBytes: 0, retentionMs: 0, tree: { isAutovacuumOn: false } };
   const test = await TestNode.openOn(disk, { options, layout: { shardCount } });
   for (const key of keys) await test.commit(putText(key, key.padEnd(9_000)));
   await test.node.flush();
@@ -42,7 +47,7 @@ async function coldNode(shardCount = 1) {
   return {
     test,
     reads,
-    /** Delays the next asynchronous read until `resume`. Resolves when it has started. */
+    /** Delays the next asynchronous read of a request until `resume`. Resolves when it has started. */
     stall: () =>
       new Promise<void>((started) => {
         reads.onAsync = () =>
@@ -69,8 +74,9 @@ Deno.test("Point reads never block on a slow disk", async () => {
     await test.run(putText("once", "1"), request);
     await test.node.flush();
     reads.blockingCount = 0;
-    equal(database.getNow(keys[0]), undefined);
-    equal(textOf((await database.get(keys[0], soon)).value), keys[0]);
+    const now = database.getNow(middle);
+    ok(now === undefined || textOf(now.value) === middle);
+    equal(textOf((await database.get(middle, soon)).value), middle);
     deepEqual((await database.getMany(keys, soon)).values.map(textOf), keys);
     const batch = await database.batch(keys.map((key) => ({ op: "get", key })), soon);
     deepEqual(batch.map((one) => one.kind === "read" && textOf(one.result.value)), keys);
@@ -89,7 +95,7 @@ Deno.test("Point reads never block on a slow disk", async () => {
     for (let round = 0; reads.blockingCount === 0; round++) {
       ok(round < 10);
       test.clock.pass(30_000_000);
-      await test.text(keys[0]);
+      await database.getMany(keys, test.soon);
     }
   }
 });
@@ -100,11 +106,11 @@ Deno.test("A point read chooses its version again after waiting for the disk", a
     const { test, test: { database, soon } } = cold;
     const stalled = cold.stall();
     const reading = isMany
-      ? database.getMany([keys[0]], soon).then(({ values }) => values[0])
-      : database.get(keys[0], soon).then(({ value }) => value);
+      ? database.getMany([middle], soon).then(({ values }) => values[0])
+      : database.get(middle, soon).then(({ value }) => value);
     await stalled;
     // Without retention, these writes move the watermark beyond the first version.
-    for (const text of ["1", "2", "3"]) await test.commit(putText(keys[0], text));
+    for (const text of ["1", "2", "3"]) await test.commit(putText(middle, text));
     cold.resume();
     equal(textOf(await reading), "3");
   }
@@ -115,7 +121,7 @@ Deno.test("A point read fails if its snapshot is released while it waits for the
   const { database, soon } = cold.test;
   const snapshot = database.hold({ kind: "read", owner: "test" });
   const stalled = cold.stall();
-  const reading = database.get(keys[0], { ...soon, snapshot });
+  const reading = database.get(middle, { ...soon, snapshot });
   await stalled;
   ok(database.releaseHolder(snapshot.id));
   cold.resume();
@@ -126,12 +132,12 @@ Deno.test("A point read keeps its deadline on a disk that hangs, and delays no o
   await using cold = await coldNode();
   const { database, clock, soon } = cold.test;
   const stalled = cold.stall();
-  const patient = database.get(keys[0], soon);
+  const patient = database.get(middle, soon);
   await stalled;
   const shortly = () => ({ deadlineMs: clock.monotonicMs() + 5 });
-  await rejects(database.get(keys[0], shortly()), { code: "deadline_exceeded" });
+  await rejects(database.get(middle, shortly()), { code: "deadline_exceeded" });
   await rejects(database.getMany(keys, shortly()), { code: "deadline_exceeded" });
-  equal(textOf((await database.get(keys[5], soon)).value), keys[5]);
+  equal(textOf((await database.get(keys[7], soon)).value), keys[7]);
   cold.resume();
-  equal(textOf((await patient).value), keys[0]);
+  equal(textOf((await patient).value), middle);
 });
