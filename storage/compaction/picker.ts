@@ -377,10 +377,14 @@ function splitKeysOf(state: CompactionState, level: number, range: KeyRange): st
   return keys;
 }
 
-function sliceSizeBytesMin({ levels, options }: CompactionState): number {
+function sliceSizeBytesMin(
+  { levels, options, freeSpaceBytes = Infinity }: CompactionState,
+): number {
+  // The largest slice must fit in half of the free space.
+  const fittingBytes = freeSpaceBytes / 2 / sliceSizeFactorMax;
   return Math.max(
     sliceTableCountMin * options.tableSizeBytesTarget,
-    sizeBytesOfLevels(levels) / sliceCountMax,
+    Math.min(sizeBytesOfLevels(levels) / sliceCountMax, fittingBytes),
   );
 }
 

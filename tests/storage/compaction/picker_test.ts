@@ -210,8 +210,10 @@ Deno.test("planDownInPieces() splits a table whose overlap does not fit in the f
   const sizeBytes = options.tableSizeBytesTarget;
   const wide = table(1, "ka-kz");
   const below = [..."bcdefghi"].map((key, at) => table(10 + at, `k${key}-k${key}`, { sizeBytes }));
+  // Slices grow with the tree, but not beyond the free space.
+  const elsewhere = table(99, "kzz-kzzz", { sizeBytes: 10_000 * sizeBytes });
   const plan = (freeSpaceBytes: number) =>
-    planDownInPieces(state([[], [wide], below], { freeSpaceBytes }), 1, {
+    planDownInPieces(state([[], [wide], below, [elsewhere]], { freeSpaceBytes }), 1, {
       table: wide,
       reason: "vacuum",
     });
