@@ -55,6 +55,7 @@ import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
 import { hostMemoryLimitBytes } from "./config/memory_settings.ts";
+import { tableFileCountMax } from "./config/open_files.ts";
 import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./http/context.ts";
 import type { PlusMeaning } from "./wire/query_encoding.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
@@ -198,7 +199,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   if (setup.machine === undefined) warnOfSettings(config, logger);
   const keyFile = config.text("encryptionKeyFile");
   const keys = readKeyRing(keyFile);
-  filePool.shareWith(config.number("dataThreads"));
+  filePool.shareWith(config.number("dataThreads"), tableFileCountMax(config));
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
   if (setup.machine === undefined && !disk.exists(`${dataDirectory}/NODE`)) {

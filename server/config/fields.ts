@@ -109,6 +109,14 @@ const storageFields: readonly ConfigField[] = [
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
+    name: "tableFilesMax",
+    kind: "integer",
+    shape: "N",
+    description: "file descriptors for SSTables; by default 352, or up to a quarter of " +
+      "the open file limit on Linux with --allow-all",
+    bounds: [32, 1_000_000],
+  },
+  {
     name: "raftCache",
     kind: "size",
     shape: "SIZE",

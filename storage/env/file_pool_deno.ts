@@ -15,8 +15,8 @@ import { baseReadCount, ReadDepth } from "./read_depth.ts";
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
 const descriptorCountDefault = 32;
 
-/** For all data threads together. It leaves half of the common limit of 1,024 to connections. */
-const nodeDescriptorCount = 352;
+/** Idle handles are searched linearly. */
+const idleCountMax = 64;
 
 /** An open file. */
 export interface PooledFile {
@@ -51,14 +51,14 @@ export class FilePool {
   }
 
   /** Sets the limits of one of a node's data threads. */
-  shareWith(threadCount: number): void {
+  shareWith(threadCount: number, nodeDescriptorCount: number): void {
     const descriptorCount = Math.max(
       descriptorCountDefault,
       Math.floor(nodeDescriptorCount / threadCount),
     );
     // A read takes two: its handle, and a duplicate that the runtime makes.
     this.#readCountMax = Math.floor(descriptorCount / 4);
-    this.#idleCountMax = Math.floor(descriptorCount / 16);
+    this.#idleCountMax = Math.min(idleCountMax, Math.floor(descriptorCount / 16));
     this.#descriptorCountMax = descriptorCount - 2 * this.#readCountMax - this.#idleCountMax;
   }
 

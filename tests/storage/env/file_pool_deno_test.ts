@@ -7,6 +7,7 @@ Deno.test("Immutable files share few descriptors, and survive renames and remova
     Deno.makeTempDirSync(),
     (path) => Deno.removeSync(path, { recursive: true }),
   );
+  filePool.shareWith(1, 352);
   const disk = new DenoDisk();
   disk.createDirectory(`${root}/a`);
   const files = Array.from({ length: 400 }, (_, number) => {

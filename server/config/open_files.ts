@@ -1,0 +1,28 @@
+/**
+ * Chooses how many file descriptors a node may use for tables.
+ *
+ * @module
+ */
+import type { ServerConfig } from "./config.ts";
+
+/** With logs, workers and the reserve, this leaves half of the common limit of 1,024 to connections. */
+const countMin: number = 352;
+const countMax: number = 16_384;
+
+/** Returns `tableFilesMax`, by default a quarter of the process's limit. @param limits As in `/proc/self/limits`. */
+export function tableFileCountMax(config: ServerConfig, limits: string = processLimits()): number {
+  if (config.text("tableFilesMax") !== undefined) return config.number("tableFilesMax");
+  const limit = Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? 0);
+  return Math.min(countMax, Math.max(countMin, Math.floor(limit / 4)));
+}
+
+function processLimits(): string {
+  const path = "/proc/self/limits";
+  try {
+    const { state } = Deno.permissions.querySync({ name: "read", path });
+    return state === "granted" ? Deno.readTextFileSync(path) : "";
+  } catch {
+    // The file exists only on Linux, and Deno requires --allow-all for it.
+    return "";
+  }
+}
