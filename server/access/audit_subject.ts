@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { parseUserJson } from "../../storage/env/mod.ts";
 import { footprint, type KeyRange } from "../node/mod.ts";
 import { withoutSecrets } from "../config/values.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -156,7 +157,7 @@ function aboutField(about: object): string {
   try {
     const text = JSON.stringify(about, shown);
     return `,"about":${
-      json(text.length > lengthMax ? text.slice(0, lengthMax) : JSON.parse(text))
+      json(text.length > lengthMax ? text.slice(0, lengthMax) : parseUserJson(text))
     }`;
   } catch {
     return `,"about":"nested too deeply"`;

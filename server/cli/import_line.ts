@@ -13,6 +13,7 @@
  *
  * @module
  */
+import { parseUserJson } from "../../storage/env/mod.ts";
 import { durationText, parseDurationMs, parseTime } from "../wire/times.ts";
 import { RequestError } from "../wire/errors.ts";
 import { v8OfJson, valueForm } from "../node/mod.ts";
@@ -141,7 +142,7 @@ function readTtl(
 function parseObject(line: string): Record<string, unknown> {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(line);
+    parsed = parseUserJson(line);
   } catch {
     throw new TypeError("the line is not JSON");
   }

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { parseUserJson } from "../../storage/env/mod.ts";
 import {
   type Command,
   footprint,
@@ -392,7 +393,7 @@ export class Exchange {
   }
 
   /** Parses the body. @throws {RequestError} `invalid_request`, `unsupported_media_type`. */
-  messageOf(bytes: Uint8Array, parse: (text: string) => unknown = JSON.parse): Message {
+  messageOf(bytes: Uint8Array, parse: (text: string) => unknown = parseUserJson): Message {
     const form = formOfBody(this.header("content-type"));
     this.asked = form === "json" ? parseJson(bytes, parse) : unpackMessage(bytes);
     return { form, bytes, value: this.asked };

@@ -22,7 +22,7 @@ import {
   type ValueForm,
   valueForm,
 } from "../node/mod.ts";
-import { latin1Bytes } from "../../storage/env/mod.ts";
+import { latin1Bytes, parseUserJson } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
 import { keyText } from "./keys.ts";
@@ -236,7 +236,7 @@ function printBigint(_name: string, item: unknown): unknown {
 
 /** Returns a copy of a value in which all numbers are doubles. @throws {RequestError} */
 function withDoubles(value: unknown, field: string): unknown {
-  return JSON.parse(JSON.stringify(value, (_name, item) => {
+  return parseUserJson(JSON.stringify(value, (_name, item) => {
     const text = numberText(item);
     const plain = text === undefined ? item : doubleOf(text);
     if (plain !== undefined) return plain;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { finishSteps } from "../../storage/env/mod.ts";
+import { finishSteps, parseUserJson } from "../../storage/env/mod.ts";
 import { calculate } from "../node/mod.ts";
 import { exactNumber, isRawNumber, parseExactJsonInSteps, roundedNumber } from "./exact_json.ts";
 import type { BodyForm } from "./forms.ts";
@@ -40,7 +40,7 @@ export function packableJson(text: string): unknown {
   try {
     return largeNumberPattern.test(text)
       ? finishSteps(parseExactJsonInSteps(text, requirePackable))
-      : JSON.parse(text);
+      : parseUserJson(text);
   } catch {
     return undefined;
   }

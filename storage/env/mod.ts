@@ -39,6 +39,7 @@ export {
   type DurationStatistics,
 } from "./duration_histogram.ts";
 export { invariant, InvariantError, within } from "./invariant.ts";
+export { isPlainNumber, mayHaveEscapedName, parseUserJson, ValidJsonReader } from "./json.ts";
 export {
   decryptWhole,
   encryptWhole,

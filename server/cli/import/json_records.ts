@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { parseUserJson } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { readExportedEntry } from "../import_line.ts";
 import { shellWord } from "../output.ts";
@@ -189,7 +190,7 @@ function fieldAt(value: unknown, path: string): unknown {
 }
 
 function parseObject(text: string): Fields {
-  const value = JSON.parse(text);
+  const value = parseUserJson(text) as Fields | null;
   if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
   throw new TypeError("the record is not a JSON object");
 }

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import { latin1Decode, mapInSteps, parseUserJson, type Steps } from "../../../storage/env/mod.ts";
 import { contentTypeV8 } from "../model/kv_number.ts";
 import { fieldsOfV8, fieldsOfV8InSteps, jsonDepthMax } from "./v8_values.ts";
 import { isLargeInteger, largeIntegerOf, parseWithIntegerTexts } from "./large_integers.ts";
@@ -146,7 +146,7 @@ function parseDocument(text: string | undefined, form: DocumentForm): Document |
   if (text === undefined || !objectStart.test(text)) return undefined;
   const json = withoutMark(text);
   try {
-    const document = { json, object: JSON.parse(json) };
+    const document = { json, object: parseUserJson(json) as object };
     return form === "+json" || json.length < text.length
       ? { ...document, isExtended: true }
       : document;

@@ -8,6 +8,7 @@
  *
  * @module
  */
+import { parseUserJson } from "../../../storage/env/mod.ts";
 import { integerPart } from "../model/decimal.ts";
 
 const numberPattern = /[-+.\deE]+/y;
@@ -47,7 +48,7 @@ export function parseWithIntegerTexts(json: string): object {
       at += text.length - 1;
     }
   }
-  return JSON.parse(quoted + json.slice(copied));
+  return parseUserJson(quoted + json.slice(copied)) as object;
 }
 
 /** Returns a copy of a shallow value with bigints. `texts` is the same value from `parseWithIntegerTexts`. */

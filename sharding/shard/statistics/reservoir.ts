@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Steps } from "../../../storage/env/mod.ts";
+import { parseUserJson, type Steps } from "../../../storage/env/mod.ts";
 import type { Cursor, SampleSink } from "../../../storage/mod.ts";
 import { type Document, documentForm, documentInSteps } from "../documents/fields.ts";
 import { documentIn, textSizeBytesMax } from "../indexes/entries.ts";
@@ -93,7 +93,7 @@ export class Reservoir implements SampleSink {
     if (json.length > wholeLengthMax) {
       // Parsed anew: a part of a text would keep all of it in memory.
       json = JSON.stringify(pruned(object, scalarCountMax));
-      object = JSON.parse(json);
+      object = parseUserJson(json) as object;
     }
     // A second pass over a large value would block the event loop for the sake of an estimate.
     if (document && document.json.length <= smallSizeBytesMax && largeNumberPattern.test(json)) {
