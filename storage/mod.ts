@@ -171,7 +171,7 @@ export {
   valueSizeBytesDefault,
 } from "./key_space.ts";
 export { BlockCache } from "./lsm/block_cache.ts";
-export { blockMiss, BlockPins, cacheOnly } from "./lsm/block_pins.ts";
+export { blockMiss, BlockPins, cacheOnly, type MissHandler } from "./lsm/block_pins.ts";
 export { mapReads, ReadAhead, readWithoutBlocking, tryRead } from "./lsm/read_ahead.ts";
 export { PendingReads } from "./pending_reads.ts";
 export { ReadPolicy } from "./lsm/read_policy.ts";

@@ -180,10 +180,11 @@ export class LocalDatabase implements Database, ShardReader {
       const version = this.#config.gate.versionNow(key);
       if (version === undefined) return undefined;
       const found = readCached(getLocal, this.#replica, key, version);
+      if (found === blockMiss) return undefined;
       this.#missCount = 0;
       return this.#overdue(found.value) === undefined ? found : undefined;
     } catch {
-      // `get` loads the missing block, or meets the same failure and has its cause repaired.
+      // `get` meets the same failure and has its cause repaired.
       return undefined;
     }
   }

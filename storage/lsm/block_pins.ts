@@ -32,6 +32,11 @@ export interface PinnableTable {
 
 /** Receives the block that a read in cache-only mode has missed. */
 export interface MissHandler {
+  /**
+   * If present, a point lookup sets this and reports its key as deleted, which is much cheaper than throwing. The
+   * owner must then discard the outcome of the read.
+   */
+  hasMissed?: boolean;
   /** Set to also receive blocks that are found because some request has pinned them. */
   readonly holdsShared?: boolean;
   add(table: PinnableTable, block: number): void;

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import type { FoundEntry } from "../cursor.ts";
+import { EntryKind, type FoundEntry } from "../cursor.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -196,7 +196,7 @@ export class SstableReader {
     if (!filter.mayContain(key)) return undefined;
     const block = index.find(key, version);
     if (block === index.blockCount) return undefined;
-    this.#checkResident(block);
+    if (this.#misses(block)) return missedEntry(version);
     const cached = this.#cache.get(this.#cached, block);
     const isPassing = cached === undefined && !this.#cache.admits(this.#cached, block);
     const cursor = lookup;
@@ -441,12 +441,16 @@ export class SstableReader {
 
   /** In cache-only mode, throws `blockMiss` instead of waiting for a slow disk. */
   #checkResident(block: number): void {
+    if (this.#misses(block)) throw blockMiss;
+  }
+
+  #misses(block: number): boolean {
     const { handler } = cacheOnly;
     if (handler?.holdsShared && this.#loads?.get(block) !== undefined) handler.add(this, block);
-    if (handler === undefined || this.isResident(block)) return;
-    if (this.#loads?.get(block) === undefined && this.policy?.mayBlock() !== false) return;
+    if (handler === undefined || this.isResident(block)) return false;
+    if (this.#loads?.get(block) === undefined && this.policy?.mayBlock() !== false) return false;
     handler.add(this, block);
-    throw blockMiss;
+    return true;
   }
 
   #metadata(): TableMetadata {
@@ -656,4 +660,12 @@ function problemOf(
     (block === 0 || !index.isWithin(block - 1, key, version));
   if (!isInPlace) return "an entry is outside its separators";
   return filter.mayContain(key) ? undefined : "the Bloom filter misses a stored key";
+}
+
+/** Ends a point lookup that has missed its block. See `MissHandler.hasMissed`. */
+function missedEntry(version: number): FoundEntry {
+  const { handler } = cacheOnly;
+  if (handler?.hasMissed === undefined) throw blockMiss;
+  handler.hasMissed = true;
+  return { version, kind: EntryKind.tombstone, source: passingBlock, valueStart: 0, valueEnd: 0 };
 }

@@ -7,7 +7,7 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { blockMiss, BlockPins, cacheOnly } from "../../../storage/mod.ts";
+import { blockMiss, BlockPins, cacheOnly, type MissHandler } from "../../../storage/mod.ts";
 import { LastingPins } from "../commands/prefetcher.ts";
 import { ShardError } from "../model/errors.ts";
 import { isRetryable } from "../model/failures.ts";
@@ -24,31 +24,47 @@ export interface WaitLimits {
 const keysPerRound = 128;
 const prefetchSizeBytesMax = 32 * 1_048_576;
 
-const ignoreMiss = { add(): void {} };
+const ignoreMiss = { hasMissed: false, add(): void {} };
 
-/** Calls a function in cache-only mode, and allocates nothing. Throws `blockMiss`, without starting a load. */
+/** Calls a function in cache-only mode, and allocates nothing. Returns `blockMiss` without starting a load. */
 export function readCached<Source, Result>(
   read: (source: Source, key: string, version: number) => Result,
   source: Source,
   key: string,
   version: number,
-): Result {
+  handler: MissHandler = ignoreMiss,
+): Result | typeof blockMiss {
   const outer = cacheOnly.handler;
-  cacheOnly.handler = ignoreMiss;
+  cacheOnly.handler = handler;
   try {
-    return read(source, key, version);
+    const result = read(source, key, version);
+    return handler.hasMissed ? blockMiss : result;
+  } catch (error) {
+    if (error === blockMiss || handler.hasMissed) return blockMiss;
+    throw error;
   } finally {
+    handler.hasMissed = false;
     cacheOnly.handler = outer;
   }
 }
 
 /** Returns a view of a store that throws `blockMiss` instead of waiting for the disk. */
 export function cacheOnlyView(store: Pick<ReadStore, "get">): Pick<ReadStore, "get"> {
-  return { get: (key, version) => readCached(getFrom, store, key, version) };
+  return {
+    get(key, version) {
+      const found = readCached(getFrom, store, key, version);
+      if (found === blockMiss) throw blockMiss;
+      return found;
+    },
+  };
 }
 
 /** Lent to each attempt, and replaced only after a miss. */
 let sparePins = new BlockPins();
+const loadMiss: MissHandler = {
+  hasMissed: false,
+  add: (table, block) => sparePins.add(table, block),
+};
 
 /** As `readCached`, but a miss starts its load and returns the pins, which the caller must release. */
 export function readOrLoad<Source, Result>(
@@ -57,16 +73,13 @@ export function readOrLoad<Source, Result>(
   key: string,
   version: number,
 ): Result | BlockPins {
-  const outer = cacheOnly.handler;
-  const pins = cacheOnly.handler = sparePins;
+  const pins = sparePins;
   try {
-    return read(source, key, version);
-  } catch (error) {
-    if (error !== blockMiss) throw error;
+    const result = readCached(read, source, key, version, loadMiss);
+    if (result !== blockMiss) return result;
     sparePins = new BlockPins();
     return pins;
   } finally {
-    cacheOnly.handler = outer;
     sparePins.release();
   }
 }
