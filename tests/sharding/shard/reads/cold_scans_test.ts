@@ -2,6 +2,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Watch, WatchEvent } from "../../../../sharding/shard/api/database.ts";
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
+import { ReadPolicy } from "../../../../storage/lsm/read_policy.ts";
 import { keysOf, LinkedData, links, offerOf } from "../../../server/links/linked_data.ts";
 import { MemoryDisk } from "../../../storage/memory_disk.ts";
 import { TableReads } from "../../../storage/table_reads.ts";
@@ -167,6 +168,10 @@ Deno.test("A list keeps its version if its keys are overwritten and vacuumed whi
 });
 
 Deno.test("Scans keep their deadline on a disk that hangs", async () => {
+  // If a preempted read counted as slow, background walks would pin the blocks that these scans must miss.
+  const { observe } = ReadPolicy.prototype;
+  using _restoring = { [Symbol.dispose]: () => ReadPolicy.prototype.observe = observe };
+  ReadPolicy.prototype.observe = () => {};
   await using cold = await coldNode(1);
   const { test, test: { database, clock }, counts } = cold;
   await buildIndex(test, false);
