@@ -87,6 +87,8 @@ Deno.test("a stream ends with a problem line when the server stops", async () =>
 Deno.test("a stream that nobody reads ends", async () => {
   const h = await filled(10_000, "x".repeat(300), { streamIdleMs: 5_000 });
   const response = await h.send("GET", "/v1/kv", { headers });
+  // The client counts as idle once the first piece is ready, which takes an HTTP worker some turns.
+  for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
   h.clock.advance(4_000);
   equal(h.database.holds.size, 1);
   h.clock.advance(2_000);
