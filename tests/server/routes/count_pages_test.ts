@@ -3,6 +3,7 @@ import { connect } from "../../../client/mod.ts";
 import { cursorLeaseMs } from "../../../server/wire/limits.ts";
 import { countRead } from "../../../sharding/shard/reads/scan.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
+import { servingCount } from "../application.ts";
 import { clientOf } from "../cluster_client.ts";
 import { mixedFetch, slowKeyCount, slowRange } from "../slow_range.ts";
 
@@ -31,7 +32,7 @@ Deno.test("the pages of a count add up to the keys at one version", async () => 
     equal(pages.reduce((sum, { count }) => sum + count, 0), slowKeyCount);
     equal(new Set(pages.map(({ versionstamp }) => versionstamp)).size, 1);
     // HTTP workers that served earlier pages keep their leases until these expire.
-    if (Number(Deno.env.get("ANKYLO_FRONTS")) > 1) h.clock.advance(2 * cursorLeaseMs);
+    if (servingCount() > 1) h.clock.advance(2 * cursorLeaseMs);
     equal(h.database.holds.size, 0);
   }
 });
