@@ -370,7 +370,7 @@ export const nodeBugs: readonly PlantedBug[] = [
     file: "storage/lsm/sstable_reader.ts",
     find: "if (this.#hasParts) this.damagedBlocks.delete(block);",
     replace: "this.damagedBlocks.delete(block);",
-    tests: ["tests/storage/table_repair_test.ts"],
+    tests: ["tests/storage/lsm/metadata_cache_test.ts"],
   },
   {
     name: "a value that was read past the cache changes with the next read",

@@ -83,3 +83,11 @@ Deno.test("A table with a corrupt block keeps its index for the repair", async (
   others.forEach(firstVersionOf);
   ok(table.hasMetadata);
 });
+
+Deno.test("A table with a corrupt footer stays lost although its cached index finds valid blocks", async () => {
+  const { tables: [table], flipBit } = await openRun(1e6);
+  flipBit(table, table.meta.sizeBytes - 30);
+  Array.from(table.findDamage());
+  equal(firstVersionOf(table), 1);
+  ok(table.isLost);
+});
