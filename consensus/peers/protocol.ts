@@ -58,6 +58,10 @@ export const protocolSince = {
 
   /** A heartbeat response may end with the follower's applied index and sync latency. */
   followerLoad: 14,
+  /** A cluster may have more than 64 shards. */
+  manyShards: 14,
+  /** One call carries the heartbeats of many quiet groups, or the read indexes of many shards. */
+  batchedReads: 14,
   /** A standby imports the archived configuration and the pending log. */
   configurationImport: 14,
   /** Shards are reconciled after a forced recovery, and `set_retention` changes all shards atomically. */

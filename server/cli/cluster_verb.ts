@@ -41,7 +41,7 @@ export function addCluster(program: Command, io: CliIo): void {
       "run a local development cluster. Starts one process per node; Ctrl-C stops them all",
     )
     .option("--nodes <n>", "number of nodes", wholeNumber(1, 9), 3)
-    .option("--shards <n>", "number of shards of a new cluster (default 1)", wholeNumber(1, 64))
+    .option("--shards <n>", "number of shards of a new cluster (default 1)", wholeNumber(1, 1_024))
     .option("--data-threads <n>", "data threads per node", wholeNumber(1, portStep - 1), 1)
     .option(
       "--base-port <port>",

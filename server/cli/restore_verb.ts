@@ -61,7 +61,7 @@ export function addRestore(program: Command, io: CliIo): void {
     .option(
       "--shards <n>",
       "number of shards in the new directory (default: as in the backup)",
-      wholeNumber(1, 64),
+      wholeNumber(1, 1_024),
     )
     .option("-p, --prefix <prefix>", "only keys with this prefix", once("--prefix"))
     .option("-k, --key <key>", "only this key", once("--key"))

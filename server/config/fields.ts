@@ -634,7 +634,7 @@ const scalingFields: readonly ConfigField[] = [
     description: "number of shards in a new cluster; must be the same on all initial members. " +
       "Change it later with `ankylo split` and `ankylo merge`",
     default: 1,
-    bounds: [1, 64],
+    bounds: [1, 1_024],
   },
   {
     name: "replicas",

@@ -99,6 +99,9 @@ export interface Setting {
   readonly opened: AsyncDisposableStack;
 }
 
+/** Finding the settled version visits every shard. Entries need only a lower bound, so they share one for this long. */
+const settledAgeMsMax = 50;
+
 /** Opens log and trees. @throws {ConsensusError} `corruption`. @throws {StorageError} */
 export async function openStores(
   config: StoresConfig,
@@ -137,10 +140,9 @@ export async function openStores(
     segmentSizeBytes: log.payloadSizeBytesMax,
     threadCount: options.dataThreadCount,
   });
-  const newestVersion = () => {
-    let newest = 0;
-    for (const { replica } of open) newest = Math.max(newest, replica.lastVersion);
-    return newest;
+  let newestVersion = 0;
+  const onVersion = (version: number): void => {
+    if (version > newestVersion) newestVersion = version;
   };
   const { serving, coming, placed } = heldShards(identity);
   const elsewhere: Stores["elsewhere"] = {
@@ -148,7 +150,7 @@ export async function openStores(
       ? { heldVersion: Infinity, closedVersion: undefined }
       : { heldVersion: 0, closedVersion: 0 },
   };
-  const settled = () => {
+  const closedEverywhere = (): number => {
     const { closedVersion } = elsewhere.current;
     if (closedVersion !== undefined) return closedVersion;
     let least = Infinity;
@@ -157,13 +159,21 @@ export async function openStores(
     }
     return least;
   };
+  let lastSettled = { version: 0, atMs: -Infinity };
+  const settled = (): number => {
+    const atMs = clock.monotonicMs();
+    if (atMs - lastSettled.atMs >= settledAgeMsMax) {
+      lastSettled = { version: closedEverywhere(), atMs };
+    }
+    return lastSettled.version;
+  };
   const heldInServing = () => {
     const held = [...open].flatMap(({ replica }) =>
       replica.isServing ? replica.holders.slice(0, 1) : []
     );
     return held.length === 0 ? undefined : Math.min(...held.map(({ version }) => version));
   };
-  const oracle = new Oracle({ clock, time, newestVersion });
+  const oracle = new Oracle({ clock, time, newestVersion: () => newestVersion });
   opened.defer(() => oracle.stop());
   const archived = new ArchivePositions();
   const openTree = async (record: ShardRecord, isServing = false): Promise<ShardTree> => {
@@ -195,8 +205,10 @@ export async function openStores(
       archived,
       isTarget,
       heldInServing,
+      onVersion,
       heldInCluster: () => elsewhere.current.heldVersion,
     });
+    onVersion(replica.lastVersion);
     replica.isServing = isServing;
     failed.move();
     const made = { groupId, record, engine, replica };

@@ -27,7 +27,12 @@ import type { ShardLayout } from "./shard_layout.ts";
 export const dataGroupId = 2;
 
 /** Most shards of a cluster. */
-export const shardCountMax = 64;
+export const shardCountMax = 1_024;
+/** The limit of members whose protocol lacks `manyShards`. */
+export const olderShardCountMax = 64;
+
+/** Most shards that an error message lists. */
+const listedCountMax = 64;
 
 /** A shard and its group. */
 export interface ShardRecord extends HashRange {
@@ -340,5 +345,6 @@ export function unknownShard(shard: number, current: readonly ShardRecord[]): Sh
 }
 
 function orderOf(current: readonly ShardRecord[]): string {
+  if (current.length > listedCountMax) return "`ankylo shards` lists the shards in hash order";
   return `the shards in hash order are ${idsOf(current).map(shardIdOf).join(", ")}`;
 }

@@ -8,7 +8,7 @@ import { type AdminCommand, type AdminOutcome, refused } from "../cluster/member
 import { applyMeta } from "../cluster/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
 import { layoutFrom } from "../cluster/shard_layout.ts";
-import { planMerge, planSplit } from "../cluster/shards_state.ts";
+import { olderShardCountMax, planMerge, planSplit } from "../cluster/shards_state.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 
 /** Asks a member what it lacks for a copy of some groups. */
@@ -29,6 +29,12 @@ export async function reshard(
   const unknown = whyUnknown(parts, protocolSince.resumableResharding);
   if (unknown !== undefined) {
     return refused("member_missing", `${unknown}, and all members are needed to create shards`);
+  }
+  const older = command.kind === "split" && state.current.length >= olderShardCountMax
+    ? whyUnknown(parts, protocolSince.manyShards)
+    : undefined;
+  if (older !== undefined) {
+    return refused("too_many_shards", `${older}, which supports ${olderShardCountMax} shards`);
   }
   const lack = await whyNoRoom(parts, job.sources, options);
   if (lack !== undefined) return refused("no_room", lack);

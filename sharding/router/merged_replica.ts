@@ -21,6 +21,7 @@ import type { KeyRange } from "../shard/model/key_codec.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
 import type { Sample } from "../shard/statistics/sample.ts";
+import { ClosedMinimum } from "./closed_minimum.ts";
 import { MergedStore } from "./merged_store.ts";
 
 /** A hold on several shards. */
@@ -32,8 +33,8 @@ interface SharedHold {
   end(): void;
 }
 
-/** More than there are shards: the last two digits of a hold's number name its shard. */
-const idStep = 100;
+/** More than there are shards: the last four digits of a hold's number name its shard. */
+const idStep = 10_000;
 
 /** The last join of each catalog with those of the shards behind it. */
 const lastJoins = new WeakMap<
@@ -47,12 +48,14 @@ export class MergedReplica implements ReplicaView {
   #map: ShardMap;
   #replicas: readonly ReplicaView[];
   readonly #holds = new Map<number, SharedHold>();
+  #closed: ClosedMinimum;
   #lastId = 0;
 
   /** @param replicas Those of the shards, in order. */
   constructor(map: ShardMap, replicas: readonly ReplicaView[]) {
     this.#map = map;
     this.#replicas = replicas;
+    this.#closed = new ClosedMinimum(replicas);
     this.store = new MergedStore(map, replicas.map(({ store }) => store));
   }
 
@@ -61,6 +64,7 @@ export class MergedReplica implements ReplicaView {
     const before = this.#replicas;
     this.#map = map;
     this.#replicas = replicas;
+    this.#closed = new ClosedMinimum(replicas);
     this.store.use(map, replicas.map(({ store }) => store));
     const lost: SharedHold[] = [];
     for (const hold of this.#holds.values()) {
@@ -71,15 +75,19 @@ export class MergedReplica implements ReplicaView {
         if (!(error instanceof ShardError)) throw error;
         lost.push(hold);
       }
-      for (const part of parts) if (!hold.parts.includes(part)) part?.release();
+      const kept = new Set(hold.parts);
+      for (const part of parts) if (!kept.has(part)) part?.release();
     }
     for (const hold of lost) hold.end();
   }
 
+  /** Must be called after a shard has applied an entry or installed a snapshot. */
+  changed(shard: number): void {
+    this.#closed.recheck(shard);
+  }
+
   get closedVersion(): number {
-    let closed = Infinity;
-    for (const { closedVersion } of this.#replicas) closed = Math.min(closed, closedVersion);
-    return closed;
+    return this.#closed.version;
   }
 
   get versionNow(): number {
@@ -87,7 +95,9 @@ export class MergedReplica implements ReplicaView {
   }
 
   get watermark(): number {
-    return Math.max(...this.#replicas.map(({ watermark }) => watermark));
+    let largest = 0;
+    for (const { watermark } of this.#replicas) if (watermark > largest) largest = watermark;
+    return largest;
   }
 
   get retentionMicros(): number {

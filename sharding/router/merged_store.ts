@@ -18,6 +18,7 @@ import {
   userSpace,
 } from "../../storage/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
+import { Heap } from "../shard/model/heap.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/model/key_codec.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import type {
@@ -100,6 +101,24 @@ export class MergedStore implements ReadStore {
 
 const noBytes = new Uint8Array(0);
 
+/** The cursor of one shard. Equal keys, as in the change records of a transaction, come in the order of shards. */
+interface Source {
+  readonly cursor: StoreCursor;
+  readonly shard: number;
+}
+
+function ascends(left: Source, right: Source): boolean {
+  return left.shard < right.shard
+    ? left.cursor.key <= right.cursor.key
+    : left.cursor.key < right.cursor.key;
+}
+
+function descends(left: Source, right: Source): boolean {
+  return left.shard < right.shard
+    ? left.cursor.key >= right.cursor.key
+    : left.cursor.key > right.cursor.key;
+}
+
 /** Cursors over several trees as one, in the order of keys. */
 class MergedCursor implements StoreCursor {
   isValid = false;
@@ -111,7 +130,8 @@ class MergedCursor implements StoreCursor {
   valueEnd = 0;
   readonly #cursors: StoreCursor[] = [];
   readonly #isReverse: boolean;
-  #current: StoreCursor | undefined;
+  /** Undefined until every cursor has found its first key. After that only the first one moves, or pauses. */
+  #heap: Heap<Source> | undefined;
 
   constructor(stores: readonly ReadStore[], range: StoreRange) {
     this.#isReverse = range.reverse === true;
@@ -125,35 +145,48 @@ class MergedCursor implements StoreCursor {
   }
 
   next(): void {
-    this.#current?.next();
+    this.#heap?.first?.cursor.next();
     this.#show();
   }
 
   resume(): void {
-    for (const cursor of this.#cursors) if (cursor.isPaused) cursor.resume();
+    const first = this.#heap?.first;
+    for (const cursor of first === undefined ? this.#cursors : [first.cursor]) {
+      if (cursor.isPaused) cursor.resume();
+    }
     this.#show();
   }
 
   close(): void {
     this.isValid = false;
     this.isPaused = false;
+    this.#heap = undefined;
     for (const cursor of this.#cursors) cursor.close();
   }
 
-  #show(): void {
-    let first: StoreCursor | undefined;
-    this.isPaused = false;
-    for (const cursor of this.#cursors) {
-      // It may be on its way to a key before those of the others.
-      if (cursor.isPaused) this.isPaused = true;
-      if (!cursor.isValid) continue;
-      const isFirst = first === undefined ||
-        (this.#isReverse ? cursor.key > first.key : cursor.key < first.key);
-      if (isFirst) first = cursor;
+  /** Returns false if a cursor is paused: it may be on its way to a key before those of the others. */
+  #sort(): boolean {
+    if (this.#heap === undefined) {
+      const sources: Source[] = [];
+      for (const cursor of this.#cursors) {
+        if (cursor.isPaused) return false;
+        if (cursor.isValid) sources.push({ cursor, shard: sources.length });
+      }
+      this.#heap = new Heap(sources, this.#isReverse ? descends : ascends);
+      return true;
     }
-    this.#current = first;
-    this.isValid = first !== undefined && !this.isPaused;
-    if (first === undefined || this.isPaused) return;
+    const moved = this.#heap.first?.cursor;
+    if (moved?.isPaused) return false;
+    if (moved?.isValid) this.#heap.firstChanged();
+    else this.#heap.removeFirst();
+    return true;
+  }
+
+  #show(): void {
+    this.isPaused = !this.#sort();
+    const first = this.isPaused ? undefined : this.#heap?.first?.cursor;
+    this.isValid = first !== undefined;
+    if (first === undefined) return;
     this.key = first.key;
     this.version = first.version;
     this.source = first.source;

@@ -26,7 +26,12 @@ import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import { refuseOlderHolder } from "../shard/reads/calls.ts";
 import { HolderCalls } from "./holder_calls.ts";
-import { Neighbours, type NeighboursConfig, type NodeReport } from "./neighbours.ts";
+import {
+  Neighbours,
+  type NeighboursConfig,
+  type NodeReport,
+  type ShardReport,
+} from "./neighbours.ts";
 import { PlacedHolds } from "./placed_holds.ts";
 import { PlacedReads } from "./placed_reads.ts";
 import { PlacedShard, type PlacedShardConfig, reachKind, versionKind } from "./placed_shard.ts";
@@ -70,6 +75,10 @@ export class PlacedShards {
   #shards: readonly PlacedShard[] = [];
   /** The shards that serve on this node, placed or not. */
   #locals: readonly RoutedShard[] = [];
+  #shardsById = new Map<number, PlacedShard>();
+  #localsById = new Map<number, RoutedShard>();
+  /** The groups in the last report of each node. */
+  readonly #reported = new Map<NodeId, ReadonlySet<number>>();
   /** The commands about retention rules that each replica had applied when it last told. */
   readonly #ruleCounts = new WeakMap<Replica, number>();
 
@@ -81,11 +90,7 @@ export class PlacedShards {
     this.neighbours = new Neighbours({
       ...config,
       report: () => this.#report(),
-      onLed: (nodeId, reports) => {
-        for (const shard of this.#shards) {
-          shard.hear(nodeId, reports.find(({ groupId }) => groupId === shard.groupId));
-        }
-      },
+      onLed: (nodeId, reports) => this.#hear(nodeId, reports),
       onNews: () => {
         oracle.heard(this.neighbours.newestVersion);
         this.changes.wake();
@@ -128,6 +133,7 @@ export class PlacedShards {
   /** Answers other nodes for some shards from now on. */
   hold(locals: readonly RoutedShard[]): void {
     this.#locals = locals;
+    this.#localsById = new Map(locals.map((local) => [local.groupId, local]));
     for (const shard of this.#shards) this.#use(shard, shard.record);
     if (!this.#isTelling) return;
     for (const { replica } of locals) this.neighbours.applied(replica.lastVersion, false);
@@ -146,14 +152,16 @@ export class PlacedShards {
     ];
     this.#shards = records.map((record) => {
       // A target is whole once it is named here, and its own versions lie above those of all its sources.
-      const closed = ranges.filter(({ start, end }) => start < record.end && record.start < end)
-        .map(({ closedVersion }) => closedVersion);
-      const shard = known.find(({ groupId }) => groupId === record.groupId) ??
-        new PlacedShard(this.#shardConfig, record, Math.max(0, ...closed));
+      const closed = () =>
+        ranges.filter(({ start, end }) => start < record.end && record.start < end)
+          .map(({ closedVersion }) => closedVersion);
+      const shard = this.#shardsById.get(record.groupId) ??
+        new PlacedShard(this.#shardConfig, record, Math.max(0, ...closed()));
       this.#use(shard, record);
       return shard;
     });
-    for (const shard of known) if (!this.#shards.includes(shard)) shard.end();
+    this.#shardsById = new Map(this.#shards.map((shard) => [shard.groupId, shard]));
+    for (const shard of known) if (!this.#shardsById.has(shard.groupId)) shard.end();
     if (!this.#isTelling) this.neighbours.start();
     this.#isTelling = true;
     this.#map = map;
@@ -198,8 +206,17 @@ export class PlacedShards {
     );
   }
 
+  #hear(nodeId: NodeId, reports: readonly ShardReport[]): void {
+    const led = new Set(reports.map(({ groupId }) => groupId));
+    for (const groupId of this.#reported.get(nodeId) ?? []) {
+      if (!led.has(groupId)) this.#shardsById.get(groupId)?.hear(nodeId, undefined);
+    }
+    this.#reported.set(nodeId, led);
+    for (const report of reports) this.#shardsById.get(report.groupId)?.hear(nodeId, report);
+  }
+
   #use(shard: PlacedShard, record: ShardRecord): void {
-    const local = this.#locals.find(({ groupId }) => groupId === record.groupId);
+    const local = this.#localsById.get(record.groupId);
     shard.use(record, local, () => this.neighbours.tell());
   }
 
@@ -220,8 +237,8 @@ export class PlacedShards {
 
   #readable(groupId: number): RoutedShard | undefined {
     return this.#map === undefined
-      ? this.#locals.find((shard) => shard.groupId === groupId)
-      : this.#shards.find((shard) => shard.groupId === groupId)?.readable;
+      ? this.#localsById.get(groupId)
+      : this.#shardsById.get(groupId)?.readable;
   }
 
   #report(): NodeReport {

@@ -127,6 +127,11 @@ export class Router {
   watchesOf(replica: Replica): Pick<WatchHub, "isWatched" | "applied" | "restored"> {
     const { watches } = this;
     const feed = this.#feed;
+    let shard = 0;
+    const changed = (): void => {
+      if (this.#replicas[shard] !== replica) shard = this.#replicas.indexOf(replica);
+      this.replica.changed(shard);
+    };
     return {
       get isWatched() {
         return replica.isServing && watches.isWatched;
@@ -136,12 +141,13 @@ export class Router {
         this.placed.applied(replica);
         if (this.#isPlaced) return;
         if (!replica.isShared) return watches.applied(entry);
-        const shard = this.#replicas.indexOf(replica);
+        changed();
         feed.applied(entry, { shard, lastVersion: replica.lastVersion });
       },
       restored: () => {
         if (!replica.isServing) return;
         if (this.#isPlaced) return this.placed.applied(replica);
+        changed();
         if (replica.isShared) feed.restored(replica.lastVersion);
         watches.restored();
       },

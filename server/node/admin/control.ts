@@ -75,6 +75,7 @@ import { layoutFrom } from "../../../sharding/cluster/shard_layout.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import {
   mapOf,
+  olderShardCountMax,
   recoveredShards,
   shardIdOf,
   type ShardsState,
@@ -501,6 +502,14 @@ export class ClusterControl implements ClusterAdmin {
     if (this.#parts.usesExactJson?.() && (asked.protocolVersion ?? 0) < protocolSince.exactJson) {
       const message = `${who.name} runs an older version, which does not support the exact ` +
         "numbers in this cluster's counters or indexes: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
+    if (
+      this.shardMap.count > olderShardCountMax &&
+      (asked.protocolVersion ?? 0) < protocolSince.manyShards
+    ) {
+      const message = `${who.name} runs an older version, which supports ${olderShardCountMax} ` +
+        "shards: upgrade it first";
       throw new PeerCallError("refused", message);
     }
     if (members.some(isThread) && (asked.protocolVersion ?? 0) < protocolSince.dataThreads) {

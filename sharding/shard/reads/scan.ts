@@ -6,6 +6,7 @@
  * @module
  */
 import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/database.ts";
+import { Heap } from "../model/heap.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
 import { expiresAtOf, valueBodyStart, valueContentType } from "../model/value.ts";
@@ -118,29 +119,27 @@ async function gatherPage(
   }
   const entries: StoredEntry[] = [];
   let sizeBytes = 0;
-  for (let lane = firstOf(lanes, reverse); lane !== undefined; lane = firstOf(lanes, reverse)) {
+  const heap = new Heap(
+    lanes.filter(({ entries }) => entries.length > 0),
+    (left, right) => reverse === true ? keyOf(left) > keyOf(right) : keyOf(left) < keyOf(right),
+  );
+  for (let lane = heap.first; lane !== undefined; lane = heap.first) {
     const entry = lane.entries[lane.place++];
     sizeBytes += entry.key.length + entry.bytes.length;
     const isFull = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
     if (isFull) return { entries, hasMore: true, version: at };
     entries.push(entry);
-    if (lane.place < lane.entries.length || !lane.hasMore) continue;
-    if (entries.length === limit) return { entries, hasMore: true, version: at };
-    const rest = reverse === true ? { end: entry.key } : { start: `${entry.key}\0` };
-    await fill(lane, { ...range, ...rest });
+    if (lane.place === lane.entries.length && lane.hasMore) {
+      if (entries.length === limit) return { entries, hasMore: true, version: at };
+      const rest = reverse === true ? { end: entry.key } : { start: `${entry.key}\0` };
+      await fill(lane, { ...range, ...rest });
+    }
+    if (lane.place < lane.entries.length) heap.firstChanged();
+    else heap.removeFirst();
   }
   return { entries, hasMore: false, version: at };
 }
 
-/** Returns the lane whose next key comes first; undefined if all are at their ends. */
-function firstOf(lanes: readonly Lane[], isReverse = false): Lane | undefined {
-  let first: Lane | undefined;
-  let firstKey = "";
-  for (const lane of lanes) {
-    if (lane.place === lane.entries.length) continue;
-    const { key } = lane.entries[lane.place];
-    if (first !== undefined && (isReverse ? key < firstKey : key > firstKey)) continue;
-    [first, firstKey] = [lane, key];
-  }
-  return first;
+function keyOf({ entries, place }: Lane): string {
+  return entries[place].key;
 }

@@ -135,6 +135,8 @@ export interface ReplicaConfig {
   heldInServing?(): number | undefined;
   /** Returns the oldest version that any node holds in placed shards; `Infinity` if none does. */
   heldInCluster?(): number;
+  /** Called with `lastVersion` whenever it changes. */
+  onVersion?(version: number): void;
 }
 
 const noChanges: readonly AppliedChange[] = [];
@@ -159,6 +161,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   readonly #firstTenure: Tenure;
   #tenure: Tenure;
   readonly #heldInServing: ReplicaConfig["heldInServing"];
+  readonly #onVersion: ReplicaConfig["onVersion"];
   #abandoned: AbandonedSpan | undefined;
   #following: Following | undefined;
   #observer: ReplicaObserver | undefined;
@@ -173,6 +176,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#tenure = tenure ?? this.#firstTenure;
     this.#engine = engine;
     this.#heldInServing = config.heldInServing;
+    this.#onVersion = config.onVersion;
     this.#abandoned = abandoned;
     this.#following = following;
     this.#archived = archived;
@@ -494,6 +498,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       }),
     };
     this.#engine.commit(state);
+    this.#onVersion?.(state.lastVersion);
     if (state.horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);
     // On a leader, no horizon passes a hold, but for what an import has cut off.
     const isCut = applied.horizons.userVersion > before.horizons.userVersion;
@@ -640,6 +645,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   #restored(indexBefore: number): void {
+    this.#onVersion?.(this.lastVersion);
     this.#reloadLocks();
     const { windowEnd, abandoned, following, tenure } = decodeMachineState(
       this.#engine.applied.machine,

@@ -45,7 +45,7 @@ Deno.test("serve --help and help config list every setting under a heading", asy
   deepEqual(sectionsOf(await helpOf(["serve", "--help"])), groups);
   const help = await helpOf(["help", "config"]);
   deepEqual(sectionsOf(help), groups);
-  match(help, /--shards, ANKYLO_SHARDS, shards\n(.+\n)+ +default: 1; values: 1 to 64\n/);
+  match(help, /--shards, ANKYLO_SHARDS, shards\n(.+\n)+ +default: 1; values: 1 to 1024\n/);
 });
 
 Deno.test("a bare command group prints its help, unless it has a default subcommand", async () => {

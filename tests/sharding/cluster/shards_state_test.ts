@@ -80,7 +80,7 @@ Deno.test("planSplit() and planMerge() refuse what makes no shards", () => {
   equal(codeOf(planSplit(first, { shard: 1, at: 0 })), "outside");
   equal(codeOf(planSplit(first, { shard: 1, at: first.current[0].end })), "outside");
   equal(
-    codeOf(planSplit(firstShards({ ...layout, shardCount: 64 }), { shard: 1 })),
+    codeOf(planSplit(firstShards({ ...layout, shardCount: 1_024 }), { shard: 1 })),
     "too_many_shards",
   );
   equal(codeOf(planMerge(first, [1, 3])), "no_neighbours");
