@@ -50,6 +50,7 @@ import {
 import { openFolderKeys } from "../../sharding/cluster/folder_keys.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
+import { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
 import { memberOfId } from "../../sharding/cluster/meta_state.ts";
 import { keeps } from "../../sharding/cluster/placement_state.ts";
 import { fenceOf } from "../../sharding/cluster/reconciliation_state.ts";
@@ -445,7 +446,7 @@ function openShards(
   opened.defer(() => writes.stop());
   const groupsIn = (some: readonly ShardParts[]) =>
     identity.role === "router" ? [] : some.map(({ group }) => group);
-  const shardOf = (groupId: number) => allShards().find((shard) => shard.groupId === groupId);
+  const shardOf = (groupId: number) => shards.get(groupId);
   const control = new ClusterControl({
     ...given,
     machine,
@@ -525,6 +526,7 @@ function openShards(
     identify: (touched) => router.identify(touched),
     placed: router.placed.reads,
   });
+  const readIndexes = new ReadIndexBatcher({ channel: given.channel, clock });
   const start = (shard: ShardGroup): ShardParts => {
     const { groupId, replica } = shard;
     const about = replica.isShared ? `${groupTitle(groupId, identity)}: ` : "";
@@ -535,6 +537,7 @@ function openShards(
       nodeId,
       partition: identity.partition,
       calls,
+      readIndexes,
       options,
       holdsData,
       shardCount: Math.max(1, serving.length, shards.serving.length),

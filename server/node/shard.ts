@@ -24,6 +24,7 @@ import { sweepClaims } from "../../sharding/shard/maintenance/sweeper.ts";
 import { type AcrossShards, Leader } from "../../sharding/shard/replica/leader.ts";
 import { hashOfKey, type PartitionKeyRule } from "../../sharding/shard/model/shard_map.ts";
 import { ReadGate } from "../../sharding/shard/replica/read_gate.ts";
+import type { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
 import type { FenceState } from "../../sharding/shard/commands/recovery_fence.ts";
 import type { Replica } from "../../sharding/shard/replica/replica.ts";
 import {
@@ -67,6 +68,7 @@ export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has
 export interface ShardConfig {
   readonly nodeId: NodeId;
   readonly calls: GroupCalls;
+  readonly readIndexes: ReadIndexBatcher;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: NodeOptions;
@@ -115,9 +117,14 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     ...shared,
     leader,
     oracle,
+    batching: oracle && {
+      add: (target, deadlineMs) => config.readIndexes.add(group, target, deadlineMs),
+      closeNow: (version) => void leader.readIndexNow(version),
+    },
     successor: () => config.successor()?.gate,
   });
   opened.defer(() => gate.stop());
+  opened.defer(config.readIndexes.serve({ group, leader }));
   const repair = new Repair({
     nodeId,
     clock,

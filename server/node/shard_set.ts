@@ -81,6 +81,8 @@ export class ShardSet {
   readonly #stopping = new AbortController();
   #serving: readonly ShardParts[] = [];
   #coming: readonly ShardParts[] = [];
+  /** The serving and the coming shards. */
+  readonly #byId = new Map<number, ShardParts>();
   /** With the time from which each may be removed. */
   readonly #leaving = new Map<ShardParts, number>();
   #kept: HeldShards;
@@ -104,15 +106,21 @@ export class ShardSet {
     return this.#coming;
   }
 
+  /** Returns a serving or a coming shard. */
+  get(groupId: number): ShardParts | undefined {
+    return this.#byId.get(groupId);
+  }
+
   /** Tells whether a replica is here, and no list before a step will have it removed. */
   keeps(groupId: number, step: number): boolean {
     const { epoch, serving, coming } = this.#kept;
     return epoch >= step && idsOf([...serving, ...coming]).includes(groupId) &&
-      idsOf([...this.#serving, ...this.#coming]).includes(groupId);
+      this.#byId.has(groupId);
   }
 
   /** Takes the shards that `NODE` lists. */
   adopt(shards: readonly ShardParts[]): void {
+    for (const shard of shards) this.#byId.set(shard.groupId, shard);
     this.#serving = shards.filter(({ replica }) => replica.isServing);
     this.#coming = shards.filter(({ replica }) => !replica.isServing);
   }
@@ -163,19 +171,18 @@ export class ShardSet {
   }
 
   #routePlaced(state: ShardsState): void {
-    const open = [...this.#serving, ...this.#coming];
+    const current = new Set(state.current);
     this.#serve(
-      this.#named(state).filter((record) => state.current.includes(record))
-        .flatMap(({ groupId }) => open.filter((one) => one.groupId === groupId)),
+      this.#named(state).filter((record) => current.has(record))
+        .flatMap(({ groupId }) => this.get(groupId) ?? []),
     );
     this.#config.placing?.route(state.current, this.#serving);
   }
 
   #route({ current }: ShardsState): void {
     const { holdsData, route } = this.#config;
-    const open = [...this.#serving, ...this.#coming];
-    const next = current.flatMap(({ groupId }) => open.filter((one) => one.groupId === groupId));
-    const added = next.filter((shard) => !this.#serving.includes(shard));
+    const next = current.flatMap(({ groupId }) => this.get(groupId) ?? []);
+    const added = next.filter((shard) => this.#coming.includes(shard));
     if (next.length < current.length || added.length === 0) return;
     if (holdsData && !added.every(({ replica }) => replica.tenure.isWhole)) return;
     this.#serve(next);
@@ -185,14 +192,16 @@ export class ShardSet {
   #serve(next: readonly ShardParts[]): void {
     const { clock } = this.#config;
     const open = [...this.#serving, ...this.#coming];
+    const serving = new Set(next);
     for (const shard of this.#serving) {
-      if (next.includes(shard)) continue;
+      if (serving.has(shard)) continue;
+      this.#byId.delete(shard.groupId);
       this.#leaving.set(shard, clock.monotonicMs() + leavingMs);
       this.#config.onLeave?.(shard);
     }
-    for (const shard of open) shard.replica.isServing = next.includes(shard);
+    for (const shard of open) shard.replica.isServing = serving.has(shard);
     this.#serving = next;
-    this.#coming = this.#coming.filter((shard) => !next.includes(shard));
+    this.#coming = this.#coming.filter((shard) => !serving.has(shard));
   }
 
   async #alignUntilDone(): Promise<void> {
@@ -220,13 +229,18 @@ export class ShardSet {
     if (state === undefined) return;
     const named = this.#named(state);
     const isNamed = ({ groupId }: ShardParts) => idsOf(named).includes(groupId);
-    for (const shard of this.#coming) if (!isNamed(shard)) this.#leaving.set(shard, 0);
+    for (const shard of this.#coming) {
+      if (isNamed(shard)) continue;
+      this.#leaving.set(shard, 0);
+      this.#byId.delete(shard.groupId);
+    }
     this.#coming = this.#coming.filter(isNamed);
     const serving = this.#serving;
     const leaving = [...this.#leaving];
     // One that is wanted again begins empty, once the old one is gone.
     const held = named.filter(({ groupId }) => !idsOf([...this.#leaving.keys()]).includes(groupId));
-    const coming = held.filter(({ groupId }) => !idsOf(serving).includes(groupId));
+    const servingIds = new Set(idsOf(serving));
+    const coming = held.filter(({ groupId }) => !servingIds.has(groupId));
     const epoch = stepOf(state);
     await this.#keep(
       serving,
@@ -252,6 +266,7 @@ export class ShardSet {
       if (isOpen || this.#stopping.signal.aborted) continue;
       const shard = await open(record);
       this.#coming = [...this.#coming, shard];
+      this.#byId.set(shard.groupId, shard);
       this.look();
     }
   }

@@ -19,7 +19,12 @@ import { largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { checkDeadline } from "../shard/model/failures.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
-import { checkGiven, type GateOptions, type ReadGate } from "../shard/replica/read_gate.ts";
+import {
+  checkGiven,
+  type GateOptions,
+  reached,
+  type ReadGate,
+} from "../shard/replica/read_gate.ts";
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
 
 /** Dependencies of a {@linkcode MergedGate}. */
@@ -41,6 +46,8 @@ interface Gathering {
   readonly version: Promise<number>;
   /** By shard: resolves once it has closed the version. */
   readonly closings: Promise<void>[];
+  /** Resolves once all shards have closed the version. */
+  everywhere?: Promise<unknown>;
 }
 
 /** The gates of several shards as one. */
@@ -87,11 +94,11 @@ export class MergedGate {
     if (version <= replica.closedVersion) return;
     // A single shard may have versions of its own.
     if (gates.length > 1) await checkGiven(version, oracle, options.deadlineMs);
-    await Promise.all(this.#shardsOf(options).map((shard) => gates[shard].reach(version, options)));
+    await allReached(this.#shardsOf(options), (shard) => gates[shard].reach(version, options));
   }
 
-  #shardsOf({ keys, range }: GateOptions): number[] {
-    return [...this.#config.map.shardsOf({ reads: keys, range })];
+  #shardsOf({ keys, range }: GateOptions): ReadonlySet<number> {
+    return this.#config.map.shardsOf({ reads: keys, range });
   }
 
   /** Has the shards of some keys close a new version of the oracle. */
@@ -106,7 +113,9 @@ export class MergedGate {
       const shared = { deadlineMs: gathering.deadlineMs };
       const close = (shard: number) =>
         gathering.closings[shard] ??= gates[shard].reach(version, shared);
-      await Promise.all(this.#shardsOf(options).map(close));
+      const shards = this.#shardsOf(options);
+      if (shards.size < gates.length) await allReached(shards, close);
+      else await (gathering.everywhere ??= allReached(shards, close));
     } catch (error) {
       // Reads with a later deadline ask again.
       if (gathering.deadlineMs >= deadlineMs) throw error;
@@ -134,4 +143,16 @@ export class MergedGate {
     });
     return gathering;
   }
+}
+
+function allReached(
+  shards: Iterable<number>,
+  reach: (shard: number) => Promise<void>,
+): Promise<unknown> {
+  const pending: Promise<void>[] = [];
+  for (const shard of shards) {
+    const reaching = reach(shard);
+    if (reaching !== reached) pending.push(reaching);
+  }
+  return Promise.all(pending);
 }

@@ -109,6 +109,7 @@ export class ShardMap {
   readonly count: number;
   readonly rule: PartitionKeyRule;
   readonly #shards: readonly MappedShard[];
+  #all: ReadonlySet<number> | undefined;
 
   /** @param shards In the order of their hashes, or a number of equal ones. */
   constructor(shards: number | readonly MappedShard[], rule: PartitionKeyRule) {
@@ -164,7 +165,7 @@ export class ShardMap {
     const only = range && this.onlyShardOf(range);
     if (only !== undefined) shards.add(only);
     const isAnywhere = range === undefined ? shards.size === 0 : only === undefined;
-    return isAnywhere ? new Set(Array(this.count).keys()) : shards;
+    return isAnywhere ? this.#all ??= new Set(Array(this.count).keys()) : shards;
   }
 
   /** Returns the hashes of a shard. */

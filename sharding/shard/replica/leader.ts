@@ -83,6 +83,8 @@ export interface DataGroup extends GroupView {
   readonly term: number;
   /** Resolves once all that is on its way to the log by now is decided; undefined if nothing is. */
   whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
+  /** True if `whenCaughtUp` would not wait. */
+  readonly isCaughtUp?: boolean;
   /** Resolves once an entry is applied here. */
   whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
 }
@@ -702,6 +704,25 @@ export class Leader {
     );
   }
 
+  /** Answers a reader of a key, or closes a version, like `#close`; undefined if that would wait or fail. */
+  readIndexNow(target: string | number): ClosedMark | undefined {
+    const { replica, group, across } = this.#config;
+    if (!group.isLeader || replica.isFollowing || !group.holdsLease()) return undefined;
+    if (typeof target === "string") {
+      return this.isClear(target) ? this.#newestMark() : undefined;
+    }
+    const isIdle = across !== undefined && replica.isCurrent && group.isCaughtUp === true;
+    if (isIdle && target > replica.newestVersion) replica.promise(target);
+    const mark = replica.closedVersion;
+    return mark >= target ? { mark, index: replica.appliedIndex } : undefined;
+  }
+
+  /** Gets read at it here. At the closed version, which locks hold back, a value that has expired may be back. */
+  #newestMark(): ClosedMark {
+    const { replica } = this.#config;
+    return { mark: replica.newestVersion, index: replica.appliedIndex };
+  }
+
   /** Closes a version, if this node leads. */
   async #close(
     { version, keys }: IndexQuestion,
@@ -719,8 +740,7 @@ export class Leader {
     }
     if (version === 0) {
       await this.clear(keys, { deadlineMs });
-      // Gets read at it here. At the closed one, which locks hold back, a value that has expired may be back.
-      return { mark: replica.newestVersion, index: replica.appliedIndex };
+      return this.#newestMark();
     }
     if (across !== undefined && version > replica.closedVersion) {
       const { term } = group;

@@ -36,13 +36,14 @@
 import type { Clock } from "../../../storage/env/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { Freshness, ReadScope } from "../api/database.ts";
-import { toShardError } from "../model/failures.ts";
+import { isRetryable, toShardError } from "../model/failures.ts";
 import { FreshnessKeeper } from "./freshness_keeper.ts";
 import type { VersionGiver } from "./given_versions.ts";
 import type { GroupCalls } from "../rpc/group_calls.ts";
 import { noKeys } from "../commands/footprint.ts";
 import type { IndexQuestion, Leader } from "./leader.ts";
 import type { Locks } from "../commands/locks.ts";
+import type { BatchResponse, ReadBatch, ReadTarget } from "./read_index_batcher.ts";
 import type { Replica } from "./replica.ts";
 
 /** The data group, as a gate uses it. */
@@ -66,6 +67,13 @@ export interface ReadGateConfig {
   readonly clock: Clock;
   /** The source of versions if there are other shards. */
   readonly oracle?: VersionGiver;
+  /** The fast paths of a shard among several. */
+  readonly batching?: {
+    /** See `ReadIndexBatcher.add`. */
+    add(target: ReadTarget, deadlineMs: number): ReadBatch | undefined;
+    /** Closes a version on the leader, unless that would wait. */
+    closeNow(version: number): void;
+  };
   /** Returns the gate of the shards that have taken the place of this one; undefined if none has. */
   successor?(): Pick<ReadGate, "version" | "reach"> | undefined;
 }
@@ -96,6 +104,8 @@ interface Gathering {
 }
 
 const linearizable: Freshness = { kind: "linearizable" };
+/** The result of `reach` for a version that is closed already. Callers need not wait for it. */
+export const reached: Promise<void> = Promise.resolve();
 const microsPerMs = 1_000;
 
 /** Chooses the versions of reads. */
@@ -135,7 +145,7 @@ export class ReadGate {
     const { group, leader } = this.#config;
     const isLocal = group.isLeader && group.holdsLease() && leader.isClear(key) ||
       this.#isFresh(freshness, key);
-    if (!isLocal) return this.#confirmed(options, key);
+    if (!isLocal) return this.#batched(options, key) ?? this.#confirmed(options, key);
     const version = this.#versionOf(key);
     const { sessionVersion = 0 } = freshness;
     if (version < sessionVersion) return this.#confirmed(options, key);
@@ -152,7 +162,29 @@ export class ReadGate {
   }
 
   /** Resolves once `version` is closed here. The leader extends its log beyond it. @throws {ShardError} */
-  async reach(version: number, { deadlineMs }: GateOptions): Promise<void> {
+  reach(version: number, options: GateOptions): Promise<void> {
+    const { replica, group, oracle, batching, successor } = this.#config;
+    if (version <= replica.closedVersion) return reached;
+    if (batching === undefined || version > (oracle?.known ?? 0) || successor?.() !== undefined) {
+      return this.#reachAlone(version, options);
+    }
+    if (group.isLeader) {
+      batching.closeNow(version);
+      return version <= replica.closedVersion ? reached : this.#reachAlone(version, options);
+    }
+    const batch = batching.add(version, options.deadlineMs);
+    if (batch === undefined) return this.#reachAlone(version, options);
+    const place = batch.count - 1;
+    const finish = (): Promise<void> | undefined =>
+      successor?.()?.reach(version, options) ??
+        (version <= replica.closedVersion ? undefined : this.#reachAlone(version, options));
+    return batch.response.then((response) => {
+      const isTaken = this.#take(response, place, options);
+      return isTaken instanceof Promise ? isTaken.then(finish) : finish();
+    });
+  }
+
+  async #reachAlone(version: number, { deadlineMs }: GateOptions): Promise<void> {
     const { replica, calls, oracle, successor } = this.#config;
     if (version > replica.closedVersion && oracle !== undefined) {
       await checkGiven(version, oracle, deadlineMs);
@@ -210,6 +242,42 @@ export class ReadGate {
     return this.#ask({ version: 0, keys: noKeys }, options.deadlineMs);
   }
 
+  /** Confirms a follower's read of a key together with reads of other shards; undefined if it cannot. */
+  #batched(options: GateOptions, key: string | undefined): Promise<number> | undefined {
+    const { group, replica, batching, successor } = this.#config;
+    if (key === undefined || group.isLeader || replica.locks.isWritten(key)) return undefined;
+    const batch = batching?.add(key, options.deadlineMs);
+    if (batch === undefined) return undefined;
+    const place = batch.count - 1;
+    const finish = (isTaken: boolean): number | Promise<number> => {
+      if (!isTaken || successor?.() !== undefined) return this.#confirmed(options, key);
+      const version = this.#confirmedVersion(key);
+      if (version < (options.freshness?.sessionVersion ?? 0)) return this.#confirmed(options, key);
+      this.#counts.askedCount++;
+      return version;
+    };
+    return batch.response.then((response) => {
+      const isTaken = this.#take(response, place, options);
+      return isTaken instanceof Promise ? isTaken.then(finish) : finish(isTaken);
+    });
+  }
+
+  /** Adopts a mark of a batch once its entry is applied. Returns false if the read must ask again. */
+  #take(response: BatchResponse, place: number, options: GateOptions): boolean | Promise<boolean> {
+    const { replica, group } = this.#config;
+    const closed = response.marks.at(place);
+    if (closed === undefined) return false;
+    if (closed.index > replica.appliedIndex) {
+      return group.whenApplied(closed.index, options).then(
+        () => this.#take(response, place, options),
+        (error) => isRetryable(error) ? false : Promise.reject(toShardError(error)),
+      );
+    }
+    replica.marked(closed.mark, closed.index);
+    this.#prove(response.sentAtMs);
+    return true;
+  }
+
   async #confirmed(
     options: GateOptions,
     key: string | undefined,
@@ -222,15 +290,19 @@ export class ReadGate {
       return group.isLeader ? this.#confirmHere(deadlineMs, key) : this.#shared(deadlineMs, key);
     };
     await calls.retry(confirm, { deadlineMs, effect: "read" });
+    if (this.#confirmedVersion(key) < sessionVersion) {
+      await this.reach(sessionVersion, { deadlineMs });
+    }
+    return successor?.()?.version(options, key) ?? this.#confirmedVersion(key);
+  }
+
+  #confirmedVersion(key: string | undefined): number {
     const { replica } = this.#config;
     // A transaction that holds the key by now has not committed before the read came. But it may have by now,
     // below the newest version: a watch from there would miss it.
-    const versionNow = () =>
-      key === undefined
-        ? replica.closedVersion
-        : Math.min(replica.newestVersion, replica.locks.writtenAbove(key));
-    if (versionNow() < sessionVersion) await this.reach(sessionVersion, { deadlineMs });
-    return successor?.()?.version(options, key) ?? versionNow();
+    return key === undefined
+      ? replica.closedVersion
+      : Math.min(replica.newestVersion, replica.locks.writtenAbove(key));
   }
 
   async #confirmHere(deadlineMs: number, key: string | undefined): Promise<void> {

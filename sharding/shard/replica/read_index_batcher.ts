@@ -1,0 +1,170 @@
+/**
+ * Requests the read indexes of many shards in one call per peer.
+ *
+ * ```
+ * read_indexes   for each read: varint group id | u8 0, key; or u8 1, u64 version to close
+ * response       for each read: u8 0 unanswered; or u8 1 | u64 mark | varint index
+ * ```
+ *
+ * This is only a fast path. A read that would delay the others or that fails is left unanswered, and its gate
+ * repeats it as a `read_index` call, with the usual retries and errors.
+ *
+ * Invariant: a batch is sent after the last of its reads has arrived.
+ *
+ * @module
+ */
+import { type NodeId, type PeerChannel, protocolSince } from "../../../consensus/mod.ts";
+import { ByteReader, ByteWriter, type Clock, InvariantError } from "../../../storage/env/mod.ts";
+import type { ClosedMark, DataGroup, IndexQuestion, Leader } from "./leader.ts";
+
+/** A key to read, or a version to close. */
+export type ReadTarget = string | number;
+
+/** The leader's response to a batch. */
+export interface BatchResponse {
+  readonly sentAtMs: number;
+  /** In the order of the reads; undefined for those that are unanswered. */
+  readonly marks: readonly (ClosedMark | undefined)[];
+}
+
+/** The reads of one turn for one node. */
+export interface ReadBatch {
+  readonly count: number;
+  /** Never rejects. */
+  readonly response: Promise<BatchResponse>;
+}
+
+interface OpenBatch extends ReadBatch {
+  count: number;
+  deadlineMs: number;
+  readonly out: ByteWriter;
+}
+
+/** A shard for which this node answers while it leads. */
+export interface BatchedShard {
+  readonly group: Pick<DataGroup, "groupId" | "isLeader" | "holdsLease">;
+  readonly leader: Pick<Leader, "readIndex" | "readIndexNow">;
+}
+
+/** Dependencies of a {@linkcode ReadIndexBatcher}. */
+export interface ReadIndexBatcherConfig {
+  readonly channel: Pick<PeerChannel, "call" | "handle" | "protocolOf">;
+  readonly clock: Clock;
+}
+
+/** On the wire: never rename. */
+const callKind = "read_indexes";
+/** The leader may be paused. Its reads must be free to go to its successor. */
+const callMsMax = 400;
+/** Time for which one read may delay the others of its batch. */
+const waitMsMax = 25;
+const batchSizeBytesMax = 16_384;
+
+/** Sends and answers batches for all shards of a node. */
+export class ReadIndexBatcher {
+  readonly #config: ReadIndexBatcherConfig;
+  readonly #shards = new Map<number, BatchedShard>();
+  /** Closing a version waits for writes in flight, so reads of keys have their own batches. */
+  readonly #keyBatches = new Map<NodeId, OpenBatch>();
+  readonly #versionBatches = new Map<NodeId, OpenBatch>();
+
+  constructor(config: ReadIndexBatcherConfig) {
+    this.#config = config;
+    config.channel.handle(callKind, (_source, body, options) => this.#answer(body, options));
+  }
+
+  /** Answers for a shard until the returned function is called. */
+  serve(shard: BatchedShard): () => void {
+    this.#shards.set(shard.group.groupId, shard);
+    return () => void this.#shards.delete(shard.group.groupId);
+  }
+
+  /** Appends a read to the batch for its leader; undefined if that is unknown or does not support batches. */
+  add(
+    { groupId, leaderId }: Pick<DataGroup, "groupId" | "leaderId">,
+    target: ReadTarget,
+    deadlineMs: number,
+  ): ReadBatch | undefined {
+    if (leaderId === undefined) return undefined;
+    const isKey = typeof target === "string";
+    const batches = isKey ? this.#keyBatches : this.#versionBatches;
+    const batch = batches.get(leaderId) ?? this.#open(batches, leaderId);
+    if (batch === undefined) return undefined;
+    const { out } = batch;
+    out.varint(groupId);
+    out.u8(isKey ? 0 : 1);
+    if (isKey) out.latin1Prefixed(target);
+    else out.u64(target);
+    batch.count++;
+    if (deadlineMs < batch.deadlineMs) batch.deadlineMs = deadlineMs;
+    if (out.length >= batchSizeBytesMax) batches.delete(leaderId);
+    return batch;
+  }
+
+  #open(batches: Map<NodeId, OpenBatch>, nodeId: NodeId): OpenBatch | undefined {
+    const { channel, clock } = this.#config;
+    if (channel.protocolOf(nodeId) < protocolSince.batchedReads) return undefined;
+    const { promise: response, resolve } = Promise.withResolvers<BatchResponse>();
+    const batch: OpenBatch = { count: 0, deadlineMs: Infinity, out: new ByteWriter(512), response };
+    batches.set(nodeId, batch);
+    clock.defer(() => {
+      if (batches.get(nodeId) === batch) batches.delete(nodeId);
+      const sentAtMs = clock.monotonicMs();
+      const deadlineMs = Math.min(sentAtMs + callMsMax, (sentAtMs + batch.deadlineMs) / 2);
+      channel.call(nodeId, callKind, batch.out.view(), { deadlineMs, isUrgent: true })
+        .then((body) => resolve({ sentAtMs, marks: decodeMarks(body) }))
+        .catch(() => resolve({ sentAtMs, marks: [] }));
+    });
+    return batch;
+  }
+
+  async #answer(body: Uint8Array, options: { readonly deadlineMs: number }): Promise<Uint8Array> {
+    const marks: (ClosedMark | undefined)[] = [];
+    const pending: Promise<unknown>[] = [];
+    for (const reader = new ByteReader(body); reader.remaining > 0;) {
+      const shard = this.#shards.get(reader.varint());
+      const target = reader.u8() === 0 ? reader.latin1Prefixed() : reader.u64();
+      const mark = shard?.leader.readIndexNow(target);
+      const place = marks.push(mark) - 1;
+      if (mark !== undefined || shard?.group.isLeader !== true) continue;
+      const isAlone = place === 0 && reader.remaining === 0;
+      // The key is being written, and reads of other keys must not wait for that.
+      if (typeof target === "string" && !isAlone && shard.group.holdsLease()) continue;
+      const asked = shard.leader.readIndex(questionOf(target), options);
+      pending.push(asked.then((late) => marks[place] = late, rethrowBug));
+    }
+    if (pending.length > 0) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const timer = this.#config.clock.setTimer(waitMsMax, resolve);
+      await Promise.race([Promise.all(pending), promise]).finally(() => timer.cancel());
+    }
+    return encodeMarks(marks);
+  }
+}
+
+function questionOf(target: ReadTarget): IndexQuestion {
+  return typeof target === "string" ? { version: 0, keys: [target] } : { version: target };
+}
+
+function rethrowBug(error: unknown): void {
+  if (error instanceof InvariantError) throw error;
+}
+
+function encodeMarks(marks: BatchResponse["marks"]): Uint8Array {
+  const out = new ByteWriter(16 * marks.length);
+  for (const closed of marks) {
+    out.u8(closed === undefined ? 0 : 1);
+    if (closed === undefined) continue;
+    out.u64(closed.mark);
+    out.varint(closed.index);
+  }
+  return out.view();
+}
+
+function decodeMarks(body: Uint8Array): BatchResponse["marks"] {
+  const marks: (ClosedMark | undefined)[] = [];
+  for (const reader = new ByteReader(body); reader.remaining > 0;) {
+    marks.push(reader.u8() === 0 ? undefined : { mark: reader.u64(), index: reader.varint() });
+  }
+  return marks;
+}
