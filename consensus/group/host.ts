@@ -14,9 +14,11 @@ import { invariant } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../peers/channel.ts";
 import type { Message } from "../raft/message.ts";
 import type { NodeId } from "../raft/types.ts";
+import { DeadlineTimer } from "./deadline_timer.ts";
 import { NodeLiveness } from "./liveness.ts";
 import type { GroupConfig } from "./opening.ts";
 import { type GroupPeers, RaftGroup } from "./raft_group.ts";
+import { WriteScheduler } from "./scheduler.ts";
 import { SnapshotFetcher } from "./snapshot_fetcher.ts";
 import { SnapshotServer, type SnapshotStatistics } from "./snapshot_server.ts";
 import type { GroupHostConfig } from "./state.ts";
@@ -37,6 +39,8 @@ export class GroupHost {
   readonly nodeId: NodeId;
   readonly #config: GroupHostConfig;
   readonly #ticker: GroupTicker;
+  readonly #scheduler: WriteScheduler;
+  readonly #deadlines: DeadlineTimer;
   readonly #groups = new Map<number, RaftGroup<unknown>>();
   readonly #peers: GroupPeers | undefined;
   readonly #server: SnapshotServer | undefined;
@@ -49,6 +53,15 @@ export class GroupHost {
     this.#config = { ...config, onFatal: (error) => this.#fail(config, error) };
     this.nodeId = config.nodeId;
     this.#ticker = new GroupTicker(config.clock, () => channel?.flush());
+    this.#deadlines = new DeadlineTimer(config.clock);
+    // One group is the meta group, which rarely writes.
+    const isShared = () => this.#groups.size > 2;
+    this.#scheduler = new WriteScheduler({
+      clock: config.clock,
+      log: config.log,
+      channel,
+      isShared,
+    });
     if (channel === undefined) return;
     channel.onCall((nowMs) => this.#ticker.keepAlive(nowMs));
     const watched = { channel, ticker: this.#ticker, groups: this.#groups };
@@ -70,7 +83,12 @@ export class GroupHost {
   async openGroup<Result>(config: GroupConfig<Result>): Promise<RaftGroup<Result>> {
     const { groupId } = config;
     invariant(!this.#groups.has(groupId), () => `Group ${groupId} is opened once`);
-    const shared = { ticker: this.#ticker, peers: this.#peers };
+    const shared = {
+      ticker: this.#ticker,
+      scheduler: this.#scheduler,
+      deadlines: this.#deadlines,
+      peers: this.#peers,
+    };
     const group = await RaftGroup.open<Result>(this.#config, { ...config, shared });
     this.#groups.set(groupId, group as RaftGroup<unknown>);
     try {

@@ -47,6 +47,8 @@ export interface BatchReader {
 export class ProposalBatch<Result> {
   /** Time of the first command, on the monotonic clock. */
   gatheringSinceMs = 0;
+  /** Time at which it became an entry. */
+  startedAtMs = 0;
   /** It becomes an entry even if the machine takes no more. */
   isUpkeep = false;
   /** It has overtaken a backlog, and takes urgent commands only. */

@@ -31,6 +31,8 @@ import type { GroupState } from "./state.ts";
 
 /** Batches that are kept for another entry, with their memory. */
 const freeBatchCountMax = 2;
+/** Size from which the fixed cost of an entry is negligible. */
+const amortizedSizeBytes = 32_768;
 
 /** Multiple of `waitingSizeBytesMax` up to which urgent commands are accepted. */
 const urgentHeadroom = 1.25;
@@ -58,7 +60,7 @@ export class GroupProposals<Result> {
   #header: { isReady: boolean } | undefined;
   /** Batches that became entries and are not answered, in the order of the log. */
   readonly #inFlight: ProposalBatch<Result>[] = [];
-  #isScheduled = false;
+  #isInWave = false;
   /** Settles once the machine, which slows its callers, lets the next batch pass; undefined otherwise. */
   #admitting: Promise<void> | undefined;
   #isAdmitted = false;
@@ -134,16 +136,19 @@ export class GroupProposals<Result> {
       batch.moveLastTo(next);
       batch = next;
     }
-    if (batch.count === 0) batch.gatheringSinceMs = clock.monotonicMs();
+    if (batch.count === 0) {
+      batch.gatheringSinceMs = clock.monotonicMs();
+      this.#schedule();
+    }
     batch.share += share;
     this.waitingBytes = waitingBytes;
     this.proposalCount++;
-    this.#schedule();
     return batch.join(options.deadlineMs);
   }
 
   /** Makes entries of the oldest batches, up to the number that may be in flight. */
   startNext(): void {
+    if (this.#isInWave) this.#reviewWave();
     if (this.#queue.length === 0) return;
     if (this.#group.node.lacksRoom) this.#refuseGathering(membersFull(this.#group.log.shortage));
     while (this.#queue.length > 0 && this.#mayStart() && this.#isReady(this.#queue[0])) {
@@ -182,6 +187,7 @@ export class GroupProposals<Result> {
       if (entry.index === index && entry.term === term) {
         invariant(results !== undefined, () => `Entry ${index} is a batch, and has results`);
         batch.resolve(results);
+        this.#group.scheduler.committed(batch.startedAtMs, this.#group.clock.monotonicMs());
       } else if (entry.index <= index || entry.term < term) {
         // Terms never fall in a log: no entry of an earlier one comes after this one.
         this.droppedCount++;
@@ -322,12 +328,7 @@ export class GroupProposals<Result> {
   /** Starts an entry once the events already waiting have been handled: their proposals share it. */
   #schedule(): void {
     this.#group.watchDeadlines();
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.#group.clock.defer(() => {
-      this.#isScheduled = false;
-      this.#group.run();
-    });
+    this.#group.scheduler.proposed(this.#group);
   }
 
   /** Returns whether another entry may be in flight now. If only later, the loop runs again then. */
@@ -343,12 +344,28 @@ export class GroupProposals<Result> {
     const { voters, votersOutgoing, learners } = node.membership;
     const isAlone = voters.length + votersOutgoing.length + learners.length === 1;
     if (isAlone || uncommittedCount >= options.inFlightEntryCountMax) return false;
-    if (clock.monotonicMs() >= this.#startedAtMs + options.entryPaceMs) return true;
-    this.#paceTimer ??= clock.setTimer(options.entryPaceMs, () => {
+    if (this.#header !== undefined) return true;
+    const paceMs = options.entryPaceMs + (this.#mayGrow() ? this.#group.scheduler.paceMs : 0);
+    const leftMs = this.#startedAtMs + paceMs - clock.monotonicMs();
+    if (leftMs <= 0) return true;
+    this.#paceTimer ??= clock.setTimer(Math.ceil(leftMs), () => {
       this.#paceTimer = undefined;
       this.#group.run();
     });
     return false;
+  }
+
+  /** Returns whether the oldest batch gains from waiting for more commands. */
+  #mayGrow(): boolean {
+    const batch = this.#queue[0];
+    return this.#queue.length === 1 && !batch.isUpkeep && batch.sizeBytes < amortizedSizeBytes;
+  }
+
+  #reviewWave(): void {
+    const { node, scheduler, isLeading } = this.#group;
+    if (isLeading && (this.#header !== undefined || node.commitIndex < node.lastIndex)) return;
+    this.#isInWave = false;
+    scheduler.leave(this.#group);
   }
 
   /** Returns whether a batch can become an entry now. If only later, the loop runs again then. */
@@ -356,6 +373,10 @@ export class GroupProposals<Result> {
     if (this.#header !== undefined) return this.#header.isReady;
     if (this.#isThrottled(batch)) return false;
     if (!this.#isLetPass(batch)) return false;
+    if (this.#mayGrow()) {
+      if (!this.#group.scheduler.join(this.#group)) return false;
+      this.#isInWave = true;
+    }
     const preparing = this.#group.machine.prepareHeader?.(batch.count);
     if (preparing === undefined) return true;
     const header = { isReady: false };
@@ -446,7 +467,9 @@ export class GroupProposals<Result> {
       this.#reject(batch, outcomeUnknown(error));
       throw error;
     }
-    const entry = node.propose(payload, nowMs);
+    const isDeferring = nowMs >= this.#group.promptUntilMs && !batch.isUpkeep &&
+      node.membership.voters.length > 1 && this.#group.scheduler.defer(this.#group, nowMs);
+    const entry = node.propose(payload, nowMs, isDeferring);
     if (entry === undefined) {
       machine.abandon?.();
       this.refusedCount += batch.count;
@@ -456,6 +479,7 @@ export class GroupProposals<Result> {
     const before = this.#inFlight.at(-1)?.entry?.index ?? 0;
     invariant(before < entry.index, () => `Entry ${entry.index} follows ${before}`);
     batch.entry = entry;
+    batch.startedAtMs = nowMs;
     this.#inFlight.push(batch);
     this.#startedAtMs = nowMs;
     this.#hasWaited = false;

@@ -24,7 +24,7 @@
  *
  * @module
  */
-import type { ByteWriter, DurationStatistics, Timer } from "../../storage/env/mod.ts";
+import type { ByteWriter, DurationStatistics } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
@@ -35,6 +35,7 @@ import type { LogStand } from "../raft/takeover.ts";
 import type { Membership, MembershipTarget, NodeId, Role } from "../raft/types.ts";
 import { GroupApply } from "./apply.ts";
 import { GroupChanges } from "./changes.ts";
+import type { DeadlineTimer } from "./deadline_timer.ts";
 import type { NodeLiveness } from "./liveness.ts";
 import { takeFollowersNotes, takeNote, withNote } from "./notes.ts";
 import { type GroupConfig, openCore, type OpenedCore } from "./opening.ts";
@@ -42,6 +43,7 @@ import { GroupPersistence } from "./persistence.ts";
 import { GroupProposals, type ProposeOptions } from "./proposals.ts";
 import { GroupReads } from "./reads.ts";
 import { type GroupObserver, GroupRole } from "./role.ts";
+import type { WriteScheduler } from "./scheduler.ts";
 import type { SnapshotFetcher } from "./snapshot_fetcher.ts";
 import type { SnapshotRequest } from "./snapshot_wire.ts";
 import { GroupSnapshots, type GroupSnapshotSource } from "./snapshots.ts";
@@ -52,6 +54,8 @@ import { WitnessMachine } from "./witness_machine.ts";
 
 /** Proposals between two checks for overdue heartbeats. Each check reads the clock. */
 const keepAliveRequestCount = 4;
+/** Time for which `expedite` lasts. */
+const promptMs = 250;
 
 /** The other nodes. */
 export interface GroupPeers {
@@ -63,6 +67,8 @@ export interface GroupPeers {
 /** Parts of a host that all its groups share. */
 export interface SharedParts {
   readonly ticker: GroupTicker;
+  readonly scheduler: WriteScheduler;
+  readonly deadlines: DeadlineTimer;
   /** Undefined if this node stands alone. */
   readonly peers: GroupPeers | undefined;
 }
@@ -111,7 +117,6 @@ export class RaftGroup<Result> implements Ticked {
   readonly #truncation: GroupTruncation;
   /** Settles once a lone voter leads, or cannot. */
   #start: PromiseWithResolvers<void> | undefined;
-  #deadlineTimer: Timer | undefined;
   #isRunning = false;
   #isClosing = false;
   #isStopped = false;
@@ -138,7 +143,10 @@ export class RaftGroup<Result> implements Ticked {
       logger,
       options,
       isLeading: false,
+      scheduler: shared.scheduler,
+      promptUntilMs: -Infinity,
       run: () => this.#run(),
+      sendDeferred: () => this.#input((nowMs) => node.sendDeferred(nowMs)),
       watchDeadlines: () => this.#watchDeadlines(),
       send: (message) => shared.peers?.channel.sendRaft(groupId, withNote(group, message)),
       stop: (cause) => this.#stop(cause),
@@ -309,6 +317,15 @@ export class RaftGroup<Result> implements Ticked {
   /** Does what `confirmRead` does, but trusts no lease: for answers that must hold whatever clocks do. */
   confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void> {
     return this.#reads.askQuorum(options.deadlineMs);
+  }
+
+  /** Has this leader keep its followers up to date for a while, because one of them waits to apply an entry. */
+  expedite(): void {
+    const group = this.#group;
+    const nowMs = group.clock.monotonicMs();
+    const wasPrompt = nowMs < group.promptUntilMs;
+    group.promptUntilMs = nowMs + promptMs;
+    if (!wasPrompt) group.sendDeferred();
   }
 
   /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`; `not_leader` at a fence. */
@@ -575,6 +592,7 @@ export class RaftGroup<Result> implements Ticked {
       takeFollowersNotes(this.#group, this.#group.clock.monotonicMs());
     }
     for (const message of messages) this.#group.send(message);
+    if (ready.entries.length > 0) this.#shared.scheduler.beforeAppend(this.#group.isLeading);
     this.#persistence.push(ready);
     for (const read of reads) this.#reads.confirmed(read);
     if (offer !== undefined) this.#snapshots.offered(offer);
@@ -617,17 +635,16 @@ export class RaftGroup<Result> implements Ticked {
     reject(new ConsensusError("disk_full", message, { cause: failure }));
   }
 
-  /** One coarse timer for all callers that wait: a timer each would cost more than the rest of a proposal. */
   #watchDeadlines(): void {
-    if (this.#deadlineTimer !== undefined || this.#isStopped) return;
-    const { clock, options } = this.#group;
-    this.#deadlineTimer = clock.setTimer(options.deadlineCheckMs, () => {
-      this.#deadlineTimer = undefined;
-      const nowMs = clock.monotonicMs();
-      const parts = [this.#proposals, this.#reads, this.#changes];
-      if (parts.map((part) => part.expire(nowMs)).includes(true)) this.#watchDeadlines();
-    });
+    if (this.#isStopped) return;
+    this.#shared.deadlines.add(this.#checkDeadlines, this.#group.options.deadlineCheckMs);
   }
+
+  readonly #checkDeadlines = (nowMs: number): boolean => {
+    const hasProposals = this.#proposals.expire(nowMs);
+    const hasReads = this.#reads.expire(nowMs);
+    return this.#changes.expire(nowMs) || hasProposals || hasReads;
+  };
 
   #crash(error: unknown): void {
     this.#stop(error);
@@ -641,7 +658,8 @@ export class RaftGroup<Result> implements Ticked {
       ? cause
       : new ConsensusError("stopped", `Cannot continue: ${String(cause)}`, { cause });
     this.#shared.ticker.remove(this);
-    this.#deadlineTimer?.cancel();
+    this.#shared.deadlines.remove(this.#checkDeadlines);
+    this.#shared.scheduler.remove(this.#group);
     this.#apply.stop();
     this.#persistence.stop();
     this.#proposals.stop(error);

@@ -11,6 +11,7 @@ import type { Message } from "../raft/message.ts";
 import type { RaftNode } from "../raft/raft_node.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { RaftGroupOptions } from "./options.ts";
+import type { WriteScheduler } from "./scheduler.ts";
 import type { SnapshotOptions } from "./snapshot_wire.ts";
 import type { StateMachine } from "./state_machine.ts";
 
@@ -45,10 +46,15 @@ export interface GroupState<Result> {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: RaftGroupOptions;
+  readonly scheduler: WriteScheduler;
+  /** No message is deferred before this time, because followers serve reads. */
+  promptUntilMs: number;
   /** This member leads, and has applied the first entry of its term: its machine may be used. */
   isLeading: boolean;
   /** Runs the loop of the group until there is nothing to do. */
   run(): void;
+  /** Sends the messages that this leader has deferred. */
+  sendDeferred(): void;
   /** Has the parts reject callers past their deadline, every `deadlineCheckMs` while there are callers. */
   watchDeadlines(): void;
   /** Sends a message to another member; it may be lost. */

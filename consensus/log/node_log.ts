@@ -149,6 +149,7 @@ export class NodeLog {
   #mark: LogMark;
   /** The frame that is written and synced now. */
   #storing: Promise<void> | undefined;
+  #isCorked = false;
   #isStopped = false;
   #hasFailed = false;
   #isClosed = false;
@@ -242,6 +243,17 @@ export class NodeLog {
     this.#counters.recordCount += records.length;
     this.#startNext();
     return batch.stored.promise;
+  }
+
+  /** Starts no frame until `uncork`, so that the appends in between share a sync. */
+  cork(): void {
+    this.#isCorked = !this.#isClosed;
+  }
+
+  uncork(): void {
+    if (!this.#isCorked) return;
+    this.#isCorked = false;
+    if (!this.#hasFailed) this.#startNext();
   }
 
   /**
@@ -346,6 +358,7 @@ export class NodeLog {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.uncork();
     this.#spareTimer?.cancel();
     this.#renewTimer?.cancel();
     await this.#retention.close();
@@ -370,7 +383,7 @@ export class NodeLog {
   }
 
   #startNext(): void {
-    if (this.#storing !== undefined) return;
+    if (this.#storing !== undefined || this.#isCorked) return;
     const batch = this.#batches.shift();
     if (batch === undefined) return this.#armMark();
     const isShared = batch.appendCount > 1;

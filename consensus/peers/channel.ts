@@ -214,6 +214,11 @@ export class PeerChannel {
     this.#gatherer.flush();
   }
 
+  /** Leaves the timing of frames to a function, which must arrange a call of `flush`. */
+  scheduleFlushesWith(schedule: () => void): void {
+    this.#gatherer.scheduleFlush = schedule;
+  }
+
   /** Adds an observer of connections. */
   onPeer(observer: PeerObserver): void {
     this.#observers.push(observer);

@@ -90,6 +90,8 @@ export class FrameGatherer {
     bulk: new Map(),
   };
   #isScheduled = false;
+  /** Arranges a call of `flush`. */
+  scheduleFlush: () => void = () => this.#config.clock.defer(() => this.flush());
 
   constructor(config: FrameGathererConfig) {
     this.#config = config;
@@ -117,11 +119,12 @@ export class FrameGatherer {
   schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#config.clock.defer(() => this.flush());
+    this.scheduleFlush();
   }
 
   /** Sends all gathered items now. */
   flush(): void {
+    if (!this.#isScheduled) return;
     this.#config.beforeFlush?.();
     this.#isScheduled = false;
     for (const gathering of this.#waiting.control.values()) this.#send(gathering);

@@ -50,6 +50,8 @@ export class Progress {
   isProbeDue = false;
   /** Entries for it are being loaded from the log. */
   isLoading = false;
+  /** Faster followers form a quorum without it (`deferral.ts`). */
+  isSpare = false;
   /** The last commit index that it was told. */
   commitSentIndex = 0;
   /** The last round of heartbeats that it answered, and the time when that was sent. */

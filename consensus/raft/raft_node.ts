@@ -26,6 +26,7 @@
  *
  * @module
  */
+import { countDeferred } from "./deferral.ts";
 import {
   campaign,
   discountStall,
@@ -225,9 +226,10 @@ export class RaftNode {
    * Appends a command to the log of a leader, and returns its entry.
    *
    * @param payload Not modified from now on.
+   * @param isDeferring Lets messages that no commit needs wait for `sendDeferred`.
    * @returns Undefined if this member does not lead, or hands over.
    */
-  propose(payload: Uint8Array, nowMs: number): Entry | undefined {
+  propose(payload: Uint8Array, nowMs: number, isDeferring = false): Entry | undefined {
     const core = this.#enter(nowMs);
     const { leader } = core;
     if (leader === undefined || core.isWitness || leader.transfer !== undefined) {
@@ -242,8 +244,19 @@ export class RaftNode {
       payload,
     };
     core.log.append(entry);
+    leader.isDeferring = isDeferring;
+    countDeferred(core, leader, payload.length);
     core.isPumpDue = true;
     return entry;
+  }
+
+  /** Sends all deferred messages, and defers none until the next proposal allows it. */
+  sendDeferred(nowMs: number): void {
+    const core = this.#enter(nowMs);
+    if (core.leader?.isDeferring !== true) return;
+    core.leader.isDeferring = false;
+    core.leader.deferredBytes = 0;
+    core.isPumpDue = true;
   }
 
   /** False while the log lacks the floor: its membership is one of the past then. */

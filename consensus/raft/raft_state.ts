@@ -321,6 +321,11 @@ export class LeaderState {
   quietRound = 0;
   /** Sending times of the last rounds, the newest last. */
   readonly roundTimes: number[] = [];
+  /** Messages that no commit waits for may be deferred (`deferral.ts`). */
+  isDeferring = false;
+  /** Entries up to here go to every follower at once, and the payload of those after it. */
+  undeferredIndex = 0;
+  deferredBytes = 0;
 
   // Arguments of `quorumValue`, for each member. The leader's own log counts once it is durable.
   readonly matchOf: (nodeId: NodeId) => number;

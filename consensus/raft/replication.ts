@@ -16,6 +16,7 @@
  * @module
  */
 import { buggify, invariant } from "../../storage/env/mod.ts";
+import { canDefer, rankFollower } from "./deferral.ts";
 import { bestDataVoter, reviewTransfer, reviewWitness, tellToCampaign } from "./leader_transfer.ts";
 import { dataVotersOf, isJoint, quorumValue } from "./membership.ts";
 import { continueChange } from "./membership_change.ts";
@@ -43,7 +44,9 @@ export function pump(core: RaftState): void {
   const { leader } = core;
   if (leader === undefined) return;
   if (leader.freshReads.length > 0) startRound(core, leader);
-  for (const progress of leader.followers) sendDue(core, progress);
+  for (const progress of leader.followers) {
+    if (!canDefer(core, leader, progress)) sendDue(core, progress);
+  }
   if (leader.followers.length > 0) leader.dismiss(core);
 }
 
@@ -145,6 +148,7 @@ function accepted(core: RaftState, progress: Progress, response: AppendResponse)
     ? matchIndex >= progress.matchIndex
     : progress.state === "snapshot" && log.termOf(progress.matchIndex) !== undefined;
   if (isFound) progress.replicate();
+  if (isNews && core.leader !== undefined) rankFollower(core, core.leader, progress);
   if (isNews) advanceCommit(core);
 }
 

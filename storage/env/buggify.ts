@@ -27,6 +27,10 @@ export const buggifyPoints = [
   "proposal_refused",
   /** A follower gets one entry at a time. */
   "append_single",
+  /** A leader defers messages although its node is not busy. */
+  "deferral_early",
+  /** A small wave of entries holds back the next one. */
+  "wave_small",
   /** A leader does not trust its lease and asks the other members. */
   "lease_lapsed",
   /** A member promises its vote to nobody. */

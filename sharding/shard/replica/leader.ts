@@ -80,6 +80,8 @@ export interface DataGroup extends GroupView {
   /** Resolves once a quorum has confirmed that this member leads. */
   confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
   holdsLease(): boolean;
+  /** Sends followers what was deferred, so that their reads need not wait for it. */
+  expedite?(): void;
   readonly term: number;
   /** Resolves once all that is on its way to the log by now is decided; undefined if nothing is. */
   whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
@@ -729,6 +731,7 @@ export class Leader {
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<ClosedMark> {
     const { replica, group, clock, across } = this.#config;
+    group.expedite?.();
     if (!group.holdsLease()) await group.confirmRead({ deadlineMs });
     if (replica.isFollowing) {
       const { closedVersion: mark, appliedIndex: index } = replica;

@@ -4,6 +4,7 @@
  * @module
  */
 import type { RaftGroupOptions } from "../../../consensus/group/options.ts";
+import { WriteScheduler } from "../../../consensus/group/scheduler.ts";
 import { raftGroupOptions } from "../../../consensus/group/options.ts";
 import type { GroupHostConfig, GroupState } from "../../../consensus/group/state.ts";
 import type { NodeLog } from "../../../consensus/log/node_log.ts";
@@ -51,6 +52,7 @@ export interface MadeUp {
 /** Returns a group with parts that are made up. */
 export function groupOf({ node, log, options }: MadeUp): GroupStandIn {
   const crashes: unknown[] = [];
+  const clock = new ManualClock();
   return {
     groupId: 2,
     nodeId: 1,
@@ -58,7 +60,14 @@ export function groupOf({ node, log, options }: MadeUp): GroupStandIn {
     node: node as unknown as RaftNode,
     log: log as unknown as NodeLog,
     machine: new TextMachine(),
-    clock: new ManualClock(),
+    clock,
+    scheduler: new WriteScheduler({
+      clock,
+      log: { cork() {}, uncork() {} },
+      isShared: () => false,
+    }),
+    promptUntilMs: -Infinity,
+    sendDeferred: () => {},
     logger: silentLogger,
     options: raftGroupOptions(options),
     isLeading: false,
