@@ -39,7 +39,9 @@ interface Target {
   readonly open: Map<number, OpenCall>;
 }
 
+/** Time by which a deadline may be missed. */
 const checkMs = 20;
+const checkMsMax = 500;
 
 /**
  * Calls that this process has made. One timer checks all deadlines: a timer each costs more than
@@ -50,6 +52,7 @@ export class SentCalls {
   readonly #clock: Clock;
   readonly #targets = new Map<NodeId, Target>();
   #timer: Timer | undefined;
+  #dueMs = Infinity;
   #isClosed = false;
 
   constructor(clock: Clock, incarnation: number) {
@@ -66,7 +69,7 @@ export class SentCalls {
     const number = ++calls.lastNumber;
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     calls.open.set(number, { deadlineMs, resolve, reject });
-    this.#arm();
+    this.#arm(deadlineMs);
     return { number, promise };
   }
 
@@ -98,21 +101,23 @@ export class SentCalls {
     for (const target of this.#targets.keys()) this.lost(target, "the channel was closed");
   }
 
-  #arm(): void {
-    if (this.#timer !== undefined || this.#isClosed) return;
-    this.#timer = this.#clock.setTimer(checkMs, () => {
+  #arm(dueMs: number): void {
+    if ((this.#timer !== undefined && this.#dueMs <= dueMs + checkMs) || this.#isClosed) return;
+    this.#timer?.cancel();
+    this.#dueMs = dueMs;
+    const delayMs = Math.ceil(dueMs - this.#clock.monotonicMs());
+    this.#timer = this.#clock.setTimer(Math.min(Math.max(delayMs, 1), checkMsMax), () => {
       this.#timer = undefined;
       const nowMs = this.#clock.monotonicMs();
-      let openCount = 0;
+      let nextMs: number | undefined;
       for (const [target, { open }] of this.#targets) {
         for (const [number, { deadlineMs }] of open) {
           if (deadlineMs <= nowMs) {
             this.fail(target, number, "outcome_unknown", "it did not respond before the deadline");
-          }
+          } else nextMs = Math.min(nextMs ?? Infinity, deadlineMs);
         }
-        openCount += open.size;
       }
-      if (openCount > 0) this.#arm();
+      if (nextMs !== undefined) this.#arm(Math.max(nextMs, nowMs + checkMs));
     });
   }
 }
@@ -141,6 +146,7 @@ export class ReceivedCalls {
     const { lastNumber, missing } = caller;
     if (number <= lastNumber) return missing.delete(number);
     caller.lastNumber = number;
+    if (number === lastNumber + 1) return true;
     const oldestMissing = Math.max(lastNumber + 1, number - missingCountMax);
     for (let between = oldestMissing; between < number; between++) missing.add(between);
     for (const oldest of missing) {

@@ -50,9 +50,10 @@ import {
   type ManyHead,
   type Part,
 } from "./many.ts";
-import { checkMessage, decodeMessage, encodeMessage } from "./message_codec.ts";
+import { checkMessage, encodeMessage, readMessage } from "./message_codec.ts";
 import type { Lane, PeerAddress, Transport, TransportIdentity } from "./transport.ts";
 import { protocolSince, protocolVersionMax } from "./protocol.ts";
+import { Slab } from "./slab.ts";
 
 /** Dependencies of a channel. */
 export interface PeerChannelConfig {
@@ -140,6 +141,7 @@ export class PeerChannel {
   readonly #lanes: LaneSelector;
   readonly #sentCalls: SentCalls;
   readonly #receivedCalls = new ReceivedCalls();
+  readonly #requests = new Slab();
   readonly #callHandlers = new Map<string, CallHandler>();
   readonly #askHandlers = new Map<string, AskHandler>();
   readonly #observers: PeerObserver[] = [];
@@ -425,7 +427,7 @@ export class PeerChannel {
     switch (kind) {
       case itemKinds.raft: {
         const groupId = reader.varint();
-        const message = decodeMessage(reader.bytes(reader.remaining), version);
+        const message = readMessage(reader, version);
         if (message.from !== source) {
           throw new MalformedBytesError(
             `Received a message of node ${message.from} on the connection of node ${source}`,
@@ -438,11 +440,15 @@ export class PeerChannel {
         const incarnation = reader.u64();
         const number = reader.varint();
         const name = reader.latin1Prefixed();
-        const part = { number, tag: reader.varint(), body: reader.bytes(reader.remaining).slice() };
+        const part = {
+          number,
+          tag: reader.varint(),
+          body: this.#requests.copy(reader.bytes(reader.remaining)),
+        };
         return this.#answerCalls(source, { incarnation, kind: name, parts: [part] });
       }
       case itemKinds.runMany:
-        return this.#answerCalls(source, decodeMany(body.slice()));
+        return this.#answerCalls(source, decodeMany(this.#requests.copy(body)));
       case itemKinds.answer:
       case itemKinds.failure: {
         const incarnation = reader.u64();
@@ -578,6 +584,10 @@ function laneOf(sizeBytes: number): Lane {
 }
 
 /** Turns what a handler throws at once into a rejection. */
-async function attempt(run: () => Promise<Uint8Array>): Promise<Uint8Array> {
-  return await run();
+function attempt(run: () => Promise<Uint8Array>): Promise<Uint8Array> {
+  try {
+    return run();
+  } catch (error) {
+    return Promise.reject(error);
+  }
 }

@@ -70,9 +70,8 @@ export class PeerConnection {
     const direct = isTransferred && !this.#isWriting ? body : undefined;
     const copiedBytes = direct === undefined ? sizeBytes : headSizeBytes;
     this.#waiting = grown(this.#waiting, this.#waitingSizeBytes, copiedBytes);
-    const view = new DataView(this.#waiting.buffer, this.#waitingSizeBytes);
-    view.setUint32(0, body.length, true);
-    view.setUint32(4, crc32(body), true);
+    setU32(this.#waiting, this.#waitingSizeBytes, body.length);
+    setU32(this.#waiting, this.#waitingSizeBytes + 4, crc32(body));
     if (direct === undefined) this.#waiting.set(body, this.#waitingSizeBytes + headSizeBytes);
     this.#waitingSizeBytes += copiedBytes;
     // It never rejects: what fails closes the connection.
@@ -87,23 +86,21 @@ export class PeerConnection {
    * @throws {RangeError} if the bytes are not a frame.
    */
   async next(): Promise<Uint8Array | undefined> {
-    if (!await this.#fill(headSizeBytes)) return undefined;
-    const view = new DataView(this.#input.buffer, this.#inputStart);
-    const sizeBytes = view.getUint32(0, true);
-    const checksum = view.getUint32(4, true);
-    if (sizeBytes === httpStart) {
-      throw new RangeError("The port serves HTTP: use the peer address, by default the next port");
+    for (;;) {
+      const sizeBytes = this.#neededBytes();
+      if (this.#inputEnd - this.#inputStart >= sizeBytes) return this.#takeFrame(sizeBytes);
+      this.#makeRoom(sizeBytes);
+      const target = this.#inputEnd === 0 ? this.#input : this.#input.subarray(this.#inputEnd);
+      let count: number | null;
+      try {
+        count = await this.#stream.read(target);
+      } catch {
+        return undefined;
+      }
+      if (count === null || this.#isClosed) return undefined;
+      this.#inputEnd += count;
+      this.heardAtMs = performance.now();
     }
-    if (sizeBytes > this.frameSizeBytesMax) {
-      throw new RangeError(`Invalid frame size: ${sizeBytes} bytes`);
-    }
-    if (!await this.#fill(headSizeBytes + sizeBytes)) return undefined;
-    const start = this.#inputStart + headSizeBytes;
-    const body = this.#input.subarray(start, start + sizeBytes);
-    this.#inputStart = start + sizeBytes;
-    const found = crc32(body);
-    if (found !== checksum) throw new RangeError(`A frame's checksum is ${found}, not ${checksum}`);
-    return body;
   }
 
   /** Resolves once everything is written, or the connection is closed. */
@@ -140,24 +137,36 @@ export class PeerConnection {
       this.close();
     }
     this.#isWriting = false;
+    if (this.#drainWaiters.length === 0) return;
     for (const wake of this.#drainWaiters.splice(0)) wake();
   }
 
-  /** Reads until so many bytes are there. @returns `false` if the connection ends before. */
-  async #fill(sizeBytes: number): Promise<boolean> {
-    while (this.#inputEnd - this.#inputStart < sizeBytes) {
-      this.#makeRoom(sizeBytes);
-      let count: number | null;
-      try {
-        count = await this.#stream.read(this.#input.subarray(this.#inputEnd));
-      } catch {
-        return false;
-      }
-      if (count === null || this.#isClosed) return false;
-      this.#inputEnd += count;
-      this.heardAtMs = performance.now();
+  /** Returns the size of the next frame with its head, or that of a head until it is known. @throws {RangeError} */
+  #neededBytes(): number {
+    if (this.#inputEnd - this.#inputStart < headSizeBytes) return headSizeBytes;
+    const sizeBytes = getU32(this.#input, this.#inputStart);
+    if (sizeBytes === httpStart) {
+      throw new RangeError("The port serves HTTP: use the peer address, by default the next port");
     }
-    return true;
+    if (sizeBytes > this.frameSizeBytesMax) {
+      throw new RangeError(`Invalid frame size: ${sizeBytes} bytes`);
+    }
+    return headSizeBytes + sizeBytes;
+  }
+
+  /** Removes a complete frame from the input, and returns its body. @throws {RangeError} */
+  #takeFrame(sizeBytes: number): Uint8Array {
+    const start = this.#inputStart;
+    const checksum = getU32(this.#input, start + 4);
+    const body = this.#input.subarray(start + headSizeBytes, start + sizeBytes);
+    this.#inputStart += sizeBytes;
+    // The start of the buffer is still in the CPU's cache. A large buffer fills up instead, and is then replaced.
+    if (this.#inputStart === this.#inputEnd && this.#input.length <= bufferSizeBytesKept) {
+      this.#inputStart = this.#inputEnd = 0;
+    }
+    const found = crc32(body);
+    if (found !== checksum) throw new RangeError(`A frame's checksum is ${found}, not ${checksum}`);
+    return body;
   }
 
   #makeRoom(sizeBytes: number): void {
@@ -187,4 +196,13 @@ function grown(
   const larger = new Uint8Array(Math.max(2 * buffer.length, usedBytes + moreBytes));
   larger.set(buffer.subarray(0, usedBytes));
   return larger;
+}
+
+// A `DataView` for each frame would cost more than its checksum.
+function getU32(source: Uint8Array, at: number): number {
+  return (source[at] | source[at + 1] << 8 | source[at + 2] << 16 | source[at + 3] << 24) >>> 0;
+}
+
+function setU32(target: Uint8Array, at: number, value: number): void {
+  for (let byte = 0; byte < 4; byte++) target[at + byte] = value >>> 8 * byte;
 }

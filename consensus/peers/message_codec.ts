@@ -15,6 +15,7 @@ import { decodeMembership, encodeMembership } from "../raft/membership.ts";
 import type { Message, MessageHead } from "../raft/message.ts";
 import type { Entry, EntryKind } from "../raft/types.ts";
 import { protocolSince } from "./protocol.ts";
+import { Slab } from "./slab.ts";
 
 // On the wire since version 1: never renumber. `stored` is not among them: a node sends it to itself only.
 const kinds = [
@@ -33,6 +34,7 @@ const entryKinds: readonly EntryKind[] = ["command", "membership", "noop"];
 
 // An entry takes at least four bytes, so a wrong count ends where the bytes do.
 const membershipSizeBytesMax = 65_536;
+const payloads = new Slab();
 
 /** Encodes a message. */
 export function encodeMessage(out: ByteWriter, message: Message, version: number): void {
@@ -92,7 +94,11 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
 
 /** Decodes a message. Payloads are copies. @throws {MalformedBytesError} */
 export function decodeMessage(bytes: Uint8Array, version: number): Message {
-  const reader = new ByteReader(bytes);
+  return readMessage(new ByteReader(bytes), version);
+}
+
+/** Decodes the rest of a reader as a message. @throws {MalformedBytesError} */
+export function readMessage(reader: ByteReader, version: number): Message {
   const kind = kinds[reader.u8()];
   if (kind === undefined) throw new MalformedBytesError("Invalid message: unknown kind");
   const head = { from: reader.varint(), to: reader.varint(), term: reader.varint() };
@@ -218,7 +224,7 @@ function decodeEntry(reader: ByteReader): Entry {
   if (kind === undefined) throw new MalformedBytesError("Invalid entry: unknown kind");
   const index = reader.varint();
   const term = reader.varint();
-  return { kind, index, term, payload: reader.bytesPrefixed().slice() };
+  return { kind, index, term, payload: payloads.copy(reader.bytesPrefixed()) };
 }
 
 function readFlag(reader: ByteReader): boolean {
