@@ -173,6 +173,11 @@ export class Engine {
     return this.#files.damage ?? this.#lanes.map(({ failure }) => failure).find(isDamage);
   }
 
+  /** Uncompressed size of all writes since the tree was opened, except locks. */
+  get writtenBytes(): number {
+    return this.#memtables.writtenBytes;
+  }
+
   /** Bytes that are applied and not in a table yet. */
   get memtableSizeBytes(): number {
     return this.#memtables.active.sizeBytes + this.#memtables.frozenBytes;

@@ -17,6 +17,7 @@ import { checkFollows } from "./applied_state.ts";
 import type { Drop } from "./catalog.ts";
 import { type Cursor, EntryKind } from "./cursor.ts";
 import { buggify, invariant } from "./env/mod.ts";
+import { lockSpace } from "./key_space.ts";
 import { Memtable } from "./lsm/memtable.ts";
 import type { MemoryBudget, MemoryShare } from "./memory_budget.ts";
 import type { WrittenKeys } from "./mvcc/dead_range_skipper.ts";
@@ -33,6 +34,9 @@ export interface FrozenMemtable {
   readonly applied: AppliedState;
 }
 
+/** What `writtenBytes` counts for each write in addition to its key and value. */
+export const writeOverheadBytes = 16;
+
 /** Counts the writes of the tree keys with a prefix, until its end. */
 export interface WriteTally {
   /** `Infinity` once another tree has taken the place of this one. */
@@ -46,6 +50,8 @@ export class Memtables {
   onFreeze = () => {};
   /** Part of the size limit at which the active memtable is full. */
   fullFraction = 1;
+  /** See `Engine.writtenBytes`. */
+  writtenBytes: number = 0;
   /** The drops of the entry that is being applied; between two entries, those of the last one. */
   drops: readonly Drop[];
   /** Covers the whole tree. It is kept here because every write must update it. */
@@ -177,6 +183,7 @@ export class Memtables {
     if (kind === EntryKind.value) this.deadRanges.exclude(key);
     if (version > this.#newestVersion) this.#newestVersion = version;
     this.#active.put(key, version, kind, source, start, end);
+    if (key[0] !== lockSpace) this.writtenBytes += writeOverheadBytes + key.length + end - start;
     for (const tally of this.#tallies) if (key.startsWith(tally.prefix)) tally.count++;
   }
 

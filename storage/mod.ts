@@ -208,5 +208,5 @@ export { type RangeSize, sumOfSizes } from "./range_size.ts";
 export { checkTreeKeys, readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";
 export { EngineCounters } from "./tree.ts";
-export type { WriteTally } from "./memtables.ts";
+export { writeOverheadBytes, type WriteTally } from "./memtables.ts";
 export type { SampleSink } from "./sampling.ts";

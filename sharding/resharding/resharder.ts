@@ -47,6 +47,7 @@ import {
   runReshardStep,
 } from "./shard_copy.ts";
 import type { MetaProposer } from "../cluster/parts.ts";
+import { type CopyProgress, CopyThrottle } from "./copy_throttle.ts";
 
 /** Dependencies of a {@linkcode Resharder}. */
 export interface ResharderConfig extends Pick<CopyConfig, "gate" | "oracle" | "pieceSizeBytes"> {
@@ -67,6 +68,9 @@ const lookMs = 200;
 const proposalMsMax = 3_000;
 const openMsMax = 10_000;
 const openLookMs = 20;
+const campaignCountMax = 10;
+/** Pieces' worth of bytes that clients may write ahead of the copy. */
+const burstPieceCount = 8;
 /** Pause before each attempt for those that have failed. */
 const againMs = 500;
 const attemptCountMax = 8;
@@ -85,16 +89,28 @@ export class Resharder {
   #lastFailure = "the worker was replaced";
   /** The targets with which this node went on last, and how far they were then. It does not try there twice. */
   #resumedAt = "";
+  #throttling:
+    | {
+      readonly epoch: number;
+      readonly sources: readonly LocalShard[];
+      readonly throttle: CopyThrottle;
+    }
+    | undefined;
+  /** Ends the pause between two looks. */
+  #wake = new AbortController();
 
   constructor(config: ResharderConfig) {
     this.#config = config;
   }
 
   start(): void {
+    let seenEpoch = 0;
     const changed = () => {
       const { shards } = this.#config.machine.state;
       if (shards === undefined) return;
       if (shards.epoch > (this.#attempt?.epoch ?? Infinity)) this.#attempt?.aborter.abort();
+      if (shards.epoch !== seenEpoch) this.#wake.abort();
+      seenEpoch = shards.epoch;
       this.#looking ??= this.#lookForEver();
     };
     this.#config.machine.observe(changed);
@@ -104,6 +120,8 @@ export class Resharder {
   /** Stops. Resolves once no work is running, which may be when the groups are closed. */
   async stop(): Promise<void> {
     this.#stopping.abort();
+    this.#wake.abort();
+    this.#unthrottle();
     this.#attempt?.aborter.abort();
     await Promise.all([this.#looking, this.#working, this.#reclaiming]);
   }
@@ -111,14 +129,48 @@ export class Resharder {
   async #lookForEver(): Promise<void> {
     const { clock, machine, identity, onFatal } = this.#config;
     const { signal } = this.#stopping;
-    for (await clock.yield(); !signal.aborted; await pause(lookMs, { clock, signal })) {
+    for (await clock.yield(); !signal.aborted; await this.#pause()) {
       const { shards: state, clusterId } = machine.state;
       // A recovered cluster first forgets the job of the one that it was.
       if (state === undefined || clusterId !== identity.clusterId) continue;
+      this.#throttle(state);
       this.#reclaiming ??= this.#reclaim(state).catch(onFatal)
         .finally(() => this.#reclaiming = undefined);
       this.#working ??= this.#work(state).catch(onFatal).finally(() => this.#working = undefined);
     }
+  }
+
+  async #pause(): Promise<void> {
+    const { clock } = this.#config;
+    await pause(lookMs, { clock, signal: this.#wake.signal });
+    if (!this.#wake.signal.aborted || this.#stopping.signal.aborted) return;
+    this.#wake = new AbortController();
+    // The wake-up comes from the apply loop.
+    await clock.yield();
+  }
+
+  /** Throttles the sources of the current attempt, on every node that could lead one. */
+  #throttle({ epoch, job }: ShardsState): void {
+    if (this.#throttling?.epoch === epoch) return;
+    this.#unthrottle();
+    const targets = this.#opened(job);
+    if (job === undefined || targets === undefined) return;
+    const { clock, shards, pieceSizeBytes } = this.#config;
+    const sources = shards.serving.filter(({ groupId }) => job.sources.includes(groupId));
+    if (sources.length < job.sources.length) return;
+    const throttle = new CopyThrottle({
+      clock,
+      burstBytes: burstPieceCount * pieceSizeBytes,
+      progress: () => progressOf(sources, targets),
+    });
+    for (const { leader } of sources) leader.throttle = throttle;
+    this.#throttling = { epoch, sources, throttle };
+  }
+
+  #unthrottle(): void {
+    for (const { leader } of this.#throttling?.sources ?? []) leader.throttle = undefined;
+    this.#throttling?.throttle.close();
+    this.#throttling = undefined;
   }
 
   /** Has the sources of attempts that were given up take commands again. */
@@ -136,9 +188,10 @@ export class Resharder {
 
   /** Makes an attempt, if there is a job and this node is its worker. */
   async #work({ epoch, job, current }: ShardsState): Promise<void> {
+    if (job === undefined) return;
     const { serving } = this.#config.shards;
-    const sources = serving.filter(({ groupId }) => job?.sources.includes(groupId));
-    if (job?.sources.length !== sources.length || !sources[0].group.isLeader) return;
+    const sources = serving.filter(({ groupId }) => job.sources.includes(groupId));
+    if (job.sources.length !== sources.length || !sources[0].group.isLeader) return;
     const placements = current.filter(({ groupId }) => job.sources.includes(groupId))
       .map(({ placement }) => placement);
     if (placements.some((placement) => placement?.before !== undefined)) return;
@@ -183,6 +236,8 @@ export class Resharder {
     this.#resumedAt = progress;
     await pause(job.attemptCount * againMs, { clock, signal });
     const targets = await this.#openTargets(epoch, signal);
+    this.#wake.abort();
+    await this.#campaign(targets, signal);
     const targetOf = (key: string) => {
       const hash = hashOfKey(key, partition);
       return targets.findLastIndex(({ record }) => record.start <= hash);
@@ -211,6 +266,17 @@ export class Resharder {
       await pause(openLookMs, { clock, signal });
     }
     throw new ShardError("deadline_exceeded", "Cannot begin: the new shards are not open here");
+  }
+
+  /** Tries to lead new targets. That saves an election timeout, and a network hop for every piece. */
+  async #campaign(targets: readonly LocalShard[], signal: AbortSignal): Promise<void> {
+    for (let count = 0; count < campaignCountMax && !signal.aborted; count++) {
+      // Pre-votes fail until a majority has opened the group.
+      const fresh = targets.filter(({ group }) => group.term === 0);
+      if (fresh.length === 0) return;
+      for (const { group } of fresh) group.campaign({ isForced: false });
+      await pause(openLookMs, { clock: this.#config.clock, signal });
+    }
   }
 
   /** Returns the targets of a job; undefined unless it has some, and all are open here. */
@@ -242,4 +308,13 @@ export class Resharder {
   #deadline(): { readonly deadlineMs: number } {
     return { deadlineMs: this.#config.clock.monotonicMs() + proposalMsMax };
   }
+}
+
+function progressOf(sources: readonly LocalShard[], targets: readonly LocalShard[]): CopyProgress {
+  return {
+    writtenBytes: sources.reduce((sum, { engine }) => sum + engine.writtenBytes, 0),
+    copiedBytes: targets.reduce((sum, { engine }) => sum + engine.writtenBytes, 0),
+    copiedVersion: Math.min(...targets.map(({ replica }) => replica.tenure.place?.after ?? 0)),
+    hasCeded: sources.some(({ replica }) => replica.tenure.cededAt > 0),
+  };
 }

@@ -3,7 +3,7 @@
  *
  * 1. **Rounds.** Each copies the entries of the trees up to a closed version, above that of the round before: all
  *    versions of keys and their entries in indexes, the index of expiries, remembered requests and change records.
- * 2. **Cede**, once a round is small. From here on clients wait.
+ * 2. **Cede**, once little is left, which `copy_throttle.ts` ensures. From here on clients wait.
  * 3. A last round, and **complete**.
  *
  * A key goes to the target of its hash, and so does each change of it: a shard alone tells all of its past.
@@ -49,11 +49,13 @@ import { userKeyOf } from "../shard/model/key_codec.ts";
 import type { Leader, Offer } from "../shard/replica/leader.ts";
 import type { ReadGate } from "../shard/replica/read_gate.ts";
 import { firstKeyOfRequest } from "../shard/model/request_memory.ts";
-import { type CopyPlace, placeAt } from "../shard/commands/tenure.ts";
+import type { CopyPlace } from "../shard/commands/tenure.ts";
 import type { RaftGroup } from "../../consensus/mod.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import type { AppliedResult } from "../shard/model/command_result.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
+import { stalledRatio, writeRatio } from "./copy_throttle.ts";
+import { PieceFeed, sizeOf } from "./piece_feed.ts";
 
 /** A shard replica on this node, as splits and merges use it. */
 export interface LocalShard {
@@ -90,24 +92,21 @@ export interface CopyConfig {
 /** Entries in the order of keys, those of a key oldest first; undefined for a chance to pause. */
 type Entries = Generator<ContentEntry | undefined, void, undefined>;
 
-/** After a round of so few pieces, or as quick, the next one is short enough for clients to wait. */
-const smallPieceCount = 8;
+/** Clients can wait for a backlog of so few pieces, or for one that is copied so quickly. */
+const smallPieceCount = 2;
 const quickMs = 100;
-/** A round with a larger part of the bytes of the one before gains nothing. */
-const gainingPart = 0.75;
-const stalledCountMax = 4;
-/** The part of the thread that rounds take while they gain. */
-const threadShare = 0.2;
-/** A piece of this part of the largest size ends with its key. */
-const fullPart = 0.75;
+/** Each stalled round doubles the acceptable backlog, up to this many pieces. */
+const backlogPieceCountMax = 16;
+/** Only reached if a source is not throttled, because its leader runs an older release. */
+const stalledCountMax = 16;
 /** Numbers of pieces that each attempt has. */
 const pieceCountMax = 2 ** 32;
 const entriesPerStep = 64;
-/** Size of an entry beside its key and value, at most. */
-const entrySizeBytes = 16;
 const stepMsMax = 10_000;
 /** Time from `cede` to `complete`. Clients wait meanwhile. */
 const cededMsMax = 3_000;
+/** The same in commit latencies, if that is longer. */
+const cededCommitCountMax = 12;
 const againMs = 20;
 
 /**
@@ -146,21 +145,42 @@ class ShardCopy implements Disposable {
   /** All up to it is in the targets. */
   #copied = 0;
   #endMs = Infinity;
+  /** Bytes that the current round has copied, and `#writtenBytes` at its start. */
+  #roundBytes = 0;
+  #writtenBytesBefore: number;
 
   constructor(config: CopyConfig) {
     this.#config = config;
+    this.#writtenBytesBefore = this.#writtenBytes;
     this.#feeds = config.targets.map(({ leader }) =>
-      new PieceFeed(config, (command) => this.#send(leader, command))
+      new PieceFeed({
+        clock: config.clock,
+        pieceSizeBytes: config.pieceSizeBytes,
+        number: config.attempt * pieceCountMax,
+        send: (command) => this.#offer(leader, command),
+        // The copy speeds up before the throttle slows clients down.
+        isBehind: () => this.#backlogBytes > 0.9 * writeRatio * this.#roundBytes,
+      })
     );
+  }
+
+  get #writtenBytes(): number {
+    return this.#config.sources.reduce((sum, { engine }) => sum + engine.writtenBytes, 0);
+  }
+
+  /** Approximate size of the next round. */
+  get #backlogBytes(): number {
+    return this.#writtenBytes - this.#writtenBytesBefore;
   }
 
   async run(): Promise<void> {
     const { sources, clock } = this.#config;
     await this.#resume();
     await this.#catchUp();
-    this.#endMs = clock.monotonicMs() + cededMsMax;
+    const commitMs = Math.max(...this.#feeds.map(({ window }) => window.baseMs));
+    this.#endMs = clock.monotonicMs() + Math.max(cededMsMax, cededCommitCountMax * commitMs);
     await this.#cede();
-    await this.#round(Infinity, 1);
+    await this.#round(Infinity);
     this.#checkHolds();
     const horizons = joinedHorizons(sources.map(({ engine }) => engine.applied.horizons));
     const { abandoned } = sources[0].replica;
@@ -194,24 +214,27 @@ class ShardCopy implements Disposable {
     if (after === through) return;
     await Promise.all(sources.map(({ gate }) => gate.reach(through, this.#deadline())));
     const starts = places.map((place) => place.after === through ? undefined : place.start);
-    await this.#round(through, threadShare, starts);
+    await this.#round(through, starts);
   }
 
   /** Copies in rounds until little is left. @throws {ShardError} `overloaded` if it gets no less. */
   async #catchUp(): Promise<void> {
     const { gate, sources, clock, pieceSizeBytes } = this.#config;
-    for (let before = Infinity, stalledCount = 0; stalledCount < stalledCountMax;) {
+    for (let roundCount = 1, stalledCount = 0; stalledCount < stalledCountMax; roundCount++) {
+      this.#writtenBytesBefore = this.#writtenBytes;
       const through = await gate.version(this.#deadline());
       // Placed shards may have closed it on other nodes only.
       await Promise.all(sources.map(({ gate }) => gate.reach(through, this.#deadline())));
       const startMs = clock.monotonicMs();
-      const sizeBytes = await this.#round(through, stalledCount === 0 ? threadShare : 1);
-      const isShort = sizeBytes <= smallPieceCount * pieceSizeBytes ||
-        clock.monotonicMs() - startMs <= quickMs;
-      // The first round also waits until the targets have leaders.
-      if (isShort && before < Infinity) return;
-      if (sizeBytes > gainingPart * before) stalledCount++;
-      before = sizeBytes;
+      await this.#round(through);
+      const [sizeBytes, backlogBytes] = [this.#roundBytes, this.#backlogBytes];
+      const tookMs = Math.max(1, clock.monotonicMs() - startMs);
+      const pieceCount = Math.min(backlogPieceCountMax, smallPieceCount * 2 ** stalledCount);
+      const isShort =
+        backlogBytes <= Math.max(pieceCount * pieceSizeBytes, sizeBytes * quickMs / tookMs);
+      // During the first round, compaction can spread even a small backlog over many tables.
+      if (isShort && roundCount > 1) return;
+      if (backlogBytes > stalledRatio * sizeBytes) stalledCount++;
     }
     throw new ShardError(
       "overloaded",
@@ -224,13 +247,11 @@ class ShardCopy implements Disposable {
    *
    * @param through `Infinity` after `cede`.
    * @param starts For each target the first key that it lacks; undefined if it lacks none.
-   * @returns Its bytes.
    */
   async #round(
     through: number,
-    threadShare: number,
     starts: readonly (string | undefined)[] = this.#feeds.map(() => ""),
-  ): Promise<number> {
+  ): Promise<void> {
     const { sources, oracle, clock, signal } = this.#config;
     const isLast = through === Infinity;
     const above = isLast
@@ -245,27 +266,26 @@ class ShardCopy implements Disposable {
     if (!isLast) await this.#tellDrops();
     const span = { after: this.#copied, through, start: starts.toSorted()[0] };
     for (const feed of this.#feeds) feed.span = isLast ? undefined : span;
-    const slices = new Slices(clock, { threadShare, signal });
+    const slices = new Slices(clock, { signal });
     let count = 0;
-    let sizeBytes = 0;
+    this.#roundBytes = 0;
     const reads = new PendingReads();
     for (const entry of merged(sources.map(({ engine }) => engine.entries({ ...span, reads })))) {
       if (reads.isPending) await slices.idle(reads.wait());
       if (entry === undefined || ++count % entriesPerStep === 0) await slices.next();
       if (entry === undefined) continue;
-      sizeBytes += sizeOf(entry);
+      this.#roundBytes += sizeOf(entry);
       for (const [target, part] of this.#partsOf(entry)) {
         const start = starts[target];
         if (start === undefined || entry.key < start) continue;
         const full = this.#feeds[target].add(part, entry.key);
         if (full === undefined) continue;
-        await full;
+        await slices.idle(full);
         if (buggify("copy_interrupted")) throw new ShardError("no_leader", "A simulation wants it");
       }
     }
     if (!isLast) await Promise.all(this.#feeds.map((feed) => feed.flush()));
     this.#copied = through;
-    return sizeBytes;
   }
 
   /** Gives the targets the drops that a round may meet. The hold keeps later ones in the sources until the end. */
@@ -331,12 +351,17 @@ class ShardCopy implements Disposable {
   }
 
   async #send(leader: Pick<Leader, "runStep">, command: Reshard): Promise<void> {
+    if (!await this.#offer(leader, command)) throw refusal(command);
+  }
+
+  /** Returns false if the shard refuses the step. */
+  async #offer(leader: Pick<Leader, "runStep">, command: Reshard): Promise<boolean> {
     const { clock, signal } = this.#config;
     const options = this.#deadline();
     for (;;) {
       signal.throwIfAborted();
       try {
-        return await runReshardStep(leader, command, options);
+        return await offerStep(leader, command, options);
       } catch (error) {
         if (!(error instanceof ShardError) || error.code !== "overloaded") throw error;
         if (clock.monotonicMs() >= options.deadlineMs) throw error;
@@ -356,6 +381,18 @@ export async function runReshardStep(
   command: Reshard,
   options: { readonly deadlineMs: number },
 ): Promise<void> {
+  if (!await offerStep(leader, command, options)) throw refusal(command);
+}
+
+function refusal({ step }: Reshard): ShardError {
+  return new ShardError("no_leader", `Cannot ${step}: the shard refused the step`);
+}
+
+async function offerStep(
+  leader: Pick<Leader, "runStep">,
+  command: Reshard,
+  options: { readonly deadlineMs: number },
+): Promise<boolean> {
   const offer: Offer = {
     encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
     touched: footprint(command),
@@ -366,8 +403,7 @@ export async function runReshardStep(
     freesRoom: command.step === "reclaim",
   };
   const { outcome } = await leader.runStep(offer, options);
-  if (outcome === "committed") return;
-  throw new ShardError("no_leader", `Cannot ${command.step}: the shard returned ${outcome}`);
+  return outcome === "committed";
 }
 
 /** One version that is held in all sources. */
@@ -403,74 +439,6 @@ function spanOf(places: readonly CopyPlace[]): Omit<CopyPlace, "start"> {
     after: Math.min(...places.map(({ after }) => after)),
     through: Math.max(...places.map(({ through }) => through)),
   };
-}
-
-/** Sends the pieces of one target: while one is on its way, the next one fills. */
-class PieceFeed {
-  /** The round that it is in; undefined in the last one. */
-  span: Omit<CopyPlace, "start"> | undefined;
-  readonly #sizeBytesMax: number;
-  readonly #send: (command: Reshard) => Promise<void>;
-  #entries: ContentEntry[] = [];
-  #sizeBytes = 0;
-  /** The key in the sources of the last entry. */
-  #lastKey = "";
-  #number: number;
-  #sending: Promise<void> = Promise.resolve();
-
-  constructor(
-    { pieceSizeBytes, attempt }: Pick<CopyConfig, "pieceSizeBytes" | "attempt">,
-    send: (command: Reshard) => Promise<void>,
-  ) {
-    this.#sizeBytesMax = pieceSizeBytes;
-    this.#number = attempt * pieceCountMax;
-    this.#send = send;
-  }
-
-  /** Adds an entry. @param key Its key in the sources. @returns A promise if the caller has to wait. */
-  add(entry: ContentEntry, key: string): Promise<void> | undefined {
-    const sizeBytes = sizeOf(entry);
-    const isNext = key !== this.#lastKey;
-    const isFull = this.#sizeBytes + sizeBytes > this.#sizeBytesMax ||
-      (isNext && this.#sizeBytes >= fullPart * this.#sizeBytesMax);
-    const full = isFull && this.#entries.length > 0
-      ? this.#next(isNext ? this.span && { ...this.span, start: key } : undefined)
-      : undefined;
-    this.#entries.push(entry);
-    this.#sizeBytes += sizeBytes;
-    this.#lastKey = key;
-    return full;
-  }
-
-  /** Ends a round. Resolves once all entries are applied. */
-  async flush(): Promise<void> {
-    const place = this.span && placeAt(this.span.through);
-    if (place !== undefined || this.#entries.length > 0) await this.#next(place);
-    await this.#sending;
-  }
-
-  async complete(
-    facts: Pick<Extract<Reshard, { step: "complete" }>, "horizons" | "abandoned">,
-  ): Promise<void> {
-    await this.flush();
-    await this.#send({ kind: "reshard", step: "complete", number: ++this.#number, ...facts });
-  }
-
-  /** Sends the entries once the piece before is applied. */
-  async #next(place: CopyPlace | undefined): Promise<void> {
-    const entries = this.#entries;
-    this.#entries = [];
-    this.#sizeBytes = 0;
-    await this.#sending;
-    const number = ++this.#number;
-    this.#sending = this.#send({ kind: "reshard", step: "copy", number, place, entries });
-    // Whoever sends next hears of the failure.
-    this.#sending.catch(() => {});
-  }
-}
-
-function sizeOf({ key, value }: ContentEntry): number {
-  return entrySizeBytes + key.length + value.length;
 }
 
 /** Merges the entries of one or two trees. What stands in both comes once. */

@@ -89,7 +89,7 @@ export const reshardBugs: readonly PlantedBug[] = [
     ...worker,
     name: "a target lacks the last round",
     file: copy.file,
-    find: "await this.#round(Infinity, 1);",
+    find: "await this.#round(Infinity);",
     replace: "",
   },
   {
@@ -101,7 +101,7 @@ export const reshardBugs: readonly PlantedBug[] = [
   {
     ...worker,
     name: "an attempt goes on within a key",
-    file: copy.file,
+    file: "sharding/resharding/piece_feed.ts",
     find: "isNext ? this.span &&",
     replace: "true ? this.span &&",
   },

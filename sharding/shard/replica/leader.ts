@@ -64,6 +64,7 @@ import type { KeyRange } from "../model/key_codec.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
 import type { Replica } from "./replica.ts";
+import type { WriteThrottle } from "./write_throttle.ts";
 
 /** The data group, as commands and reads use it. */
 export interface DataGroup extends GroupView {
@@ -250,6 +251,8 @@ const readIndexKind: CallKind<IndexQuestion, ClosedMark> = {
 
 /** The leader of the data group: this node, or another one by calls. */
 export class Leader {
+  /** Set while the shard is being split or merged. */
+  throttle: WriteThrottle | undefined;
   readonly #config: LeaderConfig;
   #counts = { forwardedCount: 0, servedCount: 0, retriedCount: 0 };
   /** Keys that commands on their way write, and the number of those commands; among several shards. */
@@ -442,8 +445,24 @@ export class Leader {
   #probeAndPropose(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
     const probing = offer.probe(this.#config.replica, this.#config.clock);
     return probing instanceof Promise
-      ? this.#afterReading(probing, offer).then(() => this.#propose(offer, deadlineMs))
-      : this.#propose(offer, deadlineMs);
+      ? this.#afterReading(probing, offer).then(() => this.#admit(offer, deadlineMs))
+      : this.#admit(offer, deadlineMs);
+  }
+
+  /** Proposes a command once the throttle allows it. Commands that release locks never wait. */
+  #admit(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
+    const { throttle } = this;
+    if (throttle === undefined || offer.isUrgent === true || offer.touched.writes.length === 0) {
+      return this.#propose(offer, deadlineMs);
+    }
+    const { term } = this.#config.group;
+    return throttle.run(offer, deadlineMs, () => {
+      this.#checkTerm(term);
+      // The previous command on its key may have been delayed or retried during the wait.
+      return offer.before?.isElsewhere === true
+        ? this.#afterReading(Promise.resolve(), offer).then(() => this.#propose(offer, deadlineMs))
+        : this.#propose(offer, deadlineMs);
+    });
   }
 
   /** Waits for the reads before a proposal, and keeps the order of its key. @throws {ConsensusError} `not_leader`. */
@@ -491,7 +510,7 @@ export class Leader {
       isImpatient,
       isUrgent,
     };
-    return await this.#propose(offer, deadlineMs);
+    return await this.#admit(offer, deadlineMs);
   }
 
   /** Runs a command that this node leads, if it has to by several shards. */

@@ -1,0 +1,40 @@
+/**
+ * Limits the bytes that a split or merge has in flight to one target.
+ *
+ * The window grows while pieces commit without queueing delay, which hides the latency of slow disks and networks. It
+ * shrinks otherwise, because client requests wait in the same queues. A copy that falls behind ignores the delay.
+ *
+ * @module
+ */
+
+/** Largest window, in pieces. */
+export const windowPieceCountMax = 32;
+/** Largest window that is justified by falling behind alone. */
+const behindPieceCountMax = 8;
+const delayTargetMs = 25;
+/** Latency that indicates a slow disk. There a piece also waits for the sync that is in progress. */
+const slowMs = 100;
+const slowFactor = 2.5;
+
+/** A delay-based congestion window. */
+export class CopyWindow {
+  /** Number of full pieces that may be in flight. */
+  pieceCount: number = 2;
+  #baseMs: number | undefined;
+
+  /** The lowest latency so far; 0 before the first piece. */
+  get baseMs(): number {
+    return this.#baseMs ?? 0;
+  }
+
+  /** Adjusts the window to the latency of a committed piece. */
+  observe(latencyMs: number, { isBehind }: { readonly isBehind: boolean }): void {
+    const baseMs = this.#baseMs = Math.min(this.#baseMs ?? Infinity, latencyMs);
+    const targetMs = baseMs >= slowMs ? slowFactor * baseMs : baseMs + delayTargetMs;
+    const grows = latencyMs <= targetMs || (isBehind && this.pieceCount < behindPieceCountMax);
+    this.pieceCount = Math.max(
+      1,
+      Math.min(windowPieceCountMax, this.pieceCount + (grows ? 1 : -1)),
+    );
+  }
+}
