@@ -339,6 +339,7 @@ export class Engine {
     const through = Math.min(span.through, this.#memtables.newestVersion);
     const { inner, release } = openCursor(this.#tree, { start: "", end: undefined }, {
       after: span.after,
+      isFullScan: span.after === 0,
     });
     try {
       yield* entriesIn(inner, { ...span, through });

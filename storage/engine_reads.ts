@@ -11,6 +11,7 @@ import { type Cursor, type FoundEntry, versionMax } from "./cursor.ts";
 import { CursorMover } from "./lsm/cursor_mover.ts";
 import { MergeCursor } from "./lsm/merge_cursor.ts";
 import { findTable, SstableCursor } from "./lsm/sstable_cursor.ts";
+import { ReadAheadBuffer } from "./lsm/read_ahead_buffer.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { TableSet } from "./lsm/version_set.ts";
 import { hidesAll } from "./mvcc/drops.ts";
@@ -71,13 +72,21 @@ export function runsInside({ levels }: TableSet, { start, end }: TreeRange, afte
 export function openCursor(
   { files, memtables }: Pick<Tree, "files" | "memtables">,
   range: TreeRange,
-  { after = 0, drops = [] }: { readonly after?: number; readonly drops?: readonly Drop[] } = {},
+  { after = 0, drops = [], isFullScan = false }: {
+    readonly after?: number;
+    readonly drops?: readonly Drop[];
+    /** Uses large reads, and does not fill the block cache. */
+    readonly isFullScan?: boolean;
+  } = {},
 ): { inner: Cursor; release: () => void } {
   const set = files.current.hold();
   const sources = memtables.cursors(drops.length === 0 ? undefined : { drops, range });
   for (const { tables } of runsInside(set, range, after)) {
     if (drops.length === 0) {
-      sources.push(new SstableCursor(tables, { end: range.end }));
+      const buffer = isFullScan
+        ? new ReadAheadBuffer(fullScanReadBytes, { isReused: false })
+        : undefined;
+      sources.push(new SstableCursor(tables, { end: range.end, buffer, fillCache: !isFullScan }));
       continue;
     }
     const shown = tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
@@ -101,6 +110,10 @@ export interface VersionSpan {
 }
 
 const passedPerStep = 256;
+const fullScanReadBytes = 65_536;
+/** Versions of a key that are reversed in memory. More are read backwards, which costs two seeks in every run. */
+const reversedCountMax = 256;
+const reversedBytesMax = 1_048_576;
 
 /** See `Engine.entries`. @throws {StorageError} As the cursor. */
 export function* entriesIn(
@@ -125,6 +138,17 @@ export function* entriesIn(
     } else if (!isWanted(key)) {
       yield newest;
     } else {
+      const versions = [newest];
+      let sizeBytes = newest.value.length;
+      while (isWanted(key) && versions.length < reversedCountMax && sizeBytes < reversedBytesMax) {
+        sizeBytes += cursor.valueEnd - cursor.valueStart;
+        versions.push(current());
+        yield* mover.next();
+      }
+      if (!isWanted(key)) {
+        yield* versions.reverse();
+        continue;
+      }
       // A key may have more versions than fit into memory.
       yield* mover.seekBefore(key, after);
       for (; isWanted(key); yield* mover.previous()) yield current();

@@ -18,6 +18,7 @@ import type { Drop } from "./catalog.ts";
 import { type Cursor, EntryKind } from "./cursor.ts";
 import { buggify, invariant } from "./env/mod.ts";
 import { lockSpace } from "./key_space.ts";
+import { LateWrites } from "./late_writes.ts";
 import { Memtable } from "./lsm/memtable.ts";
 import type { MemoryBudget, MemoryShare } from "./memory_budget.ts";
 import type { WrittenKeys } from "./mvcc/dead_range_skipper.ts";
@@ -58,8 +59,7 @@ export class Memtables {
   readonly deadRanges: DeadRanges = new DeadRanges();
   readonly #sizeBytesMax: number;
   readonly #share: MemoryShare;
-  /** Late writes that are not durable, and the index of their entries, which rises. */
-  readonly #late = new Map<string, number>();
+  readonly #late = new LateWrites();
   #active = new Memtable();
   #frozen: FrozenMemtable[] = [];
   #freezeCount = 0;
@@ -160,14 +160,14 @@ export class Memtables {
     end: number,
   ): void {
     if (version <= this.#applied.lastVersion) {
-      this.#late.set(lateName(key, version), this.#applied.index + 1);
+      this.#late.add(key, version, this.#applied.index + 1);
     }
     this.#put(key, version, kind, source, start, end);
   }
 
   /** Tells whether a write belongs to an entry behind another one, though its version does not say so. */
   isLater(key: string, version: number, index: number): boolean {
-    return this.#late.size > 0 && (this.#late.get(lateName(key, version)) ?? 0) > index;
+    return this.#late.indexOf(key, version) > index;
   }
 
   #put(
@@ -269,7 +269,7 @@ export class Memtables {
     this.#active = this.#active.without((key, version) =>
       version > lastVersion || this.isLater(key, version, index)
     );
-    for (const [name, late] of this.#late) if (late > index) this.#late.delete(name);
+    this.#late.retain((late) => late <= index);
     this.#newestVersion = lastVersion;
     this.#isMidEntry = false;
     // The same entry may fail again and again. From the second time on there is nothing to copy.
@@ -298,10 +298,7 @@ export class Memtables {
     invariant(this.#frozen.length > 0, "A memtable that was flushed was frozen");
     const { index } = this.#frozen[this.#frozen.length - 1].applied;
     this.#frozen = this.#frozen.slice(0, -1);
-    for (const [name, late] of this.#late) {
-      if (late > index) break;
-      this.#late.delete(name);
-    }
+    this.#late.retain((late) => late > index);
     this.#report();
   }
 
@@ -319,7 +316,7 @@ export class Memtables {
     invariant(!this.#isMidEntry && !this.isSuspended, "A tree is replaced between two entries");
     this.#active = new Memtable();
     this.#frozen = [];
-    this.#late.clear();
+    this.#late.retain(() => false);
     this.deadRanges.clear();
     for (const tally of this.#tallies) tally.count = Infinity;
     this.#applied = applied;
@@ -337,8 +334,4 @@ export class Memtables {
   #report(): void {
     this.#share.report(this.#active.sizeBytes, this.frozenBytes);
   }
-}
-
-function lateName(key: string, version: number): string {
-  return `${version} ${key}`;
 }

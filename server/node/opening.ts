@@ -157,7 +157,7 @@ export interface NodeParts extends StatisticsSources {
   readonly standby: Standby | undefined;
 }
 
-const pieceSizeBytesMax = 524_288;
+const pieceSizeBytesMax = 131_072;
 
 /** Opens all parts. `opened` closes them in reverse order. */
 export async function openParts(

@@ -6,12 +6,15 @@
  *
  * @module
  */
+import { writeRatio } from "./copy_throttle.ts";
 
 /** Largest window, in pieces. */
 export const windowPieceCountMax = 32;
 /** Largest window that is justified by falling behind alone. */
 const behindPieceCountMax = 8;
 const delayTargetMs = 25;
+/** The same while nobody writes to the sources. */
+const idleDelayTargetMs = 75;
 /** Latency that indicates a slow disk. There a piece also waits for the sync that is in progress. */
 const slowMs = 100;
 const slowFactor = 2.5;
@@ -27,10 +30,13 @@ export class CopyWindow {
     return this.#baseMs ?? 0;
   }
 
-  /** Adjusts the window to the latency of a committed piece. */
-  observe(latencyMs: number, { isBehind }: { readonly isBehind: boolean }): void {
+  /** Adjusts the window to the latency of a committed piece. @param writeShare Bytes written per byte copied. */
+  observe(latencyMs: number, writeShare: number): void {
+    // The copy speeds up before the throttle slows clients down.
+    const isBehind = writeShare > 0.9 * writeRatio;
+    const delayMs = writeShare === 0 ? idleDelayTargetMs : delayTargetMs;
     const baseMs = this.#baseMs = Math.min(this.#baseMs ?? Infinity, latencyMs);
-    const targetMs = baseMs >= slowMs ? slowFactor * baseMs : baseMs + delayTargetMs;
+    const targetMs = baseMs >= slowMs ? slowFactor * baseMs : baseMs + delayMs;
     const grows = latencyMs <= targetMs || (isBehind && this.pieceCount < behindPieceCountMax);
     this.pieceCount = Math.max(
       1,

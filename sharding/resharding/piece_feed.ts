@@ -7,8 +7,8 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { type ContentEntry, writeOverheadBytes } from "../../storage/mod.ts";
-import type { Reshard } from "../shard/commands/reshard.ts";
+import type { ContentEntry } from "../../storage/mod.ts";
+import { type Reshard, sizeOf } from "../shard/commands/reshard.ts";
 import { type CopyPlace, placeAt } from "../shard/commands/tenure.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { CopyWindow, windowPieceCountMax } from "./copy_window.ts";
@@ -21,12 +21,14 @@ export interface PieceFeedConfig {
   readonly number: number;
   /** Resolves to false if the target refuses the command. */
   send(command: Reshard): Promise<boolean>;
-  /** Returns whether clients write too fast for the copy to converge. */
-  isBehind(): boolean;
+  /** Returns the bytes that clients have written for each byte copied in this round. */
+  writeShare(): number;
 }
 
 /** A piece that has reached this fraction of the largest size ends with its current key. */
 const fullPart = 0.75;
+/** Source data that one piece may span, in pieces. Its values keep their read buffers alive. */
+const spannedCountMax = 32;
 
 /** The pieces of one target. */
 export class PieceFeed {
@@ -38,6 +40,7 @@ export class PieceFeed {
   #sizeBytes = 0;
   /** The source key of the last entry. */
   #lastKey = "";
+  #firstPosition = 0;
   #number: number;
   /** Oldest first. A failed piece stays, and fails all later ones. */
   readonly #inFlight: Promise<void>[] = [];
@@ -48,17 +51,24 @@ export class PieceFeed {
     this.#number = config.number;
   }
 
-  /** Adds an entry. @param key Its key in the sources. @returns A promise if the caller has to wait. */
-  add(entry: ContentEntry, key: string): Promise<void> | undefined {
+  /**
+   * Adds an entry.
+   *
+   * @param key Its key in the sources.
+   * @param position Bytes that the round has read so far.
+   * @returns A promise if the caller has to wait.
+   */
+  add(entry: ContentEntry, key: string, position: number): Promise<void> | undefined {
     const { pieceSizeBytes } = this.#config;
     const sizeBytes = sizeOf(entry);
     const isNext = key !== this.#lastKey;
+    const isSparse = position - this.#firstPosition > spannedCountMax * pieceSizeBytes;
     const isFull = this.#sizeBytes + sizeBytes > pieceSizeBytes ||
-      (isNext && this.#sizeBytes >= fullPart * pieceSizeBytes);
+      (isNext && (isSparse || this.#sizeBytes >= fullPart * pieceSizeBytes));
     const full = isFull && this.#entries.length > 0
       ? this.#next(isNext ? this.span && { ...this.span, start: key } : undefined)
       : undefined;
-    this.#entries.push(entry);
+    if (this.#entries.push(entry) === 1) this.#firstPosition = position;
     this.#sizeBytes += sizeBytes;
     this.#lastKey = key;
     return full;
@@ -107,19 +117,14 @@ export class PieceFeed {
   }
 
   async #deliver(command: Reshard, previous: Promise<void> | undefined): Promise<void> {
-    const { clock, send, isBehind } = this.#config;
+    const { clock, send, writeShare } = this.#config;
     const startMs = clock.monotonicMs();
     const isApplied = await send(command);
-    if (isApplied) this.window.observe(clock.monotonicMs() - startMs, { isBehind: isBehind() });
+    if (isApplied) this.window.observe(clock.monotonicMs() - startMs, writeShare());
     // Retransmissions are sequential. Later pieces would keep overtaking them unless the pipeline drains.
     else this.window.pieceCount = 1;
     await previous;
     if (isApplied || await send(command)) return;
     throw new ShardError("no_leader", `Cannot ${command.step}: the new shard refused the data`);
   }
-}
-
-/** Returns the size of an entry, in the unit of `Engine.writtenBytes`. It bounds the encoded size. */
-export function sizeOf({ key, value }: ContentEntry): number {
-  return writeOverheadBytes + key.length + value.length;
 }

@@ -41,7 +41,7 @@ import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { ChangeRecordBuilder, decodeChangeRecord } from "../shard/model/change_record.ts";
 import { encodeCommand, footprint } from "../shard/commands/command.ts";
-import type { Reshard } from "../shard/commands/reshard.ts";
+import { type Reshard, sizeOf } from "../shard/commands/reshard.ts";
 import { joinedCatalog } from "../shard/model/declarations.ts";
 import { parseExpiryKey } from "../shard/model/expiry_index.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
@@ -54,8 +54,8 @@ import type { RaftGroup } from "../../consensus/mod.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import type { AppliedResult } from "../shard/model/command_result.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
-import { stalledRatio, writeRatio } from "./copy_throttle.ts";
-import { PieceFeed, sizeOf } from "./piece_feed.ts";
+import { stalledRatio } from "./copy_throttle.ts";
+import { PieceFeed } from "./piece_feed.ts";
 
 /** A shard replica on this node, as splits and merges use it. */
 export interface LocalShard {
@@ -158,8 +158,7 @@ class ShardCopy implements Disposable {
         pieceSizeBytes: config.pieceSizeBytes,
         number: config.attempt * pieceCountMax,
         send: (command) => this.#offer(leader, command),
-        // The copy speeds up before the throttle slows clients down.
-        isBehind: () => this.#backlogBytes > 0.9 * writeRatio * this.#roundBytes,
+        writeShare: () => this.#backlogBytes / Math.max(1, this.#roundBytes),
       })
     );
   }
@@ -278,7 +277,7 @@ class ShardCopy implements Disposable {
       for (const [target, part] of this.#partsOf(entry)) {
         const start = starts[target];
         if (start === undefined || entry.key < start) continue;
-        const full = this.#feeds[target].add(part, entry.key);
+        const full = this.#feeds[target].add(part, entry.key, this.#roundBytes);
         if (full === undefined) continue;
         await slices.idle(full);
         if (buggify("copy_interrupted")) throw new ShardError("no_leader", "A simulation wants it");

@@ -9,7 +9,8 @@ import { type BlockHandle, readBytes } from "./physical_block.ts";
 
 /** One buffer, shared by the tables of a run. */
 export class ReadAheadBuffer {
-  readonly #buffer: Uint8Array;
+  #buffer: Uint8Array;
+  readonly #isReused: boolean;
   /** The buffer holds the bytes [start, end) of this file. */
   #file: DiskFile | undefined;
   #start = 0;
@@ -17,12 +18,14 @@ export class ReadAheadBuffer {
   /** A file in which a large read failed. The bad sector may be in a block that the caller skips. */
   #failedFile: DiskFile | undefined;
 
-  constructor(sizeBytes: number) {
+  /** @param options.isReused If false, each read gets new memory, so that returned bytes stay valid. */
+  constructor(sizeBytes: number, { isReused = true }: { readonly isReused?: boolean } = {}) {
+    this.#isReused = isReused;
     this.#buffer = new Uint8Array(sizeBytes);
   }
 
   /**
-   * Returns a stored block without verifying it. The bytes are valid until the next call.
+   * Returns a stored block without verifying it. Reused bytes are valid until the next call.
    *
    * @param dataEnd The offset at which reading ahead stops.
    * @throws {StorageError} `corruption` if the file is too short; `io`.
@@ -39,6 +42,7 @@ export class ReadAheadBuffer {
   }
 
   #fill(file: DiskFile, dataEnd: number): void {
+    if (!this.#isReused) this.#buffer = new Uint8Array(this.#buffer.length);
     try {
       this.#end += file.readSync(this.#buffer.subarray(0, dataEnd - this.#start), this.#start);
     } catch (error) {

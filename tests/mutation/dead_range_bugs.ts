@@ -29,8 +29,8 @@ export const deadRangeBugs: readonly PlantedBug[] = [
   {
     name: "a dead range survives a snapshot",
     file: "storage/memtables.ts",
-    find: "this.#late.clear();\n    this.deadRanges.clear();",
-    replace: "this.#late.clear();",
+    find: "this.#late.retain(() => false);\n    this.deadRanges.clear();",
+    replace: "this.#late.retain(() => false);",
     tests,
   },
   {

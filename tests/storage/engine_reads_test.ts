@@ -469,3 +469,18 @@ Deno.test("Engine.entries() yields a span of versions, those of a key oldest fir
   deepEqual(found, written.sort());
   await engine.close();
 });
+
+Deno.test("Engine.entries() orders long histories, and its values outlive later reads", async () => {
+  const engine = await openEngine({ disk: memoryDisk() });
+  const written: string[] = [];
+  for (const count of [255, 256, 257, 258]) {
+    for (let at = 0; at < count; at++) {
+      written.push(`${count} ${at}`.padEnd(300));
+      applyEntry(engine, [{ key: `k${count}`, value: written.at(-1) }]);
+    }
+    await engine.flush();
+  }
+  const entries = [...engine.entries({ after: 0, through: Infinity })].flatMap((one) => one ?? []);
+  deepEqual(entries.map(({ value }) => latin1Decode(value, 0, value.length)), written);
+  await engine.close();
+});

@@ -31,6 +31,7 @@ import {
   type Horizons,
   joinedChanges,
   noHorizons,
+  writeOverheadBytes,
 } from "../../../storage/mod.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { AppliedResult } from "../model/command_result.ts";
@@ -106,6 +107,8 @@ export const reshard: CommandKind<Reshard> = {
     }
     if (command.step !== "copy") return;
     if (place !== undefined) encodePlace(out, place);
+    // Grows the buffer once.
+    out.truncate(out.reserve(command.entries.reduce((sum, entry) => sum + sizeOf(entry), 0)));
     for (const { key, version, kind, value } of command.entries) {
       out.latin1Prefixed(key);
       out.varint(version);
@@ -151,6 +154,11 @@ export const reshard: CommandKind<Reshard> = {
     return commit.committed();
   },
 };
+
+/** Returns the size of an entry, in the unit of `Engine.writtenBytes`. It bounds the encoded size. */
+export function sizeOf({ key, value }: ContentEntry): number {
+  return writeOverheadBytes + key.length + value.length;
+}
 
 function addDrops(commit: Commit, added: readonly Drop[]): void {
   if (added.length === 0) return;
