@@ -5,10 +5,12 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import type { Routes } from "./routing.ts";
 import { now } from "./time.ts";
-import { jsonOf, nameOf, type Operation, type Shown } from "./wire.ts";
+import { jsonOf, nameOf, type Operation, type Shown, uncheckedJsonOf } from "./wire.ts";
 
 export const batchPath = "/v1/batch";
+/** Batches in flight to one node. */
 const inFlightCountMax = 4;
 /** Requests that may be open before those that wait for a shard keep their places. */
 const openCountMax = 128;
@@ -32,12 +34,23 @@ interface KeyCall {
   endsAt: number;
   /** Operation of the batch. Missing while a schema still looks at the value. */
   json?: string;
+  /** The routes from which `leader` was computed. */
+  routes: Routes | undefined;
+  leader: string | undefined;
+  /** Set once the call is sent or has expired. */
+  isDequeued: boolean;
   resolve(result: Shown): void;
   reject(error: unknown): void;
 }
 
+/** The next batch for one node. */
+interface Batch {
+  readonly calls: KeyCall[];
+  length: number;
+}
+
 /**
- * Gathers calls into batches.
+ * Gathers calls into batches, one series for each leader.
  *
  * A call goes once no earlier call of its key waits or is on the way. The node keeps the order within
  * a batch.
@@ -50,6 +63,8 @@ export class CallQueue {
   /** Keys on the way. */
   readonly #busy = new Set<string>();
   #batchCount = 0;
+  /** Batches in flight by leader; `undefined` stands for any node. */
+  readonly #batchCounts = new Map<string | undefined, number>();
   /** Requests on the way, with a place or without. */
   #openCount = 0;
   #isPlanned = false;
@@ -71,12 +86,19 @@ export class CallQueue {
         path,
         signal,
         endsAt: this.#connection.endOf(options),
+        json: typeof operation.key === "string"
+          ? uncheckedJsonOf(operation, this.#connection.json)
+          : undefined,
+        routes: undefined,
+        leader: undefined,
+        isDequeued: false,
         resolve,
         reject,
       };
       this.#waiting.push(call);
       giveUp = () => reject(signal?.reason);
       signal?.addEventListener("abort", giveUp);
+      if (call.json) return this.#plan();
       jsonOf(operation, this.#connection.json).then((json) => {
         call.json = json;
         this.#plan();
@@ -103,7 +125,7 @@ export class CallQueue {
 
   #flush(): void {
     this.#isPlanned = false;
-    while (this.#waiting.length > 0 && this.#batchCount < inFlightCountMax && this.#sendNext());
+    while (this.#waiting.length > 0 && this.#sendNext());
     if (this.#waiting.length > 0) {
       this.#timer ??= setTimeout(() => this.#sweep(), 100);
     } else {
@@ -120,38 +142,87 @@ export class CallQueue {
     this.#flush();
   }
 
-  /** Sends the next batch. @returns False if there is none. */
+  /** Sends the next batch of each leader. @returns False if there is none. */
   #sendNext(): boolean {
-    const calls: KeyCall[] = [];
-    const blocked = new Set(this.#busy);
-    const time = now();
-    let length = 0;
-    const left = this.#waiting.splice(0, frontCountMax).filter((call) => {
-      if (calls.length >= callCountMax) return true;
-      if (!goesOn(call, time)) return false;
-      const { key, isWrite, path, json, endsAt } = call;
-      const first = calls[0] ?? call;
-      const isNext = json && !blocked.has(key) && path === first.path &&
-        isWrite === first.isWrite && Math.abs(endsAt - first.endsAt) < 100 &&
-        length < lengthMax;
-      if (!isNext) {
-        blocked.add(key);
-        return true;
-      }
-      length += json.length;
-      this.#busy.add(key);
-      calls.push(call);
+    const routes = this.#connection.routing.routes();
+    if (
+      (!routes || routes.isUniform) &&
+      this.#inFlightTo(routes?.urlOf(undefined)) >= inFlightCountMax
+    ) {
       return false;
-    });
-    this.#waiting.unshift(...left);
-    if (calls.length === 0) return false;
-    this.#send(calls, true);
-    return true;
+    }
+    const front = this.#waiting.slice(0, frontCountMax);
+    const ready: KeyCall[][] = [];
+    for (const [leader, batch] of this.#gather(front, routes)) {
+      // Each response spreads its callers over all leaders, so batches would shrink to single calls
+      // if partial ones could use every slot.
+      const isDue = this.#batchCount + ready.length < inFlightCountMax ||
+        this.#inFlightTo(leader) === 0 || isFull(batch);
+      if (!isDue) continue;
+      for (const call of batch.calls) {
+        call.isDequeued = true;
+        this.#busy.add(call.key);
+      }
+      ready.push(batch.calls);
+    }
+    const left = front.filter(({ isDequeued }) => !isDequeued);
+    if (left.length < front.length) {
+      // Removing from the start does not move the rest of a long queue.
+      this.#waiting.splice(0, front.length - left.length);
+      left.forEach((call, at) => this.#waiting[at] = call);
+    }
+    for (const calls of ready) this.#send(calls, true);
+    return ready.length > 0;
+  }
+
+  /** Selects a batch for each leader with a free slot, and rejects expired calls. */
+  #gather(front: readonly KeyCall[], routes: Routes | undefined): Map<string | undefined, Batch> {
+    const batches = new Map<string | undefined, Batch>();
+    /** The batch with the previous call of each key; null if that call stays in the queue. */
+    const previous = new Map<string, Batch | null>();
+    const time = now();
+    for (const call of front) {
+      const { key, isWrite, path, json, endsAt } = call;
+      if (call.routes !== routes) {
+        call.routes = routes;
+        // Any node serves a read that may be stale.
+        call.leader = path === batchPath ? routes?.urlOf(key) : undefined;
+      }
+      let batch = batches.get(call.leader);
+      const hasSpace = batch ? !isFull(batch) : this.#inFlightTo(call.leader) < inFlightCountMax;
+      if (!hasSpace && batch && (!routes || routes.isUniform)) break;
+      call.isDequeued = !goesOn(call, time);
+      if (call.isDequeued) continue;
+      const first = batch?.calls[0] ?? call;
+      const isInOrder = previous.has(key) ? previous.get(key) === batch : !this.#busy.has(key);
+      const isNext = hasSpace && json && isInOrder &&
+        path === first.path && isWrite === first.isWrite && Math.abs(endsAt - first.endsAt) < 100;
+      if (!isNext) {
+        previous.set(key, null);
+        continue;
+      }
+      if (!batch) batches.set(call.leader, batch = { calls: [], length: 0 });
+      previous.set(key, batch);
+      batch.calls.push(call);
+      batch.length += json.length;
+    }
+    return batches;
+  }
+
+  #inFlightTo(leader: string | undefined): number {
+    return this.#batchCounts.get(leader) ?? 0;
+  }
+
+  #countBatch(leader: string | undefined, change: number): void {
+    this.#batchCount += change;
+    const count = this.#inFlightTo(leader) + change;
+    if (count > 0) this.#batchCounts.set(leader, count);
+    else this.#batchCounts.delete(leader);
   }
 
   /** Sends calls whose keys are busy. @param hasPlace Counts them among the batches on the way. */
   #send(calls: readonly KeyCall[], hasPlace: boolean): void {
-    const [{ path, isWrite, endsAt }] = calls;
+    const [{ key, leader, path, isWrite, endsAt }] = calls;
     /** Keys with calls that are not settled. */
     const held = new Set(calls.map(({ key }) => key));
     const keepOnly = (open: readonly KeyCall[]) => {
@@ -161,7 +232,7 @@ export class CallQueue {
       this.#plan();
     };
     const leavePlace = () => {
-      if (hasPlace) this.#batchCount--;
+      if (hasPlace) this.#countBatch(leader, -1);
       hasPlace = false;
       this.#plan();
     };
@@ -170,10 +241,11 @@ export class CallQueue {
       leavePlace();
       keepOnly([]);
     };
-    if (hasPlace) this.#batchCount++;
+    if (hasPlace) this.#countBatch(leader, 1);
     this.#openCount++;
     this.#connection.send({
       path,
+      key,
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
       options: { endsAt },
@@ -197,6 +269,10 @@ export class CallQueue {
       end();
     });
   }
+}
+
+function isFull({ calls, length }: Batch): boolean {
+  return calls.length >= callCountMax || length >= lengthMax;
 }
 
 /** Tells whether a call that waits is still wanted. Rejects it if not. */

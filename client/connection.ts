@@ -17,6 +17,7 @@ import {
 } from "./time.ts";
 import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
+import { Routing } from "./routing.ts";
 
 /** Options with the time at which a call ends. */
 export type Timed = Call & { readonly endsAt?: number };
@@ -34,6 +35,8 @@ export interface RouteRequest<Answer> {
   readonly isWrite?: boolean;
   /** Asks this node and no other. */
   readonly url?: string;
+  /** Sends the first attempt to the leader of this key, if that is known. */
+  readonly key?: string;
   readonly options: Timed;
   /**
    * Reads the answer; the JSON in it by default. If that fails, there is another try. `doubt` is the failure of an
@@ -47,14 +50,6 @@ export interface RouteRequest<Answer> {
    * without a time limit, a session or a search for the leader.
    */
   readonly isLast?: (failure: AnkyloError, tryCount: number) => boolean;
-}
-
-/** A part of the answer to `GET /v1/cluster`. */
-interface ClusterView {
-  readonly clusterId: string;
-  readonly node: string;
-  readonly dataLeader: string | null;
-  readonly members: readonly { readonly name: string; readonly url: string | null }[];
 }
 
 const jsonHeaders = {
@@ -75,8 +70,8 @@ export class Connection {
   session: string;
   /** Aborted when the client is closed. */
   readonly closing = new AbortController();
-  /** Search for the leader, which nobody waits for but at the end. */
-  search: Promise<void> | undefined;
+  /** The cached shard map. */
+  readonly routing: Routing;
   /** Number of calls that run in `during`. */
   callCount = 0;
   /** Reads and writes values without rounding them silently. */
@@ -85,10 +80,6 @@ export class Connection {
   readonly #urls: readonly string[];
   /** Number of failures: each moves on to the next URL. */
   #failureCount = 0;
-  /** URL of the leader, if it is known and can be reached. */
-  #leader: string | undefined;
-  /** Time from which the leader is looked for again. A short program need not know it. */
-  #searchAt = now() + 1_000;
   /** Beginning of the idempotency keys. */
   readonly #name = crypto.getRandomValues(new Uint32Array(4)).join("-");
   #writeCount = 0;
@@ -109,6 +100,12 @@ export class Connection {
     this.#options = options;
     this.json = new JsonCodec(options.bigint);
     this.session = options.session ?? noSession;
+    this.routing = new Routing(this.#urls, options, this.closing.signal);
+  }
+
+  /** The refresh of the shard map in progress. Only closing the client waits for it. */
+  get search(): Promise<void> | undefined {
+    return this.routing.refreshing;
   }
 
   get #nextUrl(): string {
@@ -152,17 +149,14 @@ export class Connection {
     const secret = typeof token === "function" ? token() : token;
     if (secret) headers.authorization = `Bearer ${secret}`;
     if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
-    if (!isStale && now() > this.#searchAt) {
-      this.#searchAt = now() + 10_000;
-      this.search = this.#findLeader().catch(() => {});
-    }
+    const leader = isStale || request.url ? undefined : this.routing.routes()?.urlOf(request.key);
     let doubt: unknown;
     /** The longest `Retry-After` of this round over the URLs; undefined without a 429. */
     let retryAfterMs: number | undefined;
     let shedRoundCount = 0;
     for (let tryCount = 0;; tryCount++) {
       this.closing.signal.throwIfAborted();
-      const url = request.url || (!isStale && !tryCount && this.#leader) || this.#nextUrl;
+      const url = request.url || (!tryCount && leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, 6e5));
       const late = alarm(isLast ? Infinity : tryMs, signal);
@@ -205,11 +199,14 @@ export class Connection {
         // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
         const isBlind = error.code === "denied" || error.code === "quota_exceeded" ||
           (error.code === "invalid" && !error.problem?.code);
-        if (isFinal(error)) throw isBlind && doubt || error;
+        const isRouted = !tryCount && url === leader;
+        const isBypassRefused = isRouted && url !== this.#nextUrl && refusesAddress(error);
+        if (isFinal(error) && !isBypassRefused) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
-        this.#leader = undefined;
+        // Forwarding through another node would not relieve an overloaded leader.
+        if (isRouted && error.problem?.status !== 429) this.routing.suspend(url);
         // What it sends goes to the next node.
         request.failed?.(error);
         // The holder of a lock must hear of the failure when its lease ends, not later.
@@ -232,23 +229,9 @@ export class Connection {
       }
     }
   }
+}
 
-  /** Notes the URL of the leader if it can be reached. Any other node only takes a step more. */
-  async #findLeader(): Promise<void> {
-    const view = (url: string) =>
-      this.send<ClusterView>({
-        path: "/v1/cluster",
-        url,
-        options: { timeout: "1s" },
-      });
-    const own = this.#nextUrl;
-    const { clusterId, dataLeader, members } = await view(own);
-    const url = members.find(({ name }) => name === dataLeader)?.url;
-    // The token stays on lines like the one that it was given for: http or https.
-    if (!url?.startsWith(own.slice(0, 5))) return;
-    // The address may be known to other nodes only, and belong to somebody else here. Only TLS would tell.
-    if (this.#options.token && url.startsWith("http:") && !this.#urls.includes(url)) return;
-    const seen = await view(url);
-    if (seen.clusterId === clusterId && seen.node === dataLeader) this.#leader = url;
-  }
+/** Returns true if a refusal may be specific to one address, such as one that expects a proxy's headers. */
+function refusesAddress({ code, problem }: AnkyloError): boolean {
+  return !problem?.code || (code === "denied" && !problem.needs);
 }

@@ -21,13 +21,15 @@ interface Changes extends Atomic {
 
 /** Returns a way to write together. */
 export function changesOver(connection: Connection): Changes {
-  const checks: object[] = [];
+  const checks: { key: string; versionstamp: string | null }[] = [];
+  let firstWritten: Key | undefined;
   const mutations: Promise<string>[] = [];
   const change = (operation: Operation) => {
     const mutation = jsonOf(operation, connection.json);
     // The commit tells of a failure.
     mutation.catch(() => {});
     mutations.push(mutation);
+    firstWritten ??= operation.key;
     return changes;
   };
   const changes: Changes = {
@@ -47,6 +49,8 @@ export function changesOver(connection: Connection): Changes {
       return connection.send({
         path: "/v1/txn",
         body: `{"mutations":[${parts}],${JSON.stringify({ checks, reads }).slice(1)}`,
+        // The leader of the first key coordinates the transaction.
+        key: nameOf(firstWritten ?? checks[0]?.key ?? reads[0] ?? ""),
         isWrite: parts.length > 0,
         options,
       });

@@ -315,6 +315,8 @@ export interface ConnectOptions {
   readonly session?: string;
   /** Reads integers beyond 2^53 as bigints, and accepts bigints in values. */
   readonly bigint?: boolean;
+  /** Set to false to use only the given URLs, in order, instead of the leader of each key. */
+  readonly routing?: boolean;
   /** Sends the requests: `memory()` in tests. */
   readonly fetch?: typeof fetch;
 }

@@ -31,13 +31,17 @@ export async function jsonOf(
   operation: Operation,
   codec: JsonCodec = new JsonCodec(),
 ): Promise<string> {
+  const json = uncheckedJsonOf(operation, codec);
+  if (operation.op === "set") await parse(operation.key, operation.given);
+  return json;
+}
+
+/** Returns an operation as JSON without consulting its schema. */
+export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string {
   const { op, key, given } = operation;
   const fields = { ...operation, key: nameOf(key), given: undefined };
   const json = "value" in operation ? codec.stringify(fields) : JSON.stringify(fields);
-  if (op !== "set") return json;
-  const whole = `${json.slice(0, -1)},${valueJson(given, codec)}}`;
-  await parse(key, given);
-  return whole;
+  return op === "set" ? `${json.slice(0, -1)},${valueJson(given, codec)}}` : json;
 }
 
 export async function entryOf<K extends Key | Range>(

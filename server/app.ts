@@ -39,6 +39,7 @@ import { queueRoutes } from "./routes/queue.ts";
 import { quotaRoutes } from "./routes/quotas.ts";
 import { rangeRoutes } from "./routes/range.ts";
 import { retentionRoutes } from "./routes/retention.ts";
+import { shardMapRoutes } from "./routes/shard_map.ts";
 import { shardRoutes } from "./routes/shards.ts";
 import { standbyRoutes } from "./routes/standby.ts";
 import { statisticsRoutes } from "./routes/statistics.ts";
@@ -90,6 +91,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...tokenRoutes(server.authenticator),
     ...clusterRoutes,
     ...shardRoutes,
+    ...shardMapRoutes(server.authenticator),
     ...hotRoutes(server),
     ...overviewRoutes(server),
     ...statusRoutes(server),

@@ -545,6 +545,16 @@ export const examples: Readonly<Record<string, Example>> = {
     },
   },
   locateKey: { url: "/v1/shards/locate?key=greeting", response: { shard: 1, leader: "node1" } },
+  getShardMap: {
+    url: "/v1/shards/map",
+    response: {
+      partitionKey: { kind: "tag" },
+      tokenRequired: false,
+      nodes: [{ id: "5d1c0b7e9a3f4c62b8e07d15a94f3c28", url: "http://127.0.0.1:4512" }],
+      shards: [{ start: 0, leader: 0 }],
+    },
+  },
+  getIdentity: { url: "/v1/identity", response: { id: "5d1c0b7e9a3f4c62b8e07d15a94f3c28" } },
   getHot: {
     url: "/v1/hot",
     response: {

@@ -318,6 +318,7 @@ export type AdminOutcome =
 
 /** The server's access to the cluster. */
 export interface ClusterAdmin {
+  readonly identity: { readonly clusterId: string; readonly nodeId: NodeId };
   /** Tells the shard of each key. */
   readonly shardMap: ShardMap;
   /**
@@ -355,6 +356,8 @@ export interface ClusterAdmin {
   view(options: { readonly deadlineMs: number }): Promise<ClusterView>;
   /** Returns all shards, in order, with what the nodes that hold them tell in time. */
   shards(options: { readonly deadlineMs: number }): Promise<readonly ShardView[]>;
+  /** Returns the known leader of each shard of `shardMap`, without asking other nodes. Empty on a router. */
+  shardLeaders(): readonly (NodeId | undefined)[];
   /** Returns the members as this node knows them. */
   members(): readonly Member[];
   /** Returns events after a sequence number, oldest first. */

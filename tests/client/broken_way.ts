@@ -36,7 +36,7 @@ export class BrokenWay {
 
   /** A `fetch` with which a client learns of no leader, and so finds no way around this one. */
   readonly fetch: typeof fetch = (input, init) =>
-    String(input).endsWith("/v1/cluster")
+    String(input).endsWith("/v1/shards/map")
       ? Promise.resolve(new Response(null, { status: 404 }))
       : fetch(input, init);
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
-import { AnkyloError, type Client, connect } from "../../client/mod.ts";
+import { AnkyloError, connect } from "../../client/mod.ts";
 import { patient, recorded, steppedTime } from "./stand_ins.ts";
 
 Deno.test("a read that may be stale goes to any node, with all that this client has seen", async () => {
@@ -173,63 +173,8 @@ Deno.test("a short program does not look for the leader", async () => {
   await using db = connect("http://test", { fetch });
   await db.set("a", 1);
   await db.get("a");
-  deepEqual(asked.filter(({ url }) => url.endsWith("/v1/cluster")), []);
+  deepEqual(asked.filter(({ url }) => url.endsWith("/v1/shards/map")), []);
 });
-
-/** Lets a minute pass for the client at once, and asks it something. */
-async function askLater(db: Client): Promise<void> {
-  const { now } = performance;
-  performance.now = () => now.call(performance) + 60_000;
-  try {
-    // The first call begins the search for the leader, and does not wait for it.
-    await db.get("a");
-  } finally {
-    performance.now = now;
-  }
-  for (let count = 0; count < 100; count++) await Promise.resolve();
-}
-
-const leaders: {
-  name: string;
-  url: string;
-  clusterId?: string;
-  token?: string;
-  isAsked: boolean;
-}[] = [
-  { name: "where it is known", url: "http://b", isAsked: true },
-  { name: "unless its address leads nowhere", url: "http://nowhere", isAsked: false },
-  {
-    name: "unless another cluster has its address",
-    url: "http://b",
-    clusterId: "2",
-    isAsked: false,
-  },
-  { name: "unless the token would travel in the clear", url: "http://b", isAsked: false },
-  { name: "unless a stranger might get the secret", url: "http://b", token: "t", isAsked: false },
-];
-for (const { name, url, clusterId = "1", token, isAsked } of leaders) {
-  Deno.test(`newest reads and writes go to the leader ${name}`, async () => {
-    const own = name.includes("token") ? "https://a" : "http://a";
-    const inner = memory();
-    const { asked, fetch } = recorded((input, init) => {
-      const { host, pathname } = new URL(String(input));
-      if (host === "nowhere") return Promise.reject(new TypeError("no such host"));
-      if (pathname !== "/v1/cluster") return inner(input, init);
-      return Promise.resolve(Response.json({
-        clusterId: host === "a" ? "1" : clusterId,
-        node: host === "a" ? "node1" : "node2",
-        dataLeader: "node2",
-        members: [{ name: "node1", url: null }, { name: "node2", url }],
-      }));
-    }, { withSearch: true });
-    await using db = connect(own, { fetch, token });
-    await askLater(db);
-    asked.length = 0;
-    await db.get("a");
-    await db.get("a", { maxStaleness: "1s" });
-    deepEqual(asked.map(({ url }) => new URL(url).host), [isAsked ? "b" : "a", "a"]);
-  });
-}
 
 Deno.test("the client backs off after a 429 inside a batch, even if the next node is down", async () => {
   const { setTimeout: set } = globalThis;

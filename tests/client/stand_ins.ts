@@ -16,7 +16,7 @@ export const patient = { timeout: "2m" } as const;
 export function recorded(inner: typeof fetch = memory(), { withSearch = false } = {}) {
   const asked: { url: string; body: string; headers: Headers }[] = [];
   const send: typeof fetch = (input, init) => {
-    if (!withSearch && String(input).endsWith("/v1/cluster")) {
+    if (!withSearch && String(input).endsWith("/v1/shards/map")) {
       return Promise.resolve(new Response(null, { status: 404 }));
     }
     const headers = new Headers(init?.headers);

@@ -17,8 +17,8 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's calls overtake each other on one key",
     file: "client/call_queue.ts",
-    find: "json && !blocked.has(key) && path",
-    replace: "json && path",
+    find: "json && isInOrder &&",
+    replace: "json &&",
     tests: ["tests/client/call_queue_test.ts"],
   },
   {
@@ -30,10 +30,10 @@ export const clientBugs: readonly PlantedBug[] = [
   },
   {
     name: "the client takes a stranger with the leader's address for the leader",
-    file: "client/connection.ts",
-    find: "if (seen.clusterId === clusterId && seen.node",
-    replace: "if (seen.node",
-    tests: ["tests/client/connection_test.ts"],
+    file: "client/routing.ts",
+    find: "this.#probes.get(one)?.id === id",
+    replace: "this.#probes.get(one)?.id",
+    tests: ["tests/client/routing_test.ts"],
   },
   {
     name: "the client's watch loses the rest of a commit that was cut",

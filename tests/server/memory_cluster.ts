@@ -38,6 +38,9 @@ export function memberView(name: string, given: Partial<MemberView> = {}): Membe
 /** A {@linkcode ClusterAdmin} in memory. By default it is one node that leads. */
 export class MemoryCluster implements ClusterAdmin {
   shardMap = new ShardMap(1, { kind: "tag" });
+  readonly identity = { clusterId: "memory", nodeId: 1 };
+  shardLeaders = (): (number | undefined)[] =>
+    Array(this.shardMap.count).fill(this.leader.leaderId);
   access = emptyAccess;
   /** The time of changes of `access`. */
   nowMicros = (): number => 0;

@@ -221,6 +221,16 @@ export class ClusterControl implements ClusterAdmin {
     };
   }
 
+  get identity(): ClusterAdmin["identity"] {
+    return this.#parts.identity;
+  }
+
+  shardLeaders(): readonly (NodeId | undefined)[] {
+    const leaders = new Map(shardGroupsOf(this.#parts).map((one) => [one.groupId, one.leaderId]));
+    if (leaders.size === 0) return [];
+    return shardsOf(this.#parts).current.map(({ groupId }) => leaders.get(groupId));
+  }
+
   get leader(): LeaderView {
     return shardGroupsOf(this.#parts).at(0) ?? this.#parts.metaGroup;
   }

@@ -61,7 +61,14 @@ async function lacks(answer: Promise<Response>, needs: RightLevel, key: string):
  * for, `admin` needs that right on all keys. All routes below /v1/admin that are not here are `admin`.
  */
 const classes: Readonly<Record<string, readonly string[]>> = {
-  open: ["GET /livez", "GET /readyz", "GET /leader", "GET /replica", "GET /dashboard/{file}"],
+  open: [
+    "GET /livez",
+    "GET /readyz",
+    "GET /leader",
+    "GET /replica",
+    "GET /v1/identity",
+    "GET /dashboard/{file}",
+  ],
   token: [
     ...["GET", "PUT", "DELETE"].map((method) => `${method} /v1/kv/{key}`),
     ...["GET /v1/kv", "DELETE /v1/kv", "GET /v1/watch", "POST /v1/txn", "POST /v1/batch"],
@@ -74,7 +81,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["snapshot_read", "atomic_write", "watch"].flatMap((call) =>
       ["", "/db/{name}"].map((base) => `POST ${base}/v2/${call}`)
     ),
-    ...["status", "cluster", "shards", "shards/locate", "overview", "series", "hot"]
+    ...["status", "cluster", "shards", "shards/locate", "shards/map", "overview", "series", "hot"]
       .map((view) => `GET /v1/${view}`),
     ...["GET /", "GET /docs", "GET /openapi.json", "GET /metrics"],
     ...["GET /v1/token", "GET /v1/admin/tokens", "POST /v1/admin/tokens"],
