@@ -26,6 +26,7 @@ import { runCommand } from "./commands.ts";
 import { identityOfWrite, readNewValue } from "./key.ts";
 import { inTime } from "./key_wait.ts";
 import { itemName, newSerial, parseItemName } from "../wire/queue_item.ts";
+import { explainOutage } from "./queue_outage.ts";
 import { keepItem, presentVersion, QueueLine, type TakenItem, type Taker } from "./queue_line.ts";
 
 const pathPrefix = "/v1/queue/";
@@ -77,7 +78,8 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         const value = await readNewValue(exchange);
         const { bytes: body, contentType } = value;
         const request = identityOfWrite(exchange, { pathPrefix, key: prefix, contentType, body });
-        const now = await presentVersion(context.database, { prefix, deadlineMs });
+        const now = await presentVersion(context.database, { prefix, deadlineMs })
+          .catch(explainOutage(exchange, prefix));
         // Items of one moment keep their order.
         lastDue = Math.max(lastDue + 1, now);
         const due = lastDue + delayMs * 1_000;
@@ -140,7 +142,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
             }
             // It may have got an item just now.
             return await promise;
-          }));
+          })).catch(explainOutage(exchange, prefix));
         if (item === undefined) return exchange.answerEmpty(204);
         exchange.sawVersion(item.version, prefix + item.id);
         return answerItem(exchange, item, { isExact });
@@ -166,7 +168,8 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault }) {
         const key = itemKeyOf(exchange);
-        const kept = await keepItem(exchange, key, holdMs * 1_000);
+        const kept = await keepItem(exchange, key, holdMs * 1_000)
+          .catch(explainOutage(exchange, key.slice(0, key.lastIndexOf("/") + 1)));
         if (kept === undefined) {
           const message = "Cannot extend the lease: the item was acknowledged or redelivered";
           throw new RequestError("not_found", message);

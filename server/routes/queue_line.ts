@@ -191,8 +191,7 @@ export class QueueLine {
       const { deadlineMs, startedAtMs } = taker.exchange;
       const reservedMs = (deadlineMs - startedAtMs) * reservedShare;
       if (taker.isPatient || nowMs < deadlineMs - reservedMs) return true;
-      const message = "Cannot take an item in time: the queue is overloaded; nothing was taken";
-      taker.reject(new RequestError("overloaded", message));
+      taker.reject(lateError(taker.exchange, this.#prefix));
       return false;
     });
   }
@@ -369,8 +368,20 @@ export class QueueLine {
 }
 
 /** Returns the range of the items of a queue. Only its shards are asked. */
-function itemsOf(prefix: string): KeyRange {
+export function itemsOf(prefix: string): KeyRange {
   return { start: `${prefix}0`, end: `${prefix}1` };
+}
+
+/** Returns the error for a worker whose deadline passed in line. */
+function lateError({ context: { cluster } }: Exchange, prefix: string): RequestError {
+  const leaders = cluster.shardLeaders();
+  const only = cluster.shardMap.onlyShardOf(itemsOf(prefix));
+  const isLeaderless = (only === undefined ? leaders : [leaders[only]]).includes(undefined);
+  const cause = isLeaderless ? "a shard has no leader" : "the queue is overloaded";
+  return new RequestError(
+    isLeaderless ? "no_leader" : "overloaded",
+    `Cannot take an item in time: ${cause}; nothing was taken`,
+  );
 }
 
 /** Has reads follow the leader's time again, if they stand still at a version. */
