@@ -7,6 +7,7 @@ import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import { type LinksConfig, type MemberRole, Node } from "../../../server/node/mod.ts";
+import type { NodeOptions } from "../../../server/node/options.ts";
 import type { Logger, Random } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
 import { crashed, type Damage, processKill } from "../disk_damage.ts";
@@ -29,6 +30,8 @@ export interface MemberWorld {
   readonly random: Random;
   readonly network: SimNetwork;
   readonly common: CommonOptions;
+  /** Replaces the randomly drawn options. */
+  readonly options?: Partial<NodeOptions>;
   /** Latency of a sound disk. */
   readonly latencyMs: number;
   readonly shardCount: number;
@@ -287,7 +290,7 @@ export class SimMember {
       dataDirectory,
       nodeName: name,
       executor: new InlineCompactionExecutor({ disk, clock }),
-      options: drawOptions(this.#random, this.world.common),
+      options: this.world.options ?? drawOptions(this.#random, this.world.common),
       layout: { shardCount: this.world.shardCount },
       replicaCount: this.world.replicaCount,
       archives: this.world.archive === undefined ? [] : [this.world.archive.target()],
