@@ -3,8 +3,9 @@
  *
  * 1. One timer ticks the groups that are awake; messages of a turn to one node share a frame.
  * 2. A message goes to the group that it names; if that is not here, it is dropped.
- * 3. A quiet group does nothing. To notice when its leader is gone, the host pings the leader's node
- *    (`liveness.ts`) and wakes the group when that is lost, or has come anew.
+ * 3. A quiet group has no timer. To notice when its leader is gone, the host pings the leader's node
+ *    (`liveness.ts`) and wakes the group when that is lost, or has come anew. Quiet groups share their heartbeats
+ *    (`quiet_heartbeats.ts`).
  * 4. Raft snapshots are served to other nodes, and fetched for the groups here (`snapshot_server.ts`,
  *    `snapshot_fetcher.ts`).
  *
@@ -17,6 +18,7 @@ import type { NodeId } from "../raft/types.ts";
 import { DeadlineTimer } from "./deadline_timer.ts";
 import { NodeLiveness } from "./liveness.ts";
 import type { GroupConfig } from "./opening.ts";
+import { QuietHeartbeats } from "./quiet_heartbeats.ts";
 import { type GroupPeers, RaftGroup } from "./raft_group.ts";
 import { WriteScheduler } from "./scheduler.ts";
 import { SnapshotFetcher } from "./snapshot_fetcher.ts";
@@ -70,6 +72,7 @@ export class GroupHost {
       channel,
       fetcher: new SnapshotFetcher(config, channel),
       liveness: new NodeLiveness(config, watched),
+      heartbeats: new QuietHeartbeats(this.#config, watched),
     };
     channel.onRaft((_source, groupId, message) => this.#route(groupId, message));
   }
@@ -144,6 +147,7 @@ export class GroupHost {
     this.#isClosed = true;
     await Promise.all([...this.#groups.keys()].map((groupId) => this.closeGroup(groupId, options)));
     this.#peers?.liveness.close();
+    this.#peers?.heartbeats.close();
     this.#server?.close();
   }
 

@@ -31,7 +31,7 @@ export interface WatchedGroup {
 
 /** Parts of a host that the watch uses. */
 export interface Watch {
-  readonly channel: Pick<PeerChannel, "onPeer" | "ping" | "heardAtMs">;
+  readonly channel: Pick<PeerChannel, "onPeer" | "ping" | "heardAtMs" | "isConnected">;
   readonly ticker: GroupTicker;
   readonly groups: ReadonlyMap<number, WatchedGroup>;
 }
@@ -42,6 +42,9 @@ export class NodeLiveness implements Ticked {
   readonly #timeoutMs: number;
   /** Begin of the watch over each node. */
   readonly #watchedSinceMs = new Map<NodeId, number>();
+  #nodes = new Set<NodeId>();
+  /** The number of awake groups when `#nodes` was collected; -1 once another group has fallen asleep. */
+  #awakeCount = -1;
   #isClosed = false;
   nextTickMs = Infinity;
 
@@ -57,21 +60,27 @@ export class NodeLiveness implements Ticked {
 
   /** Begins the watch, as a group has fallen asleep. */
   fellAsleep(): void {
+    this.#awakeCount = -1;
     if (this.#isClosed || this.nextTickMs < Infinity) return;
     this.nextTickMs = this.#host.clock.monotonicMs() + this.#timeoutMs / pingCountPerTimeout;
     this.#watch.ticker.changed(this);
   }
 
   tick(nowMs: number): void {
-    const nodes = new Set<NodeId>();
-    for (const group of this.#watch.groups.values()) {
-      if (group.isQuiet) { for (const nodeId of this.#watchedBy(group)) nodes.add(nodeId); }
-    }
+    const nodes = this.#watchedNodes();
     this.nextTickMs = nodes.size === 0 ? Infinity : nowMs + this.#timeoutMs / pingCountPerTimeout;
     for (const nodeId of this.#watchedSinceMs.keys()) {
       if (!nodes.has(nodeId)) this.#watchedSinceMs.delete(nodeId);
     }
     for (const nodeId of nodes) this.#review(nodeId, nowMs);
+  }
+
+  /** Responses may be waiting unread, so a local stall does not count as silence. */
+  stalled(stallMs: number, nowMs: number): void {
+    for (const [nodeId, sinceMs] of this.#watchedSinceMs) {
+      const silentSinceMs = Math.max(this.#watch.channel.heardAtMs(nodeId), sinceMs);
+      this.#watchedSinceMs.set(nodeId, Math.min(nowMs, silentSinceMs + stallMs));
+    }
   }
 
   /** Pings the watched nodes, so that their quiet groups do not suspect this one. */
@@ -85,6 +94,17 @@ export class NodeLiveness implements Ticked {
     this.#watch.ticker.remove(this);
   }
 
+  #watchedNodes(): ReadonlySet<NodeId> {
+    const { groups, ticker } = this.#watch;
+    if (ticker.awakeCount === this.#awakeCount) return this.#nodes;
+    this.#awakeCount = ticker.awakeCount;
+    this.#nodes = new Set();
+    for (const group of groups.values()) {
+      if (group.isQuiet) { for (const nodeId of this.#watchedBy(group)) this.#nodes.add(nodeId); }
+    }
+    return this.#nodes;
+  }
+
   /** Pings a node, and wakes its groups if it was silent for too long. */
   #review(nodeId: NodeId, nowMs: number): void {
     const { channel } = this.#watch;
@@ -93,7 +113,8 @@ export class NodeLiveness implements Ticked {
     channel.ping(nodeId);
     if (nowMs - Math.max(channel.heardAtMs(nodeId), sinceMs) <= this.#timeoutMs) return;
     this.#watchedSinceMs.set(nodeId, nowMs);
-    this.#wakeGroupsOf(nodeId);
+    // Leaders were woken by the loss of the connection, and may sleep without that follower.
+    this.#wakeGroupsOf(nodeId, { isLeaderOnly: !channel.isConnected(nodeId) });
   }
 
   /** Takes note of a connection that was made or lost. */
@@ -108,9 +129,12 @@ export class NodeLiveness implements Ticked {
     }
   }
 
-  #wakeGroupsOf(nodeId: NodeId): void {
+  #wakeGroupsOf(nodeId: NodeId, { isLeaderOnly = false } = {}): void {
     for (const group of this.#watch.groups.values()) {
-      if (group.isQuiet && this.#watchedBy(group).includes(nodeId)) group.wake();
+      if (isLeaderOnly && group.leaderId !== nodeId) continue;
+      if (!group.isQuiet || !this.#watchedBy(group).includes(nodeId)) continue;
+      this.#awakeCount = -1;
+      group.wake();
     }
   }
 

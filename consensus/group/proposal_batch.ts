@@ -25,6 +25,8 @@ import type { StateMachine } from "./state_machine.ts";
 const waiterSizeBytes = 128;
 
 const bufferSizeBytesMin = 65_536;
+/** Among many groups, most write only a few entries before they sleep again. */
+const firstBufferSizeBytes = 2_048;
 
 // A small entry in the core's cache keeps the whole buffer.
 const bufferSizeBytesMax = 1_048_576;
@@ -68,7 +70,7 @@ export class ProposalBatch<Result> {
   /** Readers that wait until it is decided. */
   readers: BatchReader[] = [];
   readonly #headerSizeBytes: number;
-  #buffer = new ByteWriter(bufferSizeBytesMin);
+  #buffer = new ByteWriter(firstBufferSizeBytes);
   #start = 0;
   /** Undefined once answered. */
   #waiters: (Waiter<Result> | undefined)[] = [];

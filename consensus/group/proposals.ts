@@ -171,6 +171,15 @@ export class GroupProposals<Result> {
     return promise;
   }
 
+  /** Frees the buffers that are kept for reuse. */
+  trim(): void {
+    this.#free.length = 0;
+  }
+
+  get isCaughtUp(): boolean {
+    return this.#header === undefined && this.#inFlight.length === 0;
+  }
+
   /** Returns the entry at an index if it is the oldest one in flight: the machine has let it pass. */
   own(index: number): Entry | undefined {
     const entry = this.#inFlight.at(0)?.entry;

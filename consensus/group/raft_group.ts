@@ -41,6 +41,8 @@ import { takeFollowersNotes, takeNote, withNote } from "./notes.ts";
 import { type GroupConfig, openCore, type OpenedCore } from "./opening.ts";
 import { GroupPersistence } from "./persistence.ts";
 import { GroupProposals, type ProposeOptions } from "./proposals.ts";
+import type { QuietHeartbeats } from "./quiet_heartbeats.ts";
+import { QuietMember } from "./quiet_member.ts";
 import { GroupReads } from "./reads.ts";
 import { type GroupObserver, GroupRole } from "./role.ts";
 import type { WriteScheduler } from "./scheduler.ts";
@@ -62,6 +64,7 @@ export interface GroupPeers {
   readonly channel: PeerChannel;
   readonly fetcher: SnapshotFetcher;
   readonly liveness: NodeLiveness;
+  readonly heartbeats: QuietHeartbeats;
 }
 
 /** Parts of a host that all its groups share. */
@@ -104,6 +107,8 @@ export interface RaftGroupStatistics {
 /** One group on this node. */
 export class RaftGroup<Result> implements Ticked {
   readonly groupId: number;
+  /** Undefined if this node stands alone. */
+  readonly quiet: QuietMember | undefined;
   readonly #group: GroupState<Result>;
   readonly #host: GroupHostConfig;
   readonly #shared: SharedParts;
@@ -169,6 +174,12 @@ export class RaftGroup<Result> implements Ticked {
       fetcher: shared.peers?.fetcher,
     });
     this.#truncation = new GroupTruncation(group, this.#snapshots);
+    this.quiet = shared.peers && new QuietMember(group, {
+      host: shared.peers.heartbeats,
+      reads: this.#reads,
+      isRunning: () => !this.#isStopped && !this.#isClosing,
+      wake: () => this.wake(),
+    });
   }
 
   /** Opens a group over what its log holds. It does nothing before `start`. @throws {ConsensusError} */
@@ -215,6 +226,11 @@ export class RaftGroup<Result> implements Ticked {
   /** The group sleeps, as there is nothing to do. */
   get isQuiet(): boolean {
     return this.#group.node.isQuiet;
+  }
+
+  /** True if `whenCaughtUp` would not wait. */
+  get isCaughtUp(): boolean {
+    return this.#proposals.isCaughtUp;
   }
 
   get commitIndex(): number {
@@ -572,6 +588,8 @@ export class RaftGroup<Result> implements Ticked {
     if (node.isQuiet !== this.#wasQuiet) {
       this.#wasQuiet = node.isQuiet;
       if (node.isQuiet) this.#shared.peers?.liveness.fellAsleep();
+      if (node.isQuiet) this.#proposals.trim();
+      if (this.quiet?.isServed) this.#shared.peers?.heartbeats.fellAsleep(this.quiet);
     }
     if (this.#start !== undefined) this.#reviewStart(this.#start);
   }

@@ -13,6 +13,9 @@ import type { GroupState } from "./state.ts";
 
 /** Far less than the time by which the others' patience outlasts a lease. */
 const wallJumpMs = 20;
+/** Reads form a series once they have continued for some time without a long gap. */
+const seriesMsMin = 50;
+const seriesGapMsMax = 200;
 
 interface Waiter {
   readonly deadlineMs: number;
@@ -24,6 +27,14 @@ interface IndexWaiter extends Waiter {
   readonly index: number;
 }
 
+/** Confirms reads without waking a quiet group (`quiet_member.ts`). */
+export interface QuietReads {
+  /** Asks for the lease to be renewed for a while. */
+  leaseUsed(): void;
+  /** Asks for a round at the end of this turn. Returns false if the group needs an ordinary one. */
+  requestRound(): boolean;
+}
+
 export class GroupReads {
   readonly #group: GroupState<unknown>;
   /** Reads for the next round. */
@@ -33,15 +44,22 @@ export class GroupReads {
   #waiting: IndexWaiter[] = [];
   #smallestIndex = Infinity;
   #context = 0;
+  #seriesStartMs = -Infinity;
   /** Distance between wall clock and monotonic clock, as of the last time that it changed much. */
   #wallAheadMs: number;
   #stop: ConsensusError | undefined;
   /** Time of the last check of the lease. */
   checkedAtMs = -Infinity;
+  quiet: QuietReads | undefined;
 
   constructor(group: GroupState<unknown>) {
     this.#group = group;
     this.#wallAheadMs = group.clock.wallMicros() / 1_000 - group.clock.monotonicMs();
+  }
+
+  /** True while reads wait for the responses to a round. */
+  get isConfirming(): boolean {
+    return this.#asked.size > 0;
   }
 
   /** See `RaftGroup.holdsLease`. */
@@ -63,7 +81,9 @@ export class GroupReads {
     if (!this.#group.isLeading) return Promise.reject(notLeader());
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#gathering.push({ deadlineMs, resolve, reject });
-    if (this.#gathering.length === 1) this.#group.clock.defer(() => this.#startRound());
+    if (this.#gathering.length === 1 && this.quiet?.requestRound() !== true) {
+      this.#group.clock.defer(() => this.startRound());
+    }
     this.#group.watchDeadlines();
     return promise;
   }
@@ -146,6 +166,9 @@ export class GroupReads {
   #leaseIndex(): number | undefined {
     const { node, clock } = this.#group;
     const nowMs = clock.monotonicMs();
+    // A lone read gets a single round. Renewals pay off only for a series.
+    if (nowMs - this.checkedAtMs > seriesGapMsMax) this.#seriesStartMs = nowMs;
+    if (node.isQuiet && nowMs - this.#seriesStartMs >= seriesMsMin) this.quiet?.leaseUsed();
     this.checkedAtMs = nowMs;
     const aheadMs = clock.wallMicros() / 1_000 - nowMs;
     if (Math.abs(aheadMs - this.#wallAheadMs) > wallJumpMs) {
@@ -163,12 +186,18 @@ export class GroupReads {
     this.#group.watchDeadlines();
   }
 
-  #startRound(): void {
-    const waiters = this.#gathering.splice(0);
-    if (waiters.length === 0) return;
+  /** Returns the context of the reads for a round that starts now; undefined if there are none. */
+  takeGathered(): number | undefined {
+    if (this.#gathering.length === 0) return undefined;
+    this.#asked.set(++this.#context, this.#gathering.splice(0));
+    return this.#context;
+  }
+
+  /** Starts an ordinary round for the reads that have gathered. */
+  startRound(): void {
+    const context = this.takeGathered();
+    if (context === undefined) return;
     const { node, clock } = this.#group;
-    const context = ++this.#context;
-    this.#asked.set(context, waiters);
     if (!node.readIndex(context, clock.monotonicMs())) {
       this.confirmed({ context, index: undefined });
     }

@@ -11,6 +11,9 @@ import type { Clock, Timer } from "../../storage/env/mod.ts";
 
 /** Least time between two ticks: everything that is due in between shares one. */
 const tickMsMin = 5;
+/** Awake groups beyond which heartbeats become expensive. Ticks are then coarser, and groups sleep sooner. */
+const uncrowdedCountMax = 32;
+const crowdedTickMsMin = 15;
 /** Longest timer. A stall that ends before the timer is due goes unnoticed. */
 const tickMsMax = 100;
 /** Delay of the timer that counts as a stall. */
@@ -56,6 +59,10 @@ export class GroupTicker {
     return this.#awake.size;
   }
 
+  get isCrowded(): boolean {
+    return this.#awake.size > uncrowdedCountMax;
+  }
+
   /** Takes a new `nextTickMs` into account. */
   changed(ticked: Ticked): void {
     const { nextTickMs } = ticked;
@@ -88,7 +95,10 @@ export class GroupTicker {
     this.#disarm();
     const nowMs = this.#clock.monotonicMs();
     this.#timerAtMs = Math.min(atMs, nowMs + tickMsMax);
-    const delayMs = Math.max(tickMsMin, this.#timerAtMs - nowMs);
+    const delayMs = Math.max(
+      this.isCrowded ? crowdedTickMsMin : tickMsMin,
+      this.#timerAtMs - nowMs,
+    );
     this.#dueAtMs = nowMs + delayMs;
     this.#keepAliveAtMs = this.#dueAtMs + stallMsMin;
     this.#timer = this.#clock.setTimer(delayMs, () => this.#fire());

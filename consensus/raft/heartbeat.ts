@@ -7,7 +7,8 @@
  * A group without work falls asleep in two steps. The leader's heartbeats tell that it is quiet, and
  * followers that have everything stop their election timers. Once all have answered such a round, the
  * leader stops its heartbeats. From then on only the nodes watch each other (`group/liveness.ts`). Any
- * other input wakes the group.
+ * other input wakes the group, except for the rounds of `quiet_round.ts`. A follower whose node is down does not
+ * keep it awake: the new connection wakes it.
  *
  * @module
  */
@@ -21,6 +22,7 @@ import type { LeaderState, RaftState } from "./raft_state.ts";
 import { confirmReads } from "./read_index.ts";
 import { advanceCommit, startRound } from "./replication.ts";
 import { openTerm, stepDown } from "./roles.ts";
+import type { NodeId } from "./types.ts";
 
 /** Election timeouts that a witness leads at most. Another member may find a leader with data. */
 const witnessElectionTimeouts = 5;
@@ -111,6 +113,8 @@ export function wakeLeader(core: RaftState, leader: LeaderState): void {
   core.isQuiet = false;
   leader.tickedAtMs = core.nowMs;
   for (const progress of leader.followers) {
+    // Its silence must keep counting, or it would hold back VACUUM and truncation forever.
+    if (progress.wasDownAtSleep) continue;
     progress.sinceMs = core.nowMs;
     // It told nothing in the sleep.
     progress.note = undefined;
@@ -132,8 +136,10 @@ function resume(core: RaftState, progress: Progress): void {
 
 /** Returns whether the group has had no work for a while, and all members have everything. */
 function mayBeQuiet(core: RaftState, leader: LeaderState): boolean {
-  const { quietAfterMs, electionTimeoutMs } = core.options;
-  const isDue = core.nowMs - core.lastInputMs >= quietAfterMs || buggify("sleep_early");
+  const { quietAfterMs, heartbeatMs, electionTimeoutMs } = core.options;
+  const idleMs = core.nowMs - core.lastInputMs;
+  const isHurried = idleMs >= heartbeatMs && quietAfterMs < Infinity && core.sleepPolicy?.isCrowded;
+  const isDue = idleMs >= quietAfterMs || isHurried || buggify("sleep_early");
   if (!isDue || leader.followers.length === 0) return false;
   const { lastIndex, storedIndex, isShort } = core.log;
   if (Math.min(core.commitIndex, storedIndex, core.appliedIndex) < lastIndex) return false;
@@ -141,14 +147,24 @@ function mayBeQuiet(core: RaftState, leader: LeaderState): boolean {
   if (isChanging(core) || isShort || leader.transfer !== undefined) return false;
   const { waitingReads, freshReads, roundReads } = leader;
   if (waitingReads.length + freshReads.length + roundReads.length > 0) return false;
+  const upOf = (nodeId: NodeId): number => isDown(core, leader.byId.get(nodeId)) ? 0 : 1;
+  if (quorumValue(core.membership, upOf) === 0) return false;
   return leader.followers.every((progress) =>
+    isDown(core, progress) ||
     progress.matchIndex === lastIndex && !progress.isShort &&
-    progress.heardAtMs >= core.nowMs - electionTimeoutMs
+      progress.heardAtMs >= core.nowMs - electionTimeoutMs
   );
 }
 
 function fallAsleep(core: RaftState, leader: LeaderState): void {
   const { quietRound } = leader;
   if (quietRound === 0 || core.isQuiet || !mayBeQuiet(core, leader)) return;
-  if (leader.followers.every(({ round }) => round >= quietRound)) core.isQuiet = true;
+  if (leader.followers.some((one) => one.round < quietRound && !isDown(core, one))) return;
+  for (const progress of leader.followers) progress.wasDownAtSleep = isDown(core, progress);
+  core.isQuiet = true;
+}
+
+/** A removed member does not count as down: only ticks dismiss it. */
+function isDown(core: RaftState, progress: Progress | undefined): boolean {
+  return progress?.leaveByMs === Infinity && core.sleepPolicy?.isDown(progress.nodeId) === true;
 }

@@ -38,6 +38,8 @@ export class Progress {
   heardAtMs = -Infinity;
   /** Time since which an answer is awaited. */
   sinceMs: number;
+  /** Its node was down when the group last fell asleep. */
+  wasDownAtSleep = false;
   /** A removed member is forgotten then; `Infinity` for a member. */
   leaveByMs = Infinity;
   /** Its disk had no room for entries. */

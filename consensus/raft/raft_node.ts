@@ -57,7 +57,13 @@ import { isVoter } from "./membership.ts";
 import { changeMembership, isChanging } from "./membership_change.ts";
 import type { Message } from "./message.ts";
 import { takeOutput } from "./output.ts";
-import { check, type RaftConfig, RaftState } from "./raft_state.ts";
+import {
+  acknowledgeQuietRound,
+  hearQuietRound,
+  type QuietRound,
+  startQuietRound,
+} from "./quiet_round.ts";
+import { check, type RaftConfig, RaftState, type SleepPolicy } from "./raft_state.ts";
 import { askRead, leaseIndex, soleAtMs } from "./read_index.ts";
 import type { EntryLoad, FollowerStatus, Ready } from "./ready.ts";
 import {
@@ -327,6 +333,39 @@ export class RaftNode {
       core.resetElectionTimer();
     }
     check(core);
+  }
+
+  useSleepPolicy(policy: SleepPolicy): void {
+    this.#core.sleepPolicy = policy;
+  }
+
+  /** The members that get this leader's heartbeats. Cheaper than `followers`. */
+  get recipients(): readonly { readonly nodeId: NodeId }[] {
+    return this.#core.leader?.followers ?? [];
+  }
+
+  /** See `quiet_round.ts`. Its three steps count as inputs only if they confirm reads. */
+  startQuietRound(context: number | undefined, nowMs: number): QuietRound | undefined {
+    this.#core.at(nowMs);
+    const round = startQuietRound(this.#core, context);
+    this.#hasInput ||= this.#core.reads.length > 0;
+    return round;
+  }
+
+  hearQuietRound(from: NodeId, term: number, nowMs: number): boolean {
+    this.#core.at(nowMs);
+    return hearQuietRound(this.#core, from, term);
+  }
+
+  acknowledgeQuietRound(
+    round: QuietRound,
+    response: { readonly from: NodeId; readonly note: number },
+    nowMs: number,
+  ): boolean {
+    this.#core.at(nowMs);
+    const isNoteNew = acknowledgeQuietRound(this.#core, round, response);
+    this.#hasInput ||= this.#core.reads.length > 0;
+    return isNoteNew;
   }
 
   /** Gives up the leadership, or the campaign for it. */

@@ -89,6 +89,14 @@ export interface RaftConfig {
   readonly options: RaftOptions;
 }
 
+/** The host's reasons for a leader to fall asleep sooner. */
+export interface SleepPolicy {
+  /** So many groups are awake that an idle one should sleep at its next heartbeat. */
+  readonly isCrowded: boolean;
+  /** Returns whether the group may sleep without a follower. The host wakes it when that node returns. */
+  isDown(nodeId: NodeId): boolean;
+}
+
 export class RaftState {
   readonly id: NodeId;
   readonly isWitness: boolean;
@@ -146,6 +154,7 @@ export class RaftState {
   /** The round that put this follower to sleep. */
   quietRound = 0;
   lastInputMs: number;
+  sleepPolicy: SleepPolicy | undefined;
 
   /** The member's own machine is durable up to here. */
   durableIndex = 0;

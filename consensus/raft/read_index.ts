@@ -76,7 +76,7 @@ export function confirmReads(core: RaftState): void {
 /** Returns the index to read at now; undefined without a lease. */
 export function leaseIndex(core: RaftState): number | undefined {
   const { leader, options, nowMs, commitIndex } = core;
-  if (leader === undefined || !options.isLeaseOn || core.isWitness || core.isQuiet) {
+  if (leader === undefined || !options.isLeaseOn || core.isWitness) {
     return undefined;
   }
   if (leader.transfer !== undefined || leader.hasSentTimeoutNow) return undefined;

@@ -41,11 +41,12 @@ Deno.test("a group without work falls asleep, and only the nodes watch each othe
     equal(leader.group.term, term);
   }));
 
-Deno.test("a quiet leader answers a read by waking, and has no lease before", () =>
+Deno.test("a quiet leader answers a read by waking, once its last lease has ended", () =>
   TestCluster.run(quiet, async (cluster) => {
     await cluster.propose("a");
     await fallAsleep(cluster);
     const leader = await cluster.led();
+    await cluster.pass(100);
     equal(leader.group.holdsLease(), false);
     await leader.group.confirmRead(cluster.deadline(leader));
     equal(leader.group.isQuiet, false);

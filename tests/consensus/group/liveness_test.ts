@@ -26,6 +26,7 @@ function open(leaderId: number) {
   const liveness = new NodeLiveness(host, {
     channel: {
       onPeer: (handler: typeof peers) => void (peers = handler),
+      isConnected: () => true,
       ping: (nodeId: number) => void pings.push(nodeId),
       heardAtMs: (nodeId: number) => heard.get(nodeId) ?? -Infinity,
     },
