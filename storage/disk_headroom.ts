@@ -84,8 +84,12 @@ export class DiskHeadroom {
     this.#freeBytes = freeBytes ?? Infinity;
     if (freeBytes === undefined) return undefined;
     const unflushedBytes = threadCount * memory.usedBytes;
+    const workingBytes = reservedMemtableCount * memtableSizeBytesMax +
+      threadCount * segmentSizeBytes;
+    // The size of the tables is a sum over all trees.
+    if (freeBytes >= unflushedBytes + workingBytes) return undefined;
     const keptBytes = unflushedBytes + Math.min(
-      reservedMemtableCount * memtableSizeBytesMax + threadCount * segmentSizeBytes,
+      workingBytes,
       unflushedBytes + threadCount * this.#config.tableSizeBytes(),
     );
     if (freeBytes >= keptBytes) return undefined;

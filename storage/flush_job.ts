@@ -28,9 +28,14 @@ const bytesPerLook = 65_536;
  * @throws {StorageError} `disk_full`, `io`: the memtable stays; `sync_failed`, `closed`.
  */
 export async function flushOnce(tree: Tree): Promise<boolean> {
-  const { files, counters, memtables } = tree;
+  if (tree.memtables.frozen.length === 0) return false;
+  return await tree.memory.flushes.run(() => flushOldest(tree));
+}
+
+async function flushOldest(tree: Tree): Promise<boolean> {
+  const { files, counters, memtables, lifecycle } = tree;
   const frozen = memtables.frozen.at(-1);
-  if (frozen === undefined) return false;
+  if (frozen === undefined || lifecycle.refusal !== undefined) return false;
   const { applied } = frozen;
   if (frozen.memtable.entryCount === 0) {
     await files.install({ applied });
@@ -94,9 +99,9 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
  * Lets others have the thread. While writes come in, there is time until the next memtable is half full: from
  * then on writers would be slowed down. So the pauses are long at first, and shrink while it fills.
  */
-function giveWay({ clock, memtables }: Tree): Promise<void> {
+function giveWay({ clock, memtables, memory }: Tree): Promise<void> {
   const { active, fillFraction, frozen } = memtables;
-  const isUrgent = active.entryCount === 0 || frozen.length > 1;
+  const isUrgent = active.entryCount === 0 || frozen.length > 1 || memory.flushes.hasWaiting;
   const pauseMs = isUrgent ? 0 : Math.round(pauseMsMax * (1 - 2 * fillFraction));
   return pauseMs > 0 ? clock.sleep(pauseMs) : clock.yield();
 }

@@ -7,7 +7,11 @@
  *
  * @module
  */
-import { invariant } from "./env/mod.ts";
+import { invariant, Semaphore } from "./env/mod.ts";
+import { DeadRangeBudget } from "./mvcc/dead_ranges.ts";
+
+/** A backup or a full log flushes every tree, and each flush takes buffers and file descriptors. */
+const flushCountMax = 16;
 
 /** One tree's share of a {@linkcode MemoryBudget}. */
 export interface MemoryShare {
@@ -25,6 +29,8 @@ interface Member {
 /** A budget of bytes. Shared by all trees of a node. */
 export class MemoryBudget {
   readonly capacityBytes: number;
+  readonly flushes: Semaphore = new Semaphore(flushCountMax);
+  readonly deadRanges: DeadRangeBudget = new DeadRangeBudget();
   readonly #members = new Set<Member>();
   #activeBytes = 0;
   #frozenBytes = 0;
@@ -38,6 +44,10 @@ export class MemoryBudget {
 
   get usedBytes(): number {
     return this.#activeBytes + this.#frozenBytes;
+  }
+
+  get treeCount(): number {
+    return this.#members.size;
   }
 
   get frozenBytes(): number {

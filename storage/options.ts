@@ -102,3 +102,20 @@ export function treeOptions(given: Partial<TreeOptions> = {}): TreeOptions {
   within("vacuumIoBytesPerSecond", options.vacuumIoBytesPerSecond, [0, 2 ** 50]);
   return options;
 }
+
+/** Up to this many trees, the default budget lets memtables reach about their full size. */
+const unsharedTreeCountMax = 8;
+
+/**
+ * Scales level 1 to the flushes of a tree that shares its memory with many others. Every merge of level 0 rewrites
+ * level 1, so small flushes into a large level would multiply the bytes written.
+ */
+export function optionsForShare(
+  options: TreeOptions,
+  { capacityBytes, treeCount }: { readonly capacityBytes: number; readonly treeCount: number },
+): TreeOptions {
+  // The largest memtable is flushed first, at about twice the mean size.
+  const fraction = 2 * capacityBytes / treeCount / options.memtableSizeBytesMax;
+  if (treeCount <= unsharedTreeCountMax || fraction >= 1) return options;
+  return { ...options, level1SizeBytesMax: Math.ceil(fraction * options.level1SizeBytesMax) };
+}

@@ -444,8 +444,13 @@ function openShards(
     replicas: () => allShards().map(({ replica }) => replica),
   });
   opened.defer(() => writes.stop());
-  const groupsIn = (some: readonly ShardParts[]) =>
-    identity.role === "router" ? [] : some.map(({ group }) => group);
+  const groupLists = new WeakMap<readonly ShardParts[], readonly ShardParts["group"][]>();
+  const groupsIn = (some: readonly ShardParts[]): readonly ShardParts["group"][] => {
+    if (identity.role === "router") return [];
+    const list = groupLists.get(some) ?? some.map(({ group }) => group);
+    groupLists.set(some, list);
+    return list;
+  };
   const shardOf = (groupId: number) => shards.get(groupId);
   const control = new ClusterControl({
     ...given,

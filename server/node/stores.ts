@@ -15,7 +15,13 @@ import {
   type RaftGroup,
   WitnessMachine,
 } from "../../consensus/mod.ts";
-import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  type Logger,
+  type Random,
+  Semaphore,
+} from "../../storage/env/mod.ts";
 import {
   BlockCache,
   type CompactionExecutor,
@@ -101,6 +107,8 @@ export interface Setting {
 
 /** Finding the settled version visits every shard. Entries need only a lower bound, so they share one for this long. */
 const settledAgeMsMax = 50;
+/** Trees that open at once. Each takes file descriptors meanwhile. */
+const openingCountMax = 32;
 
 /** Opens log and trees. @throws {ConsensusError} `corruption`. @throws {StorageError} */
 export async function openStores(
@@ -235,7 +243,11 @@ export async function openStores(
   for (const groupId of identity.shards === undefined ? [] : groupIdsIn(disk, dataDirectory)) {
     if (!idsOf(records).includes(groupId)) await remove(groupId);
   }
-  const trees = await openAll(records, (record) => openTree(record, !coming.includes(record)));
+  const slots = new Semaphore(openingCountMax);
+  const trees = await openAll(
+    records,
+    (record) => slots.run(() => openTree(record, !coming.includes(record))),
+  );
   return {
     log,
     memory,

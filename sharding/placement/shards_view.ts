@@ -38,7 +38,8 @@ export interface CopyReport {
 /** A node with data, and its copies; none if it has not told. */
 interface DataNode extends Pick<Member, "nodeId" | "name" | "role" | "zone" | "machine"> {
   readonly isAlive: boolean;
-  readonly copies: readonly CopyReport[];
+  /** By group. */
+  readonly copies: ReadonlyMap<number, CopyReport>;
 }
 
 const copiesKind = jsonKind<null, readonly CopyReport[]>("copies", { isForMembers: true });
@@ -86,7 +87,9 @@ export async function shardsView(
     role,
     zone,
     isAlive: nodeId === identity.nodeId || channel.isConnected(nodeId),
-    copies: await copiesAt(nodeId),
+    copies: new Map(
+      (await copiesAt(nodeId)).map((copy, place) => [copy.groupId ?? dataGroupId + place, copy]),
+    ),
   })));
   const { current, job, replicaCount = 0 } = shardsOf(parts);
   const nameOf = (nodeId: NodeId) => memberOfId(state, nodeId)?.name;
@@ -102,7 +105,7 @@ export async function shardsView(
 }
 
 function copyOf({ copies }: DataNode, wanted: number): CopyReport | undefined {
-  return copies.find(({ groupId }, place) => (groupId ?? dataGroupId + place) === wanted);
+  return copies.get(wanted);
 }
 
 function shardView(

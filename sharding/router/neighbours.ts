@@ -18,7 +18,12 @@ import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
-import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
+import {
+  encodeQuestion,
+  type GroupCalls,
+  type GroupView,
+  jsonKind,
+} from "../shard/rpc/group_calls.ts";
 
 /** A shard, as its leader tells of it. */
 export interface ShardReport {
@@ -98,6 +103,7 @@ export class Neighbours {
   #ownVersion = 0;
   #newestVersion = 0;
   #toldVersion = 0;
+  #isTellDue = false;
   readonly #task: PeriodicTask;
   #newsTimer: Timer | undefined;
 
@@ -172,6 +178,16 @@ export class Neighbours {
     this.#send(this.#config.dataNodes(), this.#config.report());
   }
 
+  /** Does so at the end of this turn, in which many shards may change their leaders. */
+  tellSoon(): void {
+    if (this.#isTellDue) return;
+    this.#isTellDue = true;
+    this.#config.clock.defer(() => {
+      this.#isTellDue = false;
+      this.tell();
+    });
+  }
+
   /** Takes note of a version that was applied here. @param isLeader Set if the others hear it from this node. */
   applied(version: number, isLeader: boolean): void {
     this.#ownVersion = Math.max(this.#ownVersion, version);
@@ -196,10 +212,13 @@ export class Neighbours {
     const { nodeId, calls, channel, metaGroup: group, clock } = this.#config;
     const question = { nodeId, newestVersion: this.#ownVersion, report };
     const options = { deadlineMs: clock.monotonicMs() + silentMs };
+    const { body } = encodeQuestion(group.groupId, {
+      encode: (out) => out.bytes(tellKind.question.encode(question)),
+    });
     for (const other of nodeIds) {
       if (other === nodeId || !channel.isConnected(other)) continue;
       // The next one tells it again.
-      calls.atNode(other, { kind: tellKind, group, question }, options).catch(() => {});
+      calls.atNode(other, { kind: tellKind, group, question, body }, options).catch(() => {});
     }
   }
 

@@ -217,7 +217,7 @@ export class PlacedShards {
 
   #use(shard: PlacedShard, record: ShardRecord): void {
     const local = this.#localsById.get(record.groupId);
-    shard.use(record, local, () => this.neighbours.tell());
+    shard.use(record, local, () => this.neighbours.tellSoon());
   }
 
   /** True if a placed shard is known to have the settings of links. */

@@ -10,6 +10,7 @@
 import { invariant } from "../env/mod.ts";
 import { isUnreadable, withWanted } from "../errors.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
+import { optionsForShare } from "../options.ts";
 import type { Tree } from "../tree.ts";
 import type { CompactionJob, CompactionOutcome } from "./compaction.ts";
 import { isWhollyDead, ReclaimMemory } from "./dead_estimate.ts";
@@ -52,7 +53,8 @@ export class Merger {
   }
 
   get state(): CompactionState {
-    const { files, options, disk, directory } = this.#tree;
+    const { files, disk, directory, memory } = this.#tree;
+    const options = optionsForShare(this.#tree.options, memory);
     const freeSpaceBytes = disk.freeSpaceBytes(directory);
     return { levels: files.metas, options, pointers: files.pointers, freeSpaceBytes };
   }

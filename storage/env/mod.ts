@@ -57,6 +57,7 @@ export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logg
 export { PeriodicTask, type RunResult } from "./periodic_task.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom } from "./random_system.ts";
+export { Semaphore } from "./semaphore.ts";
 export {
   finishSteps,
   isSteps,

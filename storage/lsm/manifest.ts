@@ -13,6 +13,8 @@
  * An edit counts once its frame is synced. The empty frame after it is not synced. It tells a
  * later reader that a damaged last edit was durable, and not cut off by a crash.
  *
+ * The file is open only during an edit, because a node may have more trees than file descriptors.
+ *
  * Only the process that created a manifest appends to it. A new one is created
  *
  *  1. at every open: the old one may be in the page cache only, after a failed sync;
@@ -176,8 +178,9 @@ function checksumOf(text: string): string {
 
 /** The manifest that this process appends to. */
 interface OpenManifest {
-  readonly file: DiskFile;
-  readonly writer: FrameWriter;
+  readonly path: string;
+  readonly cipher: FileCipher | undefined;
+  sizeBytes: number;
   readonly fullSizeBytes: number;
   /** The end of the last synced edit: the empty frame after it is not durable. */
   syncedEnd: number;
@@ -206,7 +209,7 @@ export class Manifest {
 
   /** The size of the manifest that this process appends to; 0 if there is none. */
   get sizeBytes(): number {
-    return this.#open?.writer.position ?? 0;
+    return this.#open?.sizeBytes ?? 0;
   }
 
   /**
@@ -218,20 +221,27 @@ export class Manifest {
   async append(edit: VersionEdit, full: () => VersionEdit): Promise<void> {
     const open = this.#open;
     const isFull = open === undefined ||
-      open.writer.position >= Math.max(sizeBytesMax, 4 * open.fullSizeBytes);
+      open.sizeBytes >= Math.max(sizeBytesMax, 4 * open.fullSizeBytes);
     if (isFull) return await this.rewrite(full());
     invariant(!edit.isFull, "A change follows a full edit");
-    const { file, writer } = open;
+    const mark = { fileNumber: this.#number, position: open.syncedEnd };
+    let file: DiskFile | undefined;
     try {
-      writer.append(encodeEdit(edit), { fileNumber: this.#number, position: open.syncedEnd });
+      file = this.#disk.open(open.path, "modify");
+      const writer = new FrameWriter(file, { ...mark, cipher: open.cipher });
+      // The same empty frame again: if its writeback failed while the file was closed, no sync would report that.
+      writer.append(noBytes, mark);
+      writer.append(encodeEdit(edit), mark);
       await syncFile(file);
       open.syncedEnd = writer.position;
+      this.#appendMark(open, writer);
     } catch (error) {
       this.#isUncertain = true;
       this.close();
       throw asStorageError(error);
+    } finally {
+      file?.close();
     }
-    this.#appendMark(open);
   }
 
   /** Creates a new manifest from one full edit and puts it in force. @throws As `append`. */
@@ -262,25 +272,26 @@ export class Manifest {
       await syncNames(this.#disk, this.#directory);
       this.#isUncertain = false;
       const end = writer.position;
-      this.#open = { file, writer, fullSizeBytes: end, syncedEnd: end };
+      this.#open = { path, cipher, sizeBytes: end, fullSizeBytes: end, syncedEnd: end };
+      this.#appendMark(this.#open, writer);
     } catch (error) {
       file?.close();
       if (!isOffered) this.#removeQuietly(path);
       throw asStorageError(error);
     }
-    this.#appendMark(this.#open);
+    file.close();
     this.#removeOthers();
   }
 
   close(): void {
-    this.#open?.file.close();
     this.#open = undefined;
   }
 
   /** Marks the last edit as durable. It is in force already, so a failure is harmless. */
-  #appendMark({ writer, syncedEnd }: OpenManifest): void {
+  #appendMark(open: OpenManifest, writer: FrameWriter): void {
     try {
-      writer.append(noBytes, { fileNumber: this.#number, position: syncedEnd });
+      writer.append(noBytes, { fileNumber: this.#number, position: open.syncedEnd });
+      open.sizeBytes = writer.position;
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       this.close();

@@ -36,15 +36,50 @@ interface CachedRange extends DeadRange {
 const tierSizesBytes: readonly number[] = [524_288, 65_536, 65_536, 65_536];
 const rangeOverheadBytes = 128;
 
+/** The memory that the caches of all trees on a thread share. */
+export class DeadRangeBudget {
+  readonly #capacityBytes: number;
+  readonly #sizesBytes = new Map<DeadRangeSet, number>();
+  #usedBytes = 0;
+
+  constructor(capacityBytes: number = 8 * 1_048_576) {
+    this.#capacityBytes = capacityBytes;
+  }
+
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  report(set: DeadRangeSet, sizeBytes: number): void {
+    this.#usedBytes += sizeBytes - (this.#sizesBytes.get(set) ?? 0);
+    if (sizeBytes === 0) this.#sizesBytes.delete(set);
+    else this.#sizesBytes.set(set, sizeBytes);
+  }
+
+  /** Shrinks the sets that exceed an equal share. That visits all of them, so it frees more than is necessary. */
+  enforce(): void {
+    if (this.#usedBytes <= this.#capacityBytes) return;
+    const keptBytes = this.#capacityBytes * 7 / 8;
+    while (this.#usedBytes > keptBytes) {
+      const shareBytes = keptBytes / this.#sizesBytes.size;
+      for (const [set, sizeBytes] of this.#sizesBytes) if (sizeBytes > shareBytes) set.evict();
+    }
+  }
+}
+
 /** The dead ranges of one tree. */
 export class DeadRanges {
   /**
    * Scans of a queue keep extending its dead range and raising the range's version. A scan that is too
    * old for the range in one tier uses the next tier, so snapshot reads and current reads both skip.
    */
-  readonly tiers: readonly DeadRangeSet[] = tierSizesBytes.map((size) => new DeadRangeSet(size));
+  readonly tiers: readonly DeadRangeSet[];
   /** Incremented by `clear`. Cursors from an earlier epoch must neither use nor add ranges. */
   epoch = 0;
+
+  constructor(budget?: DeadRangeBudget) {
+    this.tiers = tierSizesBytes.map((size) => new DeadRangeSet(size, budget));
+  }
 
   /** Removes a key that has received a value. */
   exclude(key: string): void {
@@ -60,12 +95,14 @@ export class DeadRanges {
 /** Disjoint dead ranges in key order. */
 export class DeadRangeSet {
   readonly #sizeBytesMax: number;
+  readonly #budget: DeadRangeBudget | undefined;
   #ranges: CachedRange[] = [];
   #sizeBytes = 0;
   /** The highest priority evicted so far. It rises, so unused ranges age out (GreedyDual). */
   #threshold = 0;
 
-  constructor(sizeBytesMax: number) {
+  constructor(sizeBytesMax: number, budget?: DeadRangeBudget) {
+    this.#budget = budget;
     this.#sizeBytesMax = sizeBytesMax;
   }
 
@@ -117,6 +154,7 @@ export class DeadRangeSet {
   clear(): void {
     this.#ranges = [];
     this.#sizeBytes = 0;
+    this.#budget?.report(this, 0);
   }
 
   /** Returns the slot of the range that contains a key, or -1. */
@@ -140,11 +178,13 @@ export class DeadRangeSet {
 
   #splice(slot: number, count: number, added: readonly CachedRange[]): void {
     this.#sizeBytes += sizeOf(added) - sizeOf(this.#ranges.splice(slot, count, ...added));
-    while (this.#sizeBytes > this.#sizeBytesMax) this.#evict();
+    while (this.#sizeBytes > this.#sizeBytesMax) this.evict();
+    this.#budget?.report(this, this.#sizeBytes);
+    this.#budget?.enforce();
   }
 
   /** Evicts the quarter of the ranges that saves the least work. */
-  #evict(): void {
+  evict(): void {
     const priorities = new Float64Array(this.#ranges.map(priorityOf)).sort();
     const last = priorities.length >> 2;
     const limit = priorities[last];
@@ -153,6 +193,7 @@ export class DeadRangeSet {
       priorityOf(range) === limit ? tieCount-- <= 0 : priorityOf(range) > limit
     );
     this.#sizeBytes = sizeOf(this.#ranges);
+    this.#budget?.report(this, this.#sizeBytes);
     this.#threshold = Math.max(this.#threshold, limit);
   }
 }

@@ -141,8 +141,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a manifest edit is lost",
     file: "storage/lsm/manifest.ts",
-    find:
-      "writer.append(encodeEdit(edit), { fileNumber: this.#number, position: open.syncedEnd });",
+    find: "writer.append(encodeEdit(edit), mark);",
     replace: "encodeEdit(edit);",
     tests: crashPoints,
   },

@@ -48,6 +48,8 @@ export interface Analysis {
 
 /** The changed share from which a sample is drawn again. */
 const changedMax = 0.1;
+/** Shards up to which each gets a sample of the full size. */
+const fullySampledCountMax = 32;
 const analyzedCountMax = 16;
 /** Draws that may wait, for each shard: one request for statistics asks for a draw in all. */
 const waitingCountMax = 16;
@@ -76,6 +78,8 @@ export class Sampler {
   #running: Promise<void> | undefined;
   #isWritten = false;
   #drawCount = 0;
+  /** A lower bound of the memory that kept samples leave. */
+  #spareBytes = 0;
   #rest = { fromMs: 0, workedMs: 0 };
 
   constructor(config: SamplerConfig) {
@@ -127,7 +131,8 @@ export class Sampler {
   /** Returns a sample that tells enough of a prefix. If there is none, draws one that is not kept. */
   async sampleOf(shard: SampledShard, prefix: string, deadlineMs: number): Promise<Sample> {
     const { samples } = shard.replica;
-    const { clock, entryCount } = this.#config;
+    const { clock } = this.#config;
+    const entryCount = this.#entryCount;
     const kept = samples.within(prefixRange(prefix));
     const isOwn = samples.has(prefix) || kept?.weight === 1;
     if (kept !== undefined && kept.entries.length >= (isOwn ? 1 : enoughPart * entryCount)) {
@@ -147,6 +152,12 @@ export class Sampler {
     this.#stop.abort();
     await Promise.all([...this.#shards.keys()].map((shard) => this.remove(shard)));
     await this.#running;
+  }
+
+  /** Entries of one sample. Many shards divide a fixed number, since each holds a random part of the keys. */
+  get #entryCount(): number {
+    const share = Math.min(1, fullySampledCountMax / this.#shards.size);
+    return Math.ceil(share * this.#config.entryCount);
   }
 
   #wake(): void {
@@ -219,13 +230,15 @@ export class Sampler {
       keptOf(shard).get(prefix)?.tally.end();
       shard.replica.samples.set(prefix, sample);
       this.#forgetUnwanted(shard);
-      this.#fit();
+      this.#fit(sample.reservoir.memoryBytes);
       return sample;
     });
   }
 
   /** Cuts the largest samples until all fit. */
-  #fit(): void {
+  #fit(addedBytes: number): void {
+    this.#spareBytes -= addedBytes;
+    if (this.#spareBytes >= 0) return;
     const all = [...this.#shards.keys()].flatMap((shard) => [...keptOf(shard).values()])
       .map(({ reservoir }) => reservoir)
       .sort((left, right) => left.memoryBytes - right.memoryBytes);
@@ -235,6 +248,7 @@ export class Sampler {
       if (reservoir.memoryBytes > shareBytes) reservoir.cut(shareBytes);
       leftBytes -= reservoir.memoryBytes;
     }
+    this.#spareBytes = leftBytes;
   }
 
   #checkRoom(): void {
@@ -250,7 +264,8 @@ export class Sampler {
   }
 
   async #draw(shard: SampledShard, prefix: string, share: number): Promise<DrawnSample> {
-    const { clock, logger, entryCount, memoryBytes } = this.#config;
+    const { clock, logger, memoryBytes } = this.#config;
+    const entryCount = this.#entryCount;
     const { engine, replica } = shard;
     const signal = this.#shards.get(shard)?.signal;
     if (signal === undefined) throw resharding();

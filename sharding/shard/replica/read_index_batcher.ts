@@ -42,7 +42,7 @@ interface OpenBatch extends ReadBatch {
 
 /** A shard for which this node answers while it leads. */
 export interface BatchedShard {
-  readonly group: Pick<DataGroup, "groupId" | "isLeader" | "holdsLease">;
+  readonly group: Pick<DataGroup, "groupId" | "isLeader" | "holdsLease" | "expedite">;
   readonly leader: Pick<Leader, "readIndex" | "readIndexNow">;
 }
 
@@ -124,6 +124,7 @@ export class ReadIndexBatcher {
     for (const reader = new ByteReader(body); reader.remaining > 0;) {
       const shard = this.#shards.get(reader.varint());
       const target = reader.u8() === 0 ? reader.latin1Prefixed() : reader.u64();
+      shard?.group.expedite?.();
       const mark = shard?.leader.readIndexNow(target);
       const place = marks.push(mark) - 1;
       if (mark !== undefined || shard?.group.isLeader !== true) continue;
