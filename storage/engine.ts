@@ -364,7 +364,12 @@ export class Engine {
     const { inner, release } = openCursor(this.#tree, range, { drops });
     try {
       return new VisibleCursor(inner, {
-        ...range,
+        // A list opens a cursor in every shard, and spreading `range` would cost more than the seek.
+        start: range.start,
+        end: range.end,
+        reverse: range.reverse,
+        pauseAfterCount: range.pauseAfterCount,
+        reads: range.reads,
         // Later writes must not show.
         version: Math.min(range.version, this.#memtables.newestVersion),
         expiryFlag: this.#tree.options.table.expiryFlag,

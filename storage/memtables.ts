@@ -56,7 +56,7 @@ export class Memtables {
   /** The drops of the entry that is being applied; between two entries, those of the last one. */
   drops: readonly Drop[];
   /** Covers the whole tree. It is kept here because every write must update it. */
-  readonly deadRanges: DeadRanges = new DeadRanges();
+  readonly deadRanges: DeadRanges;
   readonly #sizeBytesMax: number;
   readonly #share: MemoryShare;
   readonly #late = new LateWrites();
@@ -85,6 +85,7 @@ export class Memtables {
     this.#largestHorizon = largestHorizon(options.applied.horizons);
     this.#newestVersion = options.applied.lastVersion;
     this.#sizeBytesMax = options.sizeBytesMax;
+    this.deadRanges = new DeadRanges(options.budget.deadRanges);
     this.#share = options.budget.join(() => this.freeze());
   }
 
@@ -328,6 +329,7 @@ export class Memtables {
 
   close(): void {
     this.#deferredFreeze?.resolve();
+    this.deadRanges.clear();
     this.#share.leave();
   }
 
