@@ -13,13 +13,10 @@
  */
 import type { Hono } from "npm:hono@4.13.19";
 import type { Handler } from "./middleware/page_access.ts";
+import type { Route } from "./middleware/route.ts";
 import type { RequestServer } from "./middleware/serve.ts";
 import { keyPathPrefix, keyRoutes } from "./routes/key.ts";
 import { splitUrl } from "./wire/url.ts";
-
-const routes = new Map<string, typeof keyRoutes[number]>(
-  keyRoutes.map((route) => [route.method, route]),
-);
 
 /** Returns the function that answers all requests of an application. */
 export function shortWay(
@@ -28,10 +25,15 @@ export function shortWay(
 ): Handler {
   return (request, connection) => {
     const route = splitUrl(request.url).path.startsWith(keyPathPrefix)
-      ? routes.get(request.method)
+      ? keyRouteOf(request.method)
       : undefined;
     return route === undefined
       ? app.fetch(request, connection)
       : server.serve(route, request, connection);
   };
+}
+
+/** A `Map` would be slower: the method is a new string each time, which it would have to hash. */
+function keyRouteOf(method: string): Route | undefined {
+  return keyRoutes.find((route) => route.method === method);
 }

@@ -11,8 +11,12 @@
 import { type Clock, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { RequestError } from "../wire/errors.ts";
+import { takeBufferedBody } from "../wire/fast_request.ts";
 import type { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
+
+/** A body, or a promise if it has not arrived yet or waits for admission. */
+export type BodyResult = Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
 
 /** Limit of one body. */
 export interface BodyLimits {
@@ -37,7 +41,7 @@ export interface BodyOwner {
   /** May delay the result of `read`. A callback, because a further promise is measurable on a put. */
   bodyReceived?(
     bytes: Uint8Array<ArrayBuffer>,
-  ): Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
+  ): BodyResult;
 }
 
 // As many small bodies as there may be requests fit into the memory of the largest bodies.
@@ -80,20 +84,19 @@ export class BodyReader {
     owner: BodyOwner,
     limits: BodyLimits,
     length: string | null = owner.header("content-length"),
-  ): Promise<Uint8Array<ArrayBuffer>> {
+  ): BodyResult {
     const coding = owner.header("content-encoding");
     if (coding !== null) refuseCoding(coding);
     const declared = declaredLength(length, limits);
     if (declared === undefined || declared > smallSizeBytes || limits.isCrowded === true) {
       return this.#readChunks(owner, limits);
     }
+    const buffered = owner.caller.isEnded === true ? undefined : takeBufferedBody(owner.request);
+    if (buffered !== undefined) return receivedWithin(owner, buffered, limits);
     return this.#inTime(
       owner,
       owner.request.bytes(),
-      (bytes) =>
-        bytes.length > limits.sizeBytesMax
-          ? Promise.reject(tooLarge(limits, `${bytes.length} bytes`))
-          : received(owner, bytes),
+      (bytes) => receivedWithin(owner, bytes, limits),
     );
   }
 
@@ -182,10 +185,20 @@ export class BodyReader {
   }
 }
 
+function receivedWithin(
+  owner: BodyOwner,
+  bytes: Uint8Array<ArrayBuffer>,
+  limits: BodyLimits,
+): BodyResult {
+  return bytes.length > limits.sizeBytesMax
+    ? Promise.reject(tooLarge(limits, `${bytes.length} bytes`))
+    : received(owner, bytes);
+}
+
 function received(
   owner: BodyOwner,
   bytes: Uint8Array<ArrayBuffer>,
-): Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>> {
+): BodyResult {
   return owner.bodyReceived?.(bytes) ?? bytes;
 }
 

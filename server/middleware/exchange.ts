@@ -1,9 +1,6 @@
 /**
  * One request and its answer.
  *
- * An answer gets its content type with the `Response` and the other headers after it: to give it all
- * headers as a record takes five times as long.
- *
  * @module
  */
 import { parseUserJson } from "../../storage/env/mod.ts";
@@ -52,12 +49,19 @@ import {
 } from "../wire/limits.ts";
 import { packMessage, unpackMessage } from "../wire/message_pack.ts";
 import type { freshnessQuery } from "../wire/parameters.ts";
-import { appendGenerated, RequestHeaders, textResponse } from "../wire/fast_headers.ts";
+import { RequestHeaders } from "../wire/fast_request.ts";
+import { appendGenerated, okResponse } from "../wire/fast_response.ts";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
-import { type BodyLimits, type BodyReader, discardBody, parseLength } from "./body.ts";
+import {
+  type BodyLimits,
+  type BodyReader,
+  type BodyResult,
+  discardBody,
+  parseLength,
+} from "./body.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
 import type { ReadTurns } from "./read_turns.ts";
 import type { SharedBody } from "./shared_body.ts";
@@ -124,6 +128,8 @@ export class Exchange {
   readonly context: AppContext;
   readonly request: Request;
   readonly headers: RequestHeaders;
+  /** Scheme, host and port of the URL. */
+  readonly origin: string;
   /** Path as the client sent it. */
   readonly path: string;
   /** Query without the question mark, normalized so that `+` is a plus. */
@@ -192,10 +198,11 @@ export class Exchange {
   #takenCount = 0;
 
   constructor(host: ExchangeHost, request: Request, connection?: Connection) {
-    const { path, query } = splitUrl(request.url);
+    const { origin, path, query } = splitUrl(request.url);
     this.context = host.context;
     this.request = request;
     this.connection = connection;
+    this.origin = origin;
     this.path = path;
     this.query = query;
     const { method } = request;
@@ -204,7 +211,7 @@ export class Exchange {
     this.startedAtMs = host.context.clock.monotonicMs();
     this.deadlineMs = this.startedAtMs + timeoutMsDefault;
     this.#host = host;
-    this.headers = new RequestHeaders(request.headers);
+    this.headers = new RequestHeaders(request);
     const explain = this.header("ankylo-explain");
     this.#isExplained = (explain !== null && parseBoolean(explain)) ||
       host.context.config.hasDiagnosticHeaders;
@@ -317,7 +324,7 @@ export class Exchange {
   }
 
   /** Reads the body, and waits for admission. @throws {RequestError} as {@linkcode BodyReader.read} does. */
-  readBody(limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
+  readBody(limits: BodyLimits): BodyResult {
     const { workload } = this;
     const { bodies } = this.#host;
     if (workload === undefined) return bodies.read(this, limits);
@@ -330,18 +337,12 @@ export class Exchange {
   }
 
   /** Waits for admission, now that the cost is known. */
-  bodyReceived(
-    bytes: Uint8Array<ArrayBuffer>,
-  ): Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>> {
+  bodyReceived(bytes: Uint8Array<ArrayBuffer>): BodyResult {
     return this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes;
   }
 
   /** Receives a large body once there is memory for it. */
-  #upload(
-    workload: Workload,
-    sizeBytes: number,
-    limits: BodyLimits,
-  ): Promise<Uint8Array<ArrayBuffer>> {
+  #upload(workload: Workload, sizeBytes: number, limits: BodyLimits): BodyResult {
     const { admission, bodies } = this.#host;
     // HTTP/2 has no `Host`, and a request from another node has no connection.
     if (this.connection !== undefined && this.header("host") === null) {
@@ -350,7 +351,7 @@ export class Exchange {
       return shedding.finally(discardBody(this.request));
     }
     // Not only after a wait: the queue is empty whenever its requests have been shed together.
-    const read = (): Promise<Uint8Array<ArrayBuffer>> =>
+    const read = (): BodyResult =>
       bodies.read(this, { ...limits, isCrowded: this.#host.inWorkCount > crowdedCount });
     return admission.admitUpload(this, workload, sizeBytes)?.then(read) ?? read();
   }
@@ -549,14 +550,12 @@ export class Exchange {
     if (isWhole && body.length > answerSizeBytesSmall) {
       return this.#answerLarge(init, typeof body === "string" ? encoder.encode(body) : body);
     }
-    const isCommon = contentType === "application/json" || contentType === "text/plain";
-    if (status === 200 && isCommon && typeof body === "string") {
-      return this.#completed(textResponse(body, contentType), status);
+    if (status !== 200) return this.#completed(new Response(body, init));
+    if (isWhole) {
+      // A program that embeds the node passes no connection.
+      const isForSocket = this.connection !== undefined && this.headers.isServed;
+      return this.#completed(okResponse(body, contentType, isForSocket), status);
     }
-    if (status !== 200 || typeof body === "string") {
-      return this.#completed(new Response(body, init));
-    }
-    // The runtime makes a plain answer to bytes at once, but takes its time over an unusual type.
     const response = new Response(body);
     response.headers.append("content-type", contentType);
     return this.#completed(response);
@@ -646,18 +645,18 @@ export class Exchange {
 
   /** Appends the session and the optional headers. Each takes as long as a look into the memtable. */
   #completed(response: Response, status: number = response.status): Response {
-    const { headers } = response;
     // Without it, caches derive a lifetime from Last-Modified or Expires, and keep 404s too.
-    if (!this.#isPut) appendGenerated(headers, "cache-control", "no-cache");
-    if (this.isNegotiated) appendGenerated(headers, "vary", "accept");
+    if (!this.#isPut) appendGenerated(response, "cache-control", "no-cache");
+    if (this.isNegotiated) appendGenerated(response, "vary", "accept");
     if (this.#hasSession) {
-      appendGenerated(headers, "ankylo-session", versionstampText(this.#sessionVersion));
+      appendGenerated(response, "ankylo-session", versionstampText(this.#sessionVersion));
     }
     if (status >= 400 || this.sendsRequestId) {
-      headers.append("x-request-id", this.requestId);
+      response.headers.append("x-request-id", this.requestId);
     }
-    if (this.isCut) headers.append("ankylo-cut", "true");
+    if (this.isCut) response.headers.append("ankylo-cut", "true");
     if (this.#isExplained) {
+      const { headers } = response;
       headers.append("ankylo-node", this.context.config.nodeName);
       if (this.#shards !== undefined) headers.append("ankylo-shard", shardNames(this.#shards));
       headers.append("ankylo-consistency", this.#consistency);

@@ -15,7 +15,6 @@
  */
 import { isLoopback } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
-import { splitUrl } from "../wire/url.ts";
 
 /** Refuses the requests of web pages. */
 export class PageGuard {
@@ -36,11 +35,10 @@ export class PageGuard {
   /**
    * Checks a request from outside.
    *
+   * @param origin That of its URL: the host of an absolute target overrides `Host`, and HTTP/2 has no `Host`.
    * @throws {RequestError} `forbidden` for another host, or a page of another site.
    */
-  check(request: Request, headers: Pick<Headers, "get"> = request.headers): void {
-    // The host of an absolute target counts more than `Host`, and HTTP/2 has no `Host`.
-    const { origin } = splitUrl(request.url);
+  check(origin: string, headers: Pick<Headers, "get">): void {
     if (origin !== this.#knownOrigin) {
       this.#checkHost(hostOf(origin));
       this.#knownOrigin = origin;

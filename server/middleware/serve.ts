@@ -338,7 +338,7 @@ export class RequestServer implements ExchangeHost {
    */
   #admit(route: Route, exchange: Exchange): boolean {
     const { access, isAboutNode } = route;
-    if (hasPathInHost(exchange.request.url, exchange.header("host"))) {
+    if (hasPathInHost(exchange.origin, exchange.header("host"))) {
       throw new RequestError("invalid_request", "Cannot use a host that has / ? or # in it");
     }
     if (access === "open") return false;
@@ -351,7 +351,7 @@ export class RequestServer implements ExchangeHost {
     }
     if (authenticator.isOpen) {
       if (!(exchange.request instanceof PassedRequest)) {
-        this.#guard.check(exchange.request, exchange.headers);
+        this.#guard.check(exchange.origin, exchange.headers);
       }
     } else if (!isFree) {
       checkReach(exchange.caller.id, exchange.path);

@@ -43,11 +43,21 @@ export function runCommand(
   options: { readonly request?: RequestIdentity; readonly key?: string; readonly label?: string } =
     {},
 ): Promise<Committed> {
-  return submit(exchange, command, options).then((result) => {
-    if (result.outcome !== "committed") throw refusalOf(result, { key: options.key, command });
-    exchange.sawVersion(result.version, command);
-    return result;
-  });
+  return submit(exchange, command, options).then((result) =>
+    committedOf(exchange, command, result, options.key)
+  );
+}
+
+/** Records the result of a command in the session. @throws {RequestError} if it was not applied. */
+export function committedOf(
+  exchange: Exchange,
+  command: Command,
+  result: CommandResult,
+  key?: string,
+): Committed {
+  if (result.outcome !== "committed") throw refusalOf(result, { key, command });
+  exchange.sawVersion(result.version, command);
+  return result;
 }
 
 /** Changes the catalog for a request. @throws {RequestError} if that was refused. */

@@ -3,8 +3,6 @@
  *
  * @module
  */
-import { isAscii } from "node:buffer";
-import { latin1Decode } from "../../storage/env/mod.ts";
 import {
   type Condition,
   type GetResult,
@@ -14,6 +12,7 @@ import {
   type StoredValue,
   utf8Text,
 } from "../node/mod.ts";
+import { submit } from "../access/gate.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
@@ -25,17 +24,17 @@ import {
 } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
 import { modificationLimit } from "../middleware/write_headers.ts";
-import { servedType, storedTypeHeader } from "../wire/charset.ts";
+import { isDefaultType, servedType, storedTypeHeader } from "../wire/charset.ts";
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
-import { appendGenerated } from "../wire/fast_headers.ts";
+import { appendGenerated } from "../wire/fast_response.ts";
 import { moment, ruleBroken, ttl, unreadable } from "../wire/fields.ts";
 import { checkKey, keyDetails } from "../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../wire/parameters.ts";
 import { deleted, written } from "../wire/schemas.ts";
 import { httpDate, timeText, versionNever, versionstampText } from "../wire/times.ts";
 import { percentDecode } from "../wire/url.ts";
-import { identityOf, runCommand } from "./commands.ts";
+import { committedOf, identityOf, runCommand } from "./commands.ts";
 import { whenNewer } from "./key_wait.ts";
 
 /** Beginning of the paths of keys. */
@@ -118,7 +117,12 @@ export const keyRoutes: readonly Route[] = [
     handle(exchange, { ttl: ttlMicros }) {
       const key = keyOfPath(exchange, keyPathPrefix, "write");
       const contentType = typeOfBody(exchange);
-      return write(exchange, { key, contentType, ttlMicros, condition: readCondition(exchange) });
+      const put = { key, contentType, ttlMicros, condition: readCondition(exchange) };
+      const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
+      const body = exchange.readBody({ sizeBytesMax, code: "value_too_large" });
+      return body instanceof Promise
+        ? body.then((bytes) => write(exchange, put, bytes))
+        : write(exchange, put, body);
     },
   }),
   route({
@@ -192,49 +196,37 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
   }
   if (isKnown) return withValidators(exchange.answerEmpty(304), value);
   const bytes = value.bytes as Uint8Array<ArrayBuffer>;
-  const body = cheapestBody(bytes, value.contentType);
-  const type = typeof body === "string" ? value.contentType : servedType(value.contentType, bytes);
-  const response = withValidators(exchange.answer(200, type, body), value);
+  const type = servedType(value.contentType, bytes);
+  const response = withValidators(exchange.answer(200, type, bytes), value);
   if (type !== value.contentType) response.headers.append(storedTypeHeader, value.contentType);
   if (exchange.isHead) response.headers.append("content-length", String(bytes.length));
+  if (isDefaultType(type)) return response;
   if (!plainTypes.test(value.contentType)) confine(response);
   return response;
 }
 
-/** Returns short ASCII as a string. The runtime copies bytes to a new buffer, but has a fast path for these types. */
-function cheapestBody(
-  bytes: Uint8Array<ArrayBuffer>,
-  contentType: string,
-): string | Uint8Array<ArrayBuffer> {
-  const isText = contentType === "text/plain" || contentType === "application/json";
-  return isText && bytes.length <= 1_024 && isAscii(bytes)
-    ? latin1Decode(bytes, 0, bytes.length)
-    : bytes;
+/** What the URL and the headers of a `PUT` request. */
+interface Put {
+  readonly key: string;
+  readonly condition: Condition | undefined;
+  readonly contentType: string;
+  readonly ttlMicros: number | undefined;
 }
 
-/**
- * Reads the value of a `PUT`, and writes it. A function of its own: one that waits keeps the memory of all its
- * variables.
- */
-async function write(
-  exchange: Exchange,
-  { key, condition, contentType, ttlMicros }: {
-    readonly key: string;
-    readonly condition: Condition | undefined;
-    readonly contentType: string;
-    readonly ttlMicros: number | undefined;
-  },
-): Promise<Response> {
-  const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-  const bytes = await exchange.readBody({ sizeBytesMax, code: "value_too_large" });
+/** Writes the value of a `PUT`. It is not `async`, because each further promise is measurable. */
+function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Response> {
+  const { key, contentType, ttlMicros } = put;
   const scope = { pathPrefix: keyPathPrefix, key, contentType, body: bytes };
   const request = identityOfWrite(exchange, scope);
   const value = { bytes, contentType: typeOfValue(contentType, bytes), ttlMicros };
-  const dated = condition === undefined ? dateCondition(exchange, key) : undefined;
-  if (dated !== undefined) condition = await dated;
-  const command = { kind: "put", key, value, condition } as const;
-  const { version } = await runCommand(exchange, command, { key, request });
-  return answerWritten(exchange, version);
+  const run = (condition: Condition | undefined): Promise<Response> => {
+    const command = { kind: "put", key, value, condition } as const;
+    return submit(exchange, command, { request }).then((result) =>
+      answerWritten(exchange, committedOf(exchange, command, result, key).version)
+    );
+  };
+  const dated = put.condition === undefined ? dateCondition(exchange, key) : undefined;
+  return dated?.then(run) ?? run(put.condition);
 }
 
 /** Reads the value that a request brings. @throws {RequestError} as `readBody`; `invalid_request`. */
@@ -335,19 +327,18 @@ export function answerWritten(exchange: Exchange, version: number): Response {
   const response = exchange.form === "json"
     ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}`)
     : exchange.answerObject({ versionstamp });
-  appendGenerated(response.headers, "etag", entityTag(version));
+  appendGenerated(response, "etag", entityTag(version));
   return response;
 }
 
 /** Appends the headers that tell a client which version it has, and until when. */
 function withValidators(response: Response, { version, expiresAt }: StoredValue): Response {
-  const { headers } = response;
-  appendGenerated(headers, "etag", entityTag(version));
-  appendGenerated(headers, "last-modified", httpDate(Math.floor(version / 1_000_000)));
+  appendGenerated(response, "etag", entityTag(version));
+  appendGenerated(response, "last-modified", httpDate(Math.floor(version / 1_000_000)));
   if (expiresAt !== undefined) {
     // Rounded up: the value must not be gone before the client expects it.
-    headers.append("expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
-    headers.append("ankylo-expires-at", timeText(expiresAt));
+    appendGenerated(response, "expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
+    appendGenerated(response, "ankylo-expires-at", timeText(expiresAt));
   }
   return response;
 }

@@ -14,8 +14,14 @@ const textTypes =
   /^(?:text\/|application\/(?:x-|[^;]*\+)?(?:yaml|toml|xml|javascript|sql|sh)\s*(?:;|$))/i;
 const declaredCharset = /;\s*charset\s*=/i;
 
+/** Tells whether a type is the default for bytes or documents. Most values have one, and skip the patterns. */
+export function isDefaultType(type: string): boolean {
+  return type === "application/octet-stream" || type === "application/json";
+}
+
 /** Returns the `Content-Type` with which a value is served. */
 export function servedType(storedType: string, bytes: Uint8Array): string {
+  if (isDefaultType(storedType)) return storedType;
   if (!textTypes.test(storedType) || declaredCharset.test(storedType)) return storedType;
   if (isAscii(bytes) || !isUtf8(bytes)) return storedType;
   const type = `${storedType.replace(/[;\s]+$/, "")}; charset=utf-8`;

@@ -52,8 +52,7 @@ let validOrigin: string = "";
  * Tells whether the host of a request runs on into a path. The runtime joins `Host` and the target without a look at
  * them: with `Host: a/v1/kv/x#`, a proxy lets `/livez` through, and the node reads `/v1/kv/x`.
  */
-export function hasPathInHost(url: string, host: string | null): boolean {
-  const { origin } = splitUrl(url);
+export function hasPathInHost(origin: string, host: string | null): boolean {
   if (origin !== validOrigin && beyondHost.test(origin)) return true;
   validOrigin = origin;
   return host?.includes("/") === true;

@@ -152,7 +152,7 @@ function* sourceEntries(): Generator<string> {
     if (!path.endsWith(".ts")) continue;
     for (
       const [, name] of text.matchAll(
-        /(?:headers\.append\(|appendGenerated\(headers,)\s*"([a-z-]+)"/g,
+        /(?:headers\.append\(|appendGenerated\(response,)\s*"([a-z-]+)"/g,
       )
     ) {
       yield `header ${name}`;

@@ -141,7 +141,7 @@ Deno.test("a small body that arrives after its timeout or revocation takes no ad
     caller.isEnded = outcome === "unauthorized";
     timeouts.endRevoked();
     body.resolve(Uint8Array.of(1));
-    equal(await reading.then(() => "received", ({ code }) => code), outcome);
+    equal(await Promise.resolve(reading).then(() => "received", ({ code }) => code), outcome);
     equal(admittedCount, outcome === "received" ? 1 : 0, outcome);
   }
 });

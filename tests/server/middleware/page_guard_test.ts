@@ -3,6 +3,7 @@
  */
 import { equal, match, throws } from "node:assert/strict";
 import { PageGuard } from "../../../server/middleware/page_guard.ts";
+import { splitUrl } from "../../../server/wire/url.ts";
 import { harness, problem } from "../harness.ts";
 
 /** Returns the reason for which a request is refused; empty if it is let in. */
@@ -10,7 +11,7 @@ function refusal(url: string, headers: Record<string, string> = {}): string {
   const guard = new PageGuard("db.example");
   try {
     // The runtime takes the host of a URL from the request, and does not parse it.
-    guard.check({ url, headers: new Headers(headers) } as Request);
+    guard.check(splitUrl(url).origin, new Headers(headers));
     return "";
   } catch (error) {
     equal((error as { code?: string }).code, "forbidden");
@@ -76,7 +77,7 @@ Deno.test("PageGuard checks a host again after another one", () => {
   const guard = new PageGuard("");
   const check = (host: string) => {
     try {
-      guard.check({ url: `http://${host}/`, headers: new Headers() } as Request);
+      guard.check(`http://${host}`, new Headers());
       return true;
     } catch {
       return false;
@@ -92,7 +93,7 @@ Deno.test("PageGuard lets the pages of the origin in that it was told, and no ot
   const guard = new PageGuard("", "https://app.example");
   const check = (origin: string) => () => {
     const headers = new Headers({ "sec-fetch-site": "cross-site", origin });
-    guard.check({ url: "http://localhost/", headers } as Request);
+    guard.check("http://localhost", headers);
   };
   check("https://app.example")();
   throws(check("https://evil.example"));
@@ -100,7 +101,7 @@ Deno.test("PageGuard lets the pages of the origin in that it was told, and no ot
   // Without an origin of its own a node lets none in.
   throws(() => {
     const headers = new Headers({ "sec-fetch-site": "cross-site", origin: "" });
-    new PageGuard("").check({ url: "http://localhost/", headers } as Request);
+    new PageGuard("").check("http://localhost", headers);
   });
 });
 
