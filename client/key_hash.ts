@@ -16,8 +16,6 @@ export interface PartitionRule {
 
 const encoder = new TextEncoder();
 const stampLength = 22;
-// deno-lint-ignore no-control-regex
-const stampPattern = /^\x02[0-9a-f]{20}\0$/;
 /** Larger than any valid key. */
 const bytes = new Uint8Array(4_096);
 const words = new DataView(bytes.buffer);
@@ -54,7 +52,10 @@ function partitionKeyOf(key: string, { kind, count = 1 }: PartitionRule): string
     if (segments.length > count) return segments.slice(0, count).join("/");
   }
   // Trailing versionstamps are not hashed.
-  while (key.length > stampLength && stampPattern.test(key.slice(-stampLength))) {
+  while (
+    key.length > stampLength && key.endsWith("\0") && key.at(-stampLength) === "\x02" &&
+    /^[0-9a-f]+$/.test(key.slice(1 - stampLength, -1))
+  ) {
     key = key.slice(0, -stampLength);
   }
   return key;
