@@ -4,7 +4,7 @@
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
  * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
- * import and cores, separated by commas.
+ * scale-out, scale-sim, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `.tmp/results/`. Peers that are not installed are left out.
@@ -41,6 +41,8 @@ import { postgresProgram } from "./peers.ts";
 import { runQueriesPart } from "./queries_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
+import { runScaleOutPart } from "./scale_out_part.ts";
+import { runScaleSimPart } from "./scale_sim_part.ts";
 import { runShardsPart } from "./shards_part.ts";
 import { runSplitPart } from "./split_part.ts";
 import { runSpacePart } from "./space_part.ts";
@@ -71,6 +73,8 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     drop: runDropPart,
     cluster: runClusterPart,
     shards: runShardsPart,
+    "scale-out": runScaleOutPart,
+    "scale-sim": runScaleSimPart,
     split: runSplitPart,
     move: runMovePart,
     oracle: runOraclePart,

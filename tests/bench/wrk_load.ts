@@ -9,6 +9,7 @@
 export interface WrkResult {
   /** Successful responses a second. */
   readonly goodput: number;
+  readonly goodCount: number;
   /** Responses with status 429. */
   readonly shedCount: number;
   /** Other error responses, and broken connections. */
@@ -61,5 +62,5 @@ export async function runWrk(load: WrkLoad): Promise<WrkResult> {
   const line = /^result\t(.*)/m.exec(new TextDecoder().decode(stdout));
   if (line === null) throw new Error("Cannot measure: wrk printed no result");
   const [goodCount, shedCount, failedCount, micros] = line[1].split("\t").map(Number);
-  return { goodput: goodCount * 1e6 / micros, shedCount, failedCount };
+  return { goodput: goodCount * 1e6 / micros, goodCount, shedCount, failedCount };
 }

@@ -5,8 +5,11 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Node } from "../../../server/node/mod.ts";
+import { leadersOf } from "../../../sharding/placement/placement.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../scheduler.ts";
+import { SimClock } from "../sim_clock.ts";
+import { placedState, smallLog, writePlacedDisk } from "./placed_disks.ts";
 import { Traffic } from "./dense/traffic.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
@@ -30,13 +33,10 @@ export interface PutLoad {
   readonly isRouted: boolean;
 }
 
-const replicaCount = 3;
-const waitMsMax = 900_000;
+const settleSecondsMax = 120;
 const value = { bytes: new Uint8Array(256), contentType: "text/plain" };
-/** Small files, because all disks are in memory. */
-const log = { segmentSizeBytes: 1_048_576, frameSizeBytesMax: 524_288 };
 
-/** Starts with three nodes and grows as an operator would: by joins and a rebalance. */
+/** Nodes whose shards are placed, with three replicas each. */
 export class LargeCluster {
   readonly scheduler: Scheduler = new Scheduler();
   readonly members: SimMember[] = [];
@@ -53,13 +53,12 @@ export class LargeCluster {
       scheduler: this.scheduler,
       random,
       network: new SimNetwork(this.scheduler, random.fork("network")),
-      founders: ["n1", "n2", "n3"].map((name) => ({ name, address: `${name}:4513` })),
+      founders: [],
       addressOf: (name) => `${name}:4513`,
       common: { retentionMs: 0, isNarrow: false },
-      options: { log },
+      options: { log: smallLog },
       latencyMs: 0.2,
       shardCount,
-      replicaCount,
       isUpgraded: true,
       note: () => {},
       onFatal: (_member, error) => this.#failures.push(error),
@@ -71,23 +70,28 @@ export class LargeCluster {
     return this.members.flatMap(({ node }) => node ?? []);
   }
 
-  /** Adds nodes, and waits until the replicas have moved. */
-  async growTo(nodeCount: number): Promise<void> {
-    for (const count of this.members.length === 0 ? [replicaCount, nodeCount] : [nodeCount]) {
-      while (this.members.length < count) {
-        const { length } = this.members;
-        const join = length < replicaCount ? undefined : () => "n1:4513";
-        const member = new SimMember(this.#world, {
-          name: `n${length + 1}`,
-          role: "data",
-          rate: 1,
-          join,
-        });
-        this.members.push(member);
-        member.start();
-      }
-      await this.#untilNone("nodes are starting", () => count - this.nodes.length);
-      await this.#rebalance();
+  /** Starts the nodes, and waits until each of them sees every leader at its planned node. */
+  async start(nodeCount: number): Promise<void> {
+    const { scheduler, shardCount } = this.#world;
+    const state = placedState(nodeCount, shardCount);
+    const clock = new SimClock(scheduler);
+    for (const member of state.members) {
+      const simulated = new SimMember(this.#world, { name: member.name, role: "data", rate: 1 });
+      await scheduler.until(writePlacedDisk(simulated.image, { state, member, clock }));
+      this.members.push(simulated);
+    }
+    for (const member of this.members) member.start();
+    const leaders = leadersOf(state);
+    const planned = state.shards?.current.map(({ groupId }) => leaders.get(groupId)) ?? [];
+    for (let seconds = 1;; seconds++) {
+      await scheduler.run(1_000);
+      deepEqual(this.#failures, []);
+      const views = this.members.map(({ node }) => node?.cluster.shardLeaders() ?? []);
+      const left = planned.filter((id, shard) => views.some((view) => view[shard] !== id)).length;
+      if (left === 0 && this.nodes.some(({ cluster }) => cluster.isMetaLeader)) return;
+      const progress = `${left} leaders are not in place after ${seconds} simulated s`;
+      ok(seconds < settleSecondsMax, progress);
+      this.#onStep(progress);
     }
   }
 
@@ -148,33 +152,6 @@ export class LargeCluster {
   [Symbol.dispose](): void {
     for (const member of this.members) member.kill();
     this.#over.abort();
-  }
-
-  async #rebalance(): Promise<void> {
-    const { cluster } = this.nodes[0];
-    const deadline = () => this.members[0].deadline(30_000);
-    const leaderless = () => cluster.shardLeaders().filter((id) => id === undefined).length;
-    await this.#untilNone("shards have no leader", leaderless);
-    await this.#untilNone(
-      "rebalance is refused",
-      async () =>
-        (await cluster.run({ kind: "rebalance", replicaCount }, deadline())).isDone ? 0 : 1,
-    );
-    await this.#untilNone("shards are moving", async () =>
-      (await cluster.shards(deadline()))
-        .filter(({ replicas, leader }) => !leader || replicas.some(({ move }) => move)).length);
-  }
-
-  async #untilNone(what: string, count: () => number | Promise<number>): Promise<void> {
-    const { scheduler } = this;
-    for (const endMs = scheduler.nowMs + waitMsMax;;) {
-      await scheduler.run(1_000);
-      deepEqual(this.#failures, []);
-      const left = await scheduler.until(Promise.resolve(count()));
-      if (left === 0) return;
-      ok(scheduler.nowMs < endMs, `${left} ${what}`);
-      this.#onStep(`${Math.round(scheduler.nowMs / 1_000)} simulated s: ${left} ${what}`);
-    }
   }
 }
 
