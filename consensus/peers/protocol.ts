@@ -60,6 +60,8 @@ export const protocolSince = {
   followerLoad: 14,
   /** A cluster may have more than 64 shards. */
   manyShards: 14,
+  /** Leaders are spread exactly evenly. Nodes that disagree on the rule would pass leaderships back and forth. */
+  evenLeaders: 14,
   /** One call carries the heartbeats of many quiet groups, or the read indexes of many shards. */
   batchedReads: 14,
   /** A standby imports the archived configuration and the pending log. */

@@ -7,13 +7,13 @@
  * come or gone, and nothing moves while they still do: the threads of a machine arrive one by one.
  *
  * Each second it gives placed shards the replicas that they lack, and takes them from nodes that are emptied or lost.
- * Each minute it does the first of these that is due, if nothing else is under way:
+ * Each minute it splits the largest shard above `splitSize`, and the next one as soon as that has succeeded. Unless
+ * replicas are moving, it also does the first of these that is due:
  *
  * | when                                                                | what                                  |
  * | ------------------------------------------------------------------- | ------------------------------------- |
- * | a shard is larger than `splitSize`                                  | split it                              |
- * | placed shards are not even over nodes and zones                     | move them                             |
- * | a node leads many writes, and one of its shards fits better nearby  | give that shard's leader a new place  |
+ * | bytes and load are not even over nodes and zones                    | move them                             |
+ * | a node leads many writes, and some of its shards fit better nearby  | transfer their leadership             |
  * | a shard has more than `splitWrites`, and some node has little to do | split it                              |
  *
  * @module
@@ -21,7 +21,7 @@
 import { type NodeId, protocolSince } from "../../consensus/mod.ts";
 import { isThread } from "../cluster/machines.ts";
 import type { AdminOutcome, ShardView } from "../cluster/member.ts";
-import { memberOfName, type MetaState } from "../cluster/meta_state.ts";
+import { memberOfId, memberOfName, type MetaState } from "../cluster/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
 import { beginMoves, planMoves } from "./placement_orders.ts";
 import { dataMembers, firstHolders } from "../cluster/placement_state.ts";
@@ -29,19 +29,16 @@ import { layoutFrom } from "../cluster/shard_layout.ts";
 import { dataGroupId, idsOf, shardCountMax } from "../cluster/shards_state.ts";
 import { isStandby } from "../cluster/standby_state.ts";
 import { reshard } from "./reshard_order.ts";
+import { type LeaderMove, planLeaderMoves, writesByLeader } from "./leader_moves.ts";
+import { leadersOf } from "./placement.ts";
+import { LoadHistory, type ShardLoads } from "./shard_loads.ts";
 
 interface Deadline {
   readonly deadlineMs: number;
 }
 
-/** A shard whose leader is to be on another node. */
-export interface LeaderMove {
-  readonly shard: number;
-  readonly from: string;
-  readonly to: string;
-}
-
 const repairMs = 1_000;
+const sampleMs = 20_000;
 const balanceMs = 60_000;
 /** Time without a change of threads and shards after which they have arrived, and the longest wait for that. */
 const calmMs = 2_000;
@@ -50,11 +47,9 @@ const calmMsMax = 10_000;
 const replicaCountDefault = 3;
 const workMsMax = 10_000;
 /** Splitting gives a cluster more room only if its shards are placed. */
-const placedSizeBytesDefault = 8 * 1_073_741_824;
-/** Writes a second below which no leader is worth a move. */
-const hotWritesMin = 1_000;
-/** A move has to take this part of its writes from the busiest node, and leave the other one as far below. */
-const hotGain = 0.2;
+const placedSizeBytesDefault = 2 * 1_073_741_824;
+/** A split is futile if one half gets this fraction of the bytes, as with one large hash tag. */
+const lopsidedPart = 0.95;
 /** A node has little to do below this part of a shard's load. */
 const idlePart = 0.4;
 /** One hot key would have its shard split again and again. */
@@ -72,6 +67,12 @@ export class Balancer {
   readonly #shards: (options: Deadline) => Promise<readonly ShardView[]>;
   #repairedAtMs = -Infinity;
   #balancedAtMs = Infinity;
+  #sampledAtMs = -Infinity;
+  readonly #history = new LoadHistory();
+  /** The shard that is being split for its size. */
+  #splitting: ShardView | undefined;
+  /** Sizes that the results of futile splits must reach before another attempt, by shard. */
+  readonly #retrySizes = new Map<number, number>();
   #term = 0;
   /** The connected data nodes and the shards, as text. */
   #scene = "";
@@ -86,12 +87,11 @@ export class Balancer {
 
   /** Does what is due. This node leads the meta group. @throws {ConsensusError} */
   async look(lostSinceMs: ReadonlyMap<NodeId, number>): Promise<void> {
-    const { clock, metaGroup, machine, identity } = this.#parts;
+    const { clock, machine, identity } = this.#parts;
     if (machine.state.clusterId !== identity.clusterId) return;
     const nowMs = clock.monotonicMs();
     const options = { deadlineMs: nowMs + workMsMax };
-    if (this.#term !== metaGroup.term) this.#balancedAtMs = nowMs;
-    this.#term = metaGroup.term;
+    this.#noteTerm();
     if (this.#isArriving(nowMs)) return;
     if (nowMs - this.#repairedAtMs >= repairMs) {
       this.#repairedAtMs = nowMs;
@@ -102,9 +102,51 @@ export class Balancer {
       if (await this.#move({ extent: isDue ? "even" : "needed", awayMsOf, why }, options)) return;
       if (isDue) this.#unrest = undefined;
     }
-    if (nowMs - this.#balancedAtMs < balanceMs) return;
-    this.#balancedAtMs = nowMs;
-    await this.#balance(options);
+    if (this.#isIdle()) return;
+    if (shardsOf(this.#parts).job === undefined) await this.#continueSplits(options);
+    if (nowMs - this.#balancedAtMs >= balanceMs) {
+      this.#balancedAtMs = nowMs;
+      await this.#balance(options);
+    } else if (nowMs - this.#sampledAtMs >= sampleMs) await this.#sample(options);
+  }
+
+  /** Returns the loads for an operator's rebalance: current sizes, and sustained write rates. */
+  async loads(options: Deadline): Promise<ShardLoads> {
+    this.#noteTerm();
+    const shards = await this.#sample(options);
+    const loads = new Map(this.#history.medians());
+    for (const { id, sizeBytes } of shards) {
+      const load = loads.get(id);
+      if (load !== undefined && sizeBytes !== undefined) loads.set(id, { ...load, sizeBytes });
+    }
+    // Older samples would have the balancer undo the operator's moves.
+    this.#history.reset(loads);
+    return loads;
+  }
+
+  #noteTerm(): void {
+    const { clock, metaGroup } = this.#parts;
+    if (this.#term === metaGroup.term) return;
+    this.#term = metaGroup.term;
+    this.#balancedAtMs = this.#sampledAtMs = clock.monotonicMs();
+    this.#history.reset(new Map());
+    this.#splitting = undefined;
+  }
+
+  async #sample(options: Deadline): Promise<readonly ShardView[]> {
+    this.#sampledAtMs = this.#parts.clock.monotonicMs();
+    const shards = await this.#shards(options);
+    this.#history.add(shards);
+    return shards;
+  }
+
+  /** Returns whether there is nothing to split or balance, or a member is unreachable or too old for it. */
+  #isIdle(): boolean {
+    const { state } = this.#parts.machine;
+    const splits = splitSizeBytesOf(state) + (state.settings.splitWritesPerSecond ?? 0) > 0;
+    const balances = state.shards?.replicaCount !== undefined ||
+      (dataMembers(state.members).length > 1 && shardsOf(this.#parts).current.length > 1);
+    return !(splits || balances) || whyUnknown(this.#parts, protocolSince.placement) !== undefined;
   }
 
   /** Tells whether threads may still be on their way. */
@@ -137,7 +179,11 @@ export class Balancer {
     const { replicaCount: given, shards: known, members } = this.#parts.machine.state;
     if (known?.replicaCount !== undefined) return;
     const replicaCount = given ?? Math.max(replicaCountDefault, firstHolders(members).length);
-    const shards = planMoves(this.#parts, { replicaCount, extent: "even" });
+    const shards = planMoves(this.#parts, {
+      replicaCount,
+      extent: "even",
+      loads: this.#history.medians(),
+    });
     const why = members.some(isThread)
       ? "the cluster has additional data threads"
       : `the cluster has more data nodes than the ${replicaCount} replicas of a shard`;
@@ -146,30 +192,69 @@ export class Balancer {
 
   async #balance(options: Deadline): Promise<void> {
     const parts = this.#parts;
-    const { state } = parts.machine;
-    const { current, job } = shardsOf(parts);
-    const [sizeBytesMax, writesMax = 0] = [
-      splitSizeBytesOf(state),
-      state.settings.splitWritesPerSecond,
-    ];
-    const names = dataMembers(state.members).filter(({ isDraining }) => !isDraining)
-      .map(({ name }) => name);
-    const isBusy = job !== undefined || current.some(({ placement }) => placement?.before);
-    const isIdle = sizeBytesMax + writesMax === 0 && (current.length === 1 || names.length === 1) &&
-      state.shards?.replicaCount === undefined;
-    if (isBusy || isIdle || whyUnknown(parts, protocolSince.placement) !== undefined) return;
-    const shards = await this.#shards(options);
-    const large = most(shards, ({ sizeBytes }) => sizeBytes, sizeBytesMax);
-    if (large !== undefined && await this.#split(large, "size", options)) return;
+    const sampled = await this.#sample(options);
+    await this.#splitLargest(sampled, options);
+    if (shardsOf(parts).current.some(({ placement }) => placement?.before)) return;
     if (await this.#move({ extent: "even", why: "the nodes were unbalanced" }, options)) return;
-    const move = planLeaderMove(shards, names);
-    if (move !== undefined) return await this.#lead(move, options);
-    const hot = most(shards, ({ writesPerSecond }) => writesPerSecond, writesMax);
+    const { members, settings } = parts.machine.state;
+    const names = dataMembers(members).filter(({ isDraining }) => !isDraining).map(({ name }) =>
+      name
+    );
+    const shards = this.#steady(sampled);
+    const moves = planLeaderMoves(shards, names);
+    for (const move of moves) await this.#lead(move, options);
+    if (moves.length > 0) return;
+    const hot = most(
+      shards,
+      ({ writesPerSecond }) => writesPerSecond,
+      settings.splitWritesPerSecond ?? 0,
+    );
     if (hot === undefined || shards.length >= hotShardsPerNodeMax * names.length) return;
-    const leastWrites = Math.min(...names.map((name) => writesLedBy(shards, name)));
+    const leastWrites = Math.min(...writesByLeader(shards, names).values());
     if (leastWrites < idlePart * (hot.writesPerSecond ?? 0)) {
       await this.#split(hot, "load", options);
     }
+  }
+
+  /** Returns the shards with their sustained load, and the leaders that they have after pending transfers. */
+  #steady(shards: readonly ShardView[]): readonly ShardView[] {
+    const { state } = this.#parts.machine;
+    const [loads, leaders] = [this.#history.medians(), leadersOf(state)];
+    return shards.map((shard) => {
+      const leader = memberOfId(state, leaders.get(dataGroupId + shard.id - 1) ?? 0)?.name;
+      return { ...shard, ...loads.get(shard.id), leader: leader ?? shard.leader };
+    });
+  }
+
+  /** Starts the next split if the previous one has succeeded. No job is running. */
+  async #continueSplits(options: Deadline): Promise<void> {
+    const source = this.#splitting;
+    if (source === undefined) return;
+    this.#splitting = undefined;
+    const shards = await this.#sample(options);
+    if (shards.some(({ id }) => id === source.id)) return;
+    this.#retrySizes.delete(source.id);
+    const halves = shards.filter(({ hashes }) =>
+      source.hashes.start <= hashes.start && hashes.end <= source.hashes.end
+    );
+    const totalBytes = halves.reduce((sum, { sizeBytes = Infinity }) => sum + sizeBytes, 0);
+    for (const { id, sizeBytes = 0 } of halves) {
+      if (sizeBytes > lopsidedPart * totalBytes) this.#retrySizes.set(id, 2 * sizeBytes);
+    }
+    await this.#splitLargest(shards, options);
+  }
+
+  async #splitLargest(shards: readonly ShardView[], options: Deadline): Promise<void> {
+    const candidates = shards.filter(({ id, hashes, sizeBytes = 0, replicas }) =>
+      hashes.end - hashes.start !== 1 && sizeBytes >= (this.#retrySizes.get(id) ?? 0) &&
+      replicas.every(({ move }) => move === undefined)
+    );
+    const large = most(
+      candidates,
+      ({ sizeBytes }) => sizeBytes,
+      splitSizeBytesOf(this.#parts.machine.state),
+    );
+    if (large !== undefined && await this.#split(large, "size", options)) this.#splitting = large;
   }
 
   async #move(
@@ -178,14 +263,19 @@ export class Balancer {
   ): Promise<boolean> {
     const { replicaCount } = shardsOf(this.#parts);
     if (replicaCount === undefined) return false;
-    const shards = planMoves(this.#parts, { replicaCount, ...planning });
+    const shards = planMoves(this.#parts, {
+      replicaCount,
+      loads: this.#history.medians(),
+      ...planning,
+    });
     if (shards.length === 0) return false;
     return this.#isDone(await beginMoves(this.#parts, { shards, replicaCount, why }, options));
   }
 
   async #split({ id: shard }: ShardView, cause: string, options: Deadline): Promise<boolean> {
     const parts = this.#parts;
-    if (shardsOf(parts).current.length >= shardCountMax) return false;
+    const { current, job } = shardsOf(parts);
+    if (job !== undefined || current.length >= shardCountMax) return false;
     if (!this.#isDone(await reshard(parts, { kind: "split", shard }, options))) return false;
     const reason = `shard ${shard} is split because of its ${cause}`;
     const event = { kind: "split", node: "", groupId: 0, term: 0, reason } as const;
@@ -209,34 +299,6 @@ export class Balancer {
     if (!outcome.isDone) this.#parts.logger.log("info", "balance_waits", { ...outcome });
     return outcome.isDone;
   }
-}
-
-/**
- * Returns the move of a leader that takes most from the node that leads most writes; undefined if none is worth it.
- *
- * @param names The nodes that may lead.
- */
-export function planLeaderMove(
-  shards: readonly ShardView[],
-  names: readonly string[],
-): LeaderMove | undefined {
-  const from = most(names, (name) => writesLedBy(shards, name), hotWritesMin);
-  if (from === undefined) return undefined;
-  const busiest = writesLedBy(shards, from);
-  const moves = shards.filter(({ leader }) => leader === from).flatMap((shard) =>
-    shard.replicas.filter(({ node, isAlive }) => isAlive && names.includes(node)).map((copy) => {
-      const { id, writesPerSecond: writes = 0 } = shard;
-      const after = Math.max(busiest - writes, writesLedBy(shards, copy.node) + writes);
-      return { shard: id, to: copy.node, gain: busiest - after };
-    })
-  );
-  const best = most(moves, ({ gain }) => gain, hotGain * busiest);
-  return best && { shard: best.shard, from, to: best.to };
-}
-
-function writesLedBy(shards: readonly ShardView[], name: string): number {
-  return shards.filter(({ leader }) => leader === name)
-    .reduce((sum, { writesPerSecond = 0 }) => sum + writesPerSecond, 0);
 }
 
 /** Returns the item with the largest figure, if that reaches a bound. A bound of 0 is never reached. */

@@ -5,7 +5,7 @@
  *
  *  1. Each shard has its number of replicas, on nodes that stay, and at most one on a machine.
  *  2. The replicas of a shard are in as many zones as there are. A node without a zone is a zone of its own.
- *  3. All nodes have as many shards, as far as machines and zones allow. Each thread is a node.
+ *  3. Nodes have similar bytes and load (`weights.ts`), as far as machines and zones allow. Each thread is a node.
  *  4. Few replicas move.
  *
  * @module
@@ -13,6 +13,9 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import { isThread, machineOf } from "../cluster/machines.ts";
 import { dataMembers, type PlacedState, type ShardNodes } from "../cluster/placement_state.ts";
+import { olderShardCountMax } from "../cluster/shards_state.ts";
+import type { ShardLoad } from "./shard_loads.ts";
+import { addWeight, gainOf, pressureOf, type Weight, weightsOf } from "./weights.ts";
 
 /** A node that may hold shards. */
 export interface PlacementNode {
@@ -33,6 +36,7 @@ export interface PlacementShard extends ShardNodes {
   readonly holders?: readonly NodeId[];
   /** `pinned`: it moves only if it must. `fixed`: not at all. */
   readonly hold?: "pinned" | "fixed";
+  readonly load?: ShardLoad;
 }
 
 /** The facts for a placement. */
@@ -62,8 +66,30 @@ export function place(input: PlacementInput): readonly ShardNodes[] {
 /**
  * Returns the node that is to lead each shard, by its group. All nodes lead as many, as far as their shards allow.
  * Shards that are not placed are left out, unless they were given a leader.
+ *
+ * @param options.isLegacy Gives the result of releases before `protocolSince.evenLeaders`.
  */
-export function leadersOf({ members, shards }: PlacedState): ReadonlyMap<number, NodeId> {
+export function leadersOf(
+  { members, shards }: PlacedState,
+  { isLegacy = false }: { readonly isLegacy?: boolean } = {},
+): ReadonlyMap<number, NodeId> {
+  if (shards === undefined) return new Map();
+  let known = knownLeaders.get(shards);
+  if (known?.members !== members || known.isLegacy !== isLegacy) {
+    known = { members, isLegacy, leaders: assignLeaders({ members, shards }, isLegacy) };
+    knownLeaders.set(shards, known);
+  }
+  return known.leaders;
+}
+
+/** Results by the immutable list of shards. Every leader asks several times a second. */
+const knownLeaders = new WeakMap<object, {
+  readonly members: PlacedState["members"];
+  readonly isLegacy: boolean;
+  readonly leaders: ReadonlyMap<number, NodeId>;
+}>();
+
+function assignLeaders({ members, shards }: PlacedState, isLegacy: boolean): Map<number, NodeId> {
   const able = dataMembers(members).filter(({ isDraining }) => !isDraining)
     .map(({ nodeId }) => nodeId);
   const records = shards?.current ?? [];
@@ -86,6 +112,13 @@ export function leadersOf({ members, shards }: PlacedState): ReadonlyMap<number,
     usual[shard] = to;
     return true;
   };
+  // Starting from a hash keeps most leaders in place when one shard splits or moves.
+  if (records.length > olderShardCountMax) {
+    for (const [shard, nodes] of choices.entries()) {
+      const hash = Math.imul(records[shard].groupId, 0x9e3779b1) >>> 16;
+      if (nodes.length > 0) give(shard, nodes[hash % nodes.length]);
+    }
+  }
   for (let isDone = false; !isDone;) {
     isDone = true;
     for (const [shard, nodes] of choices.entries()) {
@@ -96,18 +129,24 @@ export function leadersOf({ members, shards }: PlacedState): ReadonlyMap<number,
       isDone = false;
     }
   }
-  // A thread has few shards. So it may have to give one to a thread that gives another one on.
+  const heldBy = new Map<NodeId, number[]>(able.map((nodeId) => [nodeId, []]));
+  for (const [shard, nodes] of choices.entries()) {
+    for (const id of nodes) heldBy.get(id)?.push(shard);
+  }
+  // A node with few shards may have to give one to a node that passes another one on.
   const relieve = (from: NodeId, bound: number, seen = new Set([from])): boolean =>
-    usual.some((leader, shard) =>
-      leader === from &&
+    (heldBy.get(from) ?? []).some((shard) =>
+      usual[shard] === from &&
       choices[shard].some((to) =>
         !seen.has(to) && (countOf(to) < bound || relieve(to, bound, seen.add(to))) &&
         give(shard, to)
       )
     );
-  for (let isDone = !members.some(isThread); !isDone;) {
+  for (let isDone = isLegacy && !members.some(isThread); !isDone;) {
     const fewest = Math.min(...able.map(countOf));
-    isDone = !able.some((id) => countOf(id) > fewest + 1 && relieve(id, countOf(id) - 1));
+    // With many leaders on each node, one more is not worth a long chain of transfers.
+    const most = fewest + (records.length > olderShardCountMax && fewest >= 4 ? 2 : 1);
+    isDone = !able.some((id) => countOf(id) > most && relieve(id, countOf(id) - 1));
   }
   // A shard that was given a leader has counted where it would be: so all others keep their places.
   return new Map(records.flatMap(({ groupId, placement, leaderId = 0 }, shard) => {
@@ -117,9 +156,15 @@ export function leadersOf({ members, shards }: PlacedState): ReadonlyMap<number,
   }));
 }
 
+interface BoardNode extends PlacementNode {
+  readonly weight: Weight;
+  readonly rows: Set<Row>;
+}
+
 interface Row {
   readonly shard: PlacementShard;
-  nodes: PlacementNode[];
+  readonly weight: Weight;
+  nodes: BoardNode[];
   /** The number of these nodes in each zone that has a name. */
   readonly zones: Map<string, number>;
 }
@@ -129,24 +174,40 @@ class Board {
   readonly rows: readonly Row[];
   readonly #input: PlacementInput;
   /** Nodes that may get shards. */
-  readonly #takers: readonly PlacementNode[];
-  readonly #counts = new Map<PlacementNode, number>();
+  readonly #takers: readonly BoardNode[];
 
   constructor(input: PlacementInput) {
-    const { nodes, shards } = input;
+    const { shards } = input;
+    const nodes = input.nodes.map(({ nodeId, machine, zone, isAway, isLeaving }): BoardNode => {
+      const weight = { size: 0, load: 0, count: 0 };
+      return { nodeId, machine, zone, isAway, isLeaving, weight, rows: new Set() };
+    });
+    const byId = new Map(nodes.map((node) => [node.nodeId, node]));
+    const weights = weightsOf(shards.map(({ load }) => load), nodes.length);
     this.#input = input;
     this.#takers = nodes.filter(({ isAway, isLeaving }) => !isAway && !isLeaving);
-    this.rows = shards.map((shard) => ({ shard, nodes: [], zones: new Map() }));
+    this.rows = shards.map((shard, at) => ({
+      shard,
+      weight: weights[at],
+      nodes: [],
+      zones: new Map(),
+    }));
     for (const row of this.rows) {
-      for (const node of nodes) if (row.shard.nodes.includes(node.nodeId)) this.#add(row, node);
+      for (const nodeId of row.shard.nodes.toSorted((left, right) => left - right)) {
+        const node = byId.get(nodeId);
+        if (node !== undefined && !node.rows.has(row)) this.#add(row, node);
+      }
     }
   }
 
   /** Takes shards from the nodes that leave, as far as there are others. */
   dropLeaving(): void {
     for (const row of this.#free) {
+      if (!row.nodes.some(({ isLeaving }) => isLeaving)) continue;
       for (const node of row.nodes) {
-        if (node.isLeaving && this.#siblingOf(node) !== undefined) this.#drop(row, node);
+        if (node.isLeaving && this.#takers.some((other) => isSameMachine(node, other))) {
+          this.#drop(row, node);
+        }
       }
       const takerCount = new Set(this.#takersOf(row).map((node) => node.machine ?? node)).size;
       const spareCount = takerCount + row.nodes.length - this.#input.replicaCount;
@@ -160,14 +221,7 @@ class Board {
   trim(): void {
     for (let isDone = false; !isDone;) {
       const large = this.#free.filter(({ nodes }) => nodes.length > this.#input.replicaCount);
-      for (const row of large) {
-        const worst = least(row.nodes, (node) => [
-          node.isAway ? 0 : 1,
-          -sharers(row, node),
-          -this.#countOf(node),
-        ]);
-        if (worst !== undefined) this.#drop(row, worst);
-      }
+      for (const row of large) this.#drop(row, mostExpendable(row));
       isDone = large.length === 0;
     }
   }
@@ -179,7 +233,7 @@ class Board {
         const best = least(this.#takersOf(row), (node) => [
           inZoneOf(row, node),
           row.shard.holders?.includes(node.nodeId) === true ? 0 : 1,
-          this.#countOf(node),
+          pressureOf(row.weight, node.weight),
         ]);
         if (best === undefined) break;
         this.#add(row, best);
@@ -187,78 +241,122 @@ class Board {
     }
   }
 
-  /** Makes the move that helps most, until none does. Each one spreads zones, or evens nodes and keeps the zones. */
+  /** Moves replicas until none helps. Each move spreads zones, or balances nodes and keeps the zones. */
   even(): void {
-    const rows = this.rows.filter(({ shard }) => shard.hold === undefined);
-    for (;;) {
-      const moves = rows.flatMap((row) => {
-        const takers = this.#emptiestTakersOf(row);
-        return row.nodes.filter(({ isAway }) => !isAway).flatMap((from) =>
-          takers.concat(this.#siblingOf(from) ?? []).map((to) => ({
-            row,
-            from,
-            to,
-            zoneGain: isSameZone(from, to) ? 0 : sharers(row, from) - inZoneOf(row, to),
-            countGain: this.#countOf(from) - this.#countOf(to) - 1,
-          }))
-        );
-      }).filter(({ zoneGain, countGain }) => zoneGain > 0 || (zoneGain === 0 && countGain > 0));
-      const best = least(moves, ({ row, from, to, zoneGain, countGain }) => [
-        -zoneGain,
-        // To a node that has the shard, or from one that does not have it yet, nothing more is copied.
-        row.shard.nodes.includes(to.nodeId) || !row.shard.nodes.includes(from.nodeId) ? 0 : 1,
-        -countGain,
-      ]);
-      if (best === undefined) return;
-      this.#drop(best.row, best.from);
-      this.#add(best.row, best.to);
+    for (let hasMoved = true; hasMoved;) {
+      hasMoved = false;
+      for (const row of this.rows) while (isMovable(row) && this.#spreadZones(row)) hasMoved = true;
+      // A node without a move is not tried again until the next pass.
+      const givers = new Set(this.#takers);
+      const nodes = [...this.#takers];
+      for (;;) {
+        nodes.sort((left, right) => totalOf(left) - totalOf(right) || left.nodeId - right.nodeId);
+        const from = nodes.findLast((node) => givers.has(node));
+        if (from === undefined) break;
+        if (nodes.some((to) => this.#moveBest(from, to))) hasMoved = true;
+        else givers.delete(from);
+      }
     }
+  }
+
+  /** Moves a replica out of a zone that has several. Returns false if there is no better zone. */
+  #spreadZones(row: Row): boolean {
+    const crowded = row.nodes.filter((node) => !node.isAway && sharers(row, node) > 0);
+    const from = least(
+      crowded,
+      (node) => [-sharers(row, node), -pressureOf(row.weight, node.weight)],
+    );
+    if (from === undefined) return false;
+    const to = least(
+      this.#takersOf(row).filter((node) => zoneGainOf(row, from, node) > 0),
+      (
+        node,
+      ) => [
+        inZoneOf(row, node),
+        Number(isCopied(row, from, node)),
+        pressureOf(row.weight, node.weight),
+      ],
+    );
+    if (to === undefined) return false;
+    this.#drop(row, from);
+    this.#add(row, to);
+    return true;
+  }
+
+  /** Makes the best move between two nodes, preferring one without a further copy. Returns false if none helps. */
+  #moveBest(from: BoardNode, to: BoardNode): boolean {
+    if (from.weight.size <= to.weight.size && from.weight.load <= to.weight.load) return false;
+    let best: { readonly row: Row; readonly gain: number; readonly isFree: boolean } | undefined;
+    for (const row of from.rows) {
+      const gain = gainOf(row.weight, from.weight, to.weight);
+      if (gain === 0 || !isMovable(row)) continue;
+      const isFree = !isCopied(row, from, to);
+      if (best !== undefined && (isFree === best.isFree ? gain <= best.gain : best.isFree)) {
+        continue;
+      }
+      const isTaken = row.nodes.some((other) => other !== from && isSameMachine(to, other));
+      if (!isTaken && zoneGainOf(row, from, to) >= 0) best = { row, gain, isFree };
+    }
+    if (best === undefined) return false;
+    this.#drop(best.row, from);
+    this.#add(best.row, to);
+    return true;
   }
 
   get #free(): readonly Row[] {
     return this.rows.filter(({ shard }) => shard.hold !== "fixed");
   }
 
-  #takersOf({ nodes }: Row): readonly PlacementNode[] {
+  #takersOf({ nodes }: Row): readonly BoardNode[] {
     return this.#takers.filter((node) => !nodes.some((other) => isSameMachine(node, other)));
   }
 
-  /** Returns the other thread of a node's machine that may get shards, and has the fewest. */
-  #siblingOf(node: PlacementNode): PlacementNode | undefined {
-    if (node.machine === undefined) return undefined;
-    const siblings = this.#takers.filter((other) => other !== node && isSameMachine(node, other));
-    return least(siblings, (other) => [this.#countOf(other)]);
-  }
-
-  /** Of takers that are the same to a shard but for their counts, returns only the first with the fewest. */
-  #emptiestTakersOf(row: Row): readonly PlacementNode[] {
-    const takers = this.#takersOf(row);
-    const [old, fresh] = [new Map<string, PlacementNode>(), new Map<string, PlacementNode>()];
-    for (const node of takers) {
-      const byZone = row.shard.nodes.includes(node.nodeId) ? old : fresh;
-      const zone = inZoneOf(row, node) > 0 ? node.zone : "";
-      const known = byZone.get(zone);
-      if (known === undefined || this.#countOf(node) < this.#countOf(known)) byZone.set(zone, node);
-    }
-    const emptiest = [...old.values(), ...fresh.values()];
-    return takers.filter((node) => emptiest.includes(node));
-  }
-
-  #countOf(node: PlacementNode): number {
-    return this.#counts.get(node) ?? 0;
-  }
-
-  #add(row: Row, node: PlacementNode): void {
+  #add(row: Row, node: BoardNode): void {
     row.nodes.push(node);
     if (node.zone !== "") row.zones.set(node.zone, inZoneOf(row, node) + 1);
-    this.#counts.set(node, this.#countOf(node) + 1);
+    node.rows.add(row);
+    addWeight(node.weight, row.weight, 1);
   }
 
-  #drop(row: Row, node: PlacementNode): void {
-    row.nodes = row.nodes.filter((other) => other !== node);
+  #drop(row: Row, node: BoardNode): void {
+    row.nodes = row.nodes.toSpliced(row.nodes.indexOf(node), 1);
     if (node.zone !== "") row.zones.set(node.zone, inZoneOf(row, node) - 1);
-    this.#counts.set(node, this.#countOf(node) - 1);
+    node.rows.delete(row);
+    addWeight(node.weight, row.weight, -1);
   }
+}
+
+function isMovable({ shard }: Row): boolean {
+  return shard.hold === undefined;
+}
+
+function totalOf({ weight }: BoardNode): number {
+  return weight.size + weight.load;
+}
+
+/** Returns the replica to drop first: an unreachable one, then one in a crowded zone, then one on a heavy node. */
+function mostExpendable(row: Row): BoardNode {
+  let worst = row.nodes[0];
+  let [worstRank, worstPressure] = [-1, 0];
+  for (const node of row.nodes) {
+    const rank = (node.isAway ? row.nodes.length : 0) + sharers(row, node);
+    const pressure = pressureOf(row.weight, node.weight);
+    if (rank < worstRank || (rank === worstRank && pressure <= worstPressure)) continue;
+    worst = node;
+    worstRank = rank;
+    worstPressure = pressure;
+  }
+  return worst;
+}
+
+/** A move to a node that has the shard, or from one that does not have it yet, copies nothing more. */
+function isCopied({ shard }: Row, from: PlacementNode, to: PlacementNode): boolean {
+  return !shard.nodes.includes(to.nodeId) && shard.nodes.includes(from.nodeId);
+}
+
+/** Positive if a move spreads a shard better over zones, negative if worse. */
+function zoneGainOf(row: Row, from: PlacementNode, to: PlacementNode): number {
+  return isSameZone(from, to) ? 0 : sharers(row, from) - inZoneOf(row, to);
 }
 
 function isSameMachine(left: PlacementNode, right: PlacementNode): boolean {

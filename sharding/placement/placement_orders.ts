@@ -12,6 +12,7 @@ import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/member.ts"
 import { applyMeta, memberOfId, memberOfName } from "../cluster/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
 import { place } from "./placement.ts";
+import type { ShardLoads } from "./shard_loads.ts";
 import {
   dataMembers,
   firstHolders,
@@ -39,6 +40,8 @@ export interface PlanOptions {
   readonly replicaCount: number;
   /** `needed` moves only what must. `even` evens the nodes out, and `all` does so with pinned shards too. */
   readonly extent: "needed" | "even" | "all";
+  /** Without them, all shards weigh the same. */
+  readonly loads?: ShardLoads;
   /** Returns the time for which a member has been away. */
   awayMsOf?(nodeId: NodeId): number;
 }
@@ -51,9 +54,11 @@ const namedCountMax = 4;
 export function orderMoves(
   parts: ClusterParts,
   command: Extract<AdminCommand, { kind: "move" | "rebalance" }>,
-  options: { readonly deadlineMs: number },
+  { loads, ...options }: { readonly deadlineMs: number; readonly loads?: ShardLoads },
 ): Promise<AdminOutcome> {
-  const plan = command.kind === "move" ? planMove(parts, command) : planRebalance(parts, command);
+  const plan = command.kind === "move"
+    ? planMove(parts, command)
+    : planRebalance(parts, command, { loads });
   if ("code" in plan) return Promise.resolve({ isDone: false, ...plan });
   return beginMoves(parts, plan, { ...options, isDry: command.isDry });
 }
@@ -83,7 +88,7 @@ export function cancelMoves(
 /** Returns the shards that are to be on other nodes than now. */
 export function planMoves(
   parts: ClusterParts,
-  { replicaCount, extent, awayMsOf = () => 0 }: PlanOptions,
+  { replicaCount, extent, loads, awayMsOf = () => 0 }: PlanOptions,
 ): readonly ShardNodes[] {
   const { machine: { state: { members, settings } }, channel, identity } = parts;
   const { current, job } = shardsOf(parts);
@@ -104,7 +109,8 @@ export function planMoves(
     // The second source of a merge goes where the first one does.
     const isFixed = job?.sources.includes(groupId) === true &&
       (job.targets.length > 0 || job.sources[0] !== groupId);
-    const isPinned = placement?.isPinned === true && extent !== "all";
+    const isPinned = (placement?.isPinned === true && extent !== "all") ||
+      (extent === "even" && job?.sources.includes(groupId) === true);
     const isLate = (nodeId: NodeId) =>
       placement?.before?.includes(nodeId) === false && awayMsOf(nodeId) >= comingMsMax;
     const wanted = nodesOf(parts, record);
@@ -115,14 +121,15 @@ export function planMoves(
       nodes: isGivenUp
         ? oneOnEach(members, [...wanted, ...placement?.before ?? []].filter((id) => !isLate(id)))
         : wanted,
+      load: loads?.get(shardIdOf(groupId)),
       holders: placement?.holders,
       hold: isFixed ? "fixed" as const : isPinned ? "pinned" as const : undefined,
     };
   });
   return place({ nodes, shards, replicaCount, isEvened: extent !== "needed" })
     .filter(({ nodes }, at) =>
-      nodes.length > 0 && nodes.every((id) => memberOfId(parts.machine.state, id)) &&
-      nodes.join() !== nodesOf(parts, current[at]).join()
+      nodes.length > 0 && nodes.join() !== nodesOf(parts, current[at]).join() &&
+      nodes.every((id) => memberOfId(parts.machine.state, id))
     );
 }
 
@@ -189,6 +196,7 @@ function planMove(
 function planRebalance(
   parts: ClusterParts,
   command: Extract<AdminCommand, { kind: "rebalance" }>,
+  { loads }: Pick<PlanOptions, "loads">,
 ): MovePlan | ShardsRefusal {
   const { current, replicaCount: known } = shardsOf(parts);
   const { replicaCount = known } = command;
@@ -207,7 +215,7 @@ function planRebalance(
       reason: `${unknown}, and all members must support shard placement`,
     };
   }
-  const shards = planMoves(parts, { replicaCount, extent: "all" });
+  const shards = planMoves(parts, { replicaCount, extent: "all", loads });
   const why = `an operator requested a rebalance with ${replicaCount} replicas`;
   return { shards, replicaCount, pins: "none", why };
 }

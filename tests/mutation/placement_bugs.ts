@@ -31,7 +31,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...placing,
     name: "leaders are evened out by single changes only",
-    find: "let isDone = !members.some(isThread);",
+    find: "let isDone = isLegacy && !members.some(isThread);",
     replace: "let isDone = true;",
     filter: "a chain of changes",
   },
@@ -274,8 +274,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...placing,
     name: "replicas stay together in a zone",
-    find: "zoneGain > 0 || (zoneGain === 0",
-    replace: "(zoneGain === 0",
+    find: "zoneGainOf(row, from, node) > 0",
+    replace: "false",
   },
   {
     ...placing,
@@ -312,8 +312,8 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...balancer,
     name: "nodes are evened out during a move",
-    find: "if (isBusy || isIdle",
-    replace: "if (isIdle",
+    find: ".some(({ placement }) => placement?.before)",
+    replace: ".some(() => false)",
   },
   {
     ...balancer,

@@ -48,7 +48,7 @@ const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
 /** Dependencies of admin commands. */
 export interface AdminContext {
   readonly parts: ClusterParts;
-  readonly keeper: Pick<ClusterKeeper, "bestVoter">;
+  readonly keeper: Pick<ClusterKeeper, "bestVoter"> & Partial<Pick<ClusterKeeper, "loads">>;
 }
 
 /** Runs a command on the node that leads the meta group. @throws {ConsensusError} @throws {PeerCallError} */
@@ -79,8 +79,12 @@ export async function runAdminCommand(
     case "merge":
       return await reshard(parts, command, options);
     case "move":
-    case "rebalance":
       return await orderMoves(parts, command, options);
+    case "rebalance":
+      return await orderMoves(parts, command, {
+        ...options,
+        loads: await context.keeper.loads?.(options),
+      });
     case "cancel": {
       const only = command.only ?? (state.shards?.job === undefined ? "moves" : "split");
       if (only === "moves") return await cancelMoves(parts, options);

@@ -30,6 +30,7 @@ import {
   type Membership,
   type MembershipTarget,
   type NodeId,
+  protocolSince,
   slowSyncMs,
 } from "../../../consensus/mod.ts";
 import { buggify, PeriodicTask } from "../../../storage/env/mod.ts";
@@ -47,6 +48,7 @@ import {
   shardInNeedOf,
 } from "../../../sharding/cluster/parts.ts";
 import { leadersOf } from "../../../sharding/placement/placement.ts";
+import type { ShardLoads } from "../../../sharding/placement/shard_loads.ts";
 import { keepRecoveries } from "../../../sharding/placement/shard_recovery.ts";
 import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/shards_state.ts";
 
@@ -54,8 +56,9 @@ const lookMs = 200;
 const workMsMax = 10_000;
 /** Time before the meta group follows the leader of the data. */
 const settledMs = 1_000;
-/** Time between two moves of shards to their places. */
+/** In each such period, a node transfers the leadership of at most this fraction of its shards. */
 const spreadMs = 2_000;
+const spreadPart = 1 / 8;
 /** Time for which the leaders stay where an operator has put them. */
 const orderedMicros = 60_000_000;
 
@@ -63,6 +66,7 @@ const orderedMicros = 60_000_000;
 export interface Balancing {
   /** @param lostSinceMs The time of the last connection to each lost member. */
   look(lostSinceMs: ReadonlyMap<NodeId, number>): Promise<void>;
+  loads?(options: { readonly deadlineMs: number }): Promise<ShardLoads>;
 }
 
 /** Looks after the groups that a node leads. */
@@ -74,6 +78,8 @@ export class ClusterKeeper {
   readonly #lostSinceMs = new Map<NodeId, number>();
   #apartSinceMs = Infinity;
   #spreadAtMs = -Infinity;
+  /** Transfers since `#spreadAtMs`. */
+  #spreadCount = 0;
 
   constructor(parts: ClusterParts, balancer?: Balancing) {
     this.#parts = parts;
@@ -94,6 +100,11 @@ export class ClusterKeeper {
   async stop(): Promise<void> {
     this.#task.stop();
     await this.#task.running;
+  }
+
+  /** Returns the sizes and write rates by which shards are balanced. */
+  loads(options: { readonly deadlineMs: number }): Promise<ShardLoads> | undefined {
+    return this.#balancer?.loads?.(options);
   }
 
   async #look(): Promise<void> {
@@ -269,10 +280,17 @@ export class ClusterKeeper {
     const { dataGroups, machine: { state }, identity, channel, clock, time } = this.#parts;
     const nowMs = clock.monotonicMs();
     // A split or a merge would begin anew under another leader.
-    if (state.shards?.job !== undefined || nowMs - this.#spreadAtMs < spreadMs) return;
+    if (state.shards?.job?.sources.includes(group.groupId) === true) return;
+    if (nowMs - this.#spreadAtMs >= spreadMs) this.#spreadCount = 0;
+    if (this.#spreadCount >= spreadPart * dataGroups.length) return;
     const { voters } = group.membership;
     const leaders = voters.filter((nodeId) => memberOfId(state, nodeId)?.role === "data");
-    const chosen = leadersOf(state).get(group.groupId);
+    const isLegacy = channel.ownProtocol < protocolSince.evenLeaders ||
+      voters.some((id) =>
+        id !== identity.nodeId && channel.isConnected(id) &&
+        channel.protocolOf(id) < protocolSince.evenLeaders
+      );
+    const chosen = leadersOf(state, { isLegacy }).get(group.groupId);
     const target = chosen ?? leaders.at(dataGroups.indexOf(group) % leaders.length);
     if (target === undefined || target === identity.nodeId || !voters.includes(target)) return;
     const { lastIndex } = group.statistics();
@@ -283,7 +301,7 @@ export class ClusterKeeper {
       );
     if (!isReady || wasOrdered(state, clock.wallMicros())) return;
     if (hasSlowDisk(group, target)) return;
-    this.#spreadAtMs = nowMs;
+    if (this.#spreadCount++ === 0) this.#spreadAtMs = nowMs;
     if (await this.#parts.isSoundAt(group, target)) await group.transfer(target, { deadlineMs });
   }
 

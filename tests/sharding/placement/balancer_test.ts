@@ -1,12 +1,13 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import {
-  Balancer,
-  planLeaderMove,
-  splitSizeBytesOf,
-} from "../../../sharding/placement/balancer.ts";
+import { Balancer, splitSizeBytesOf } from "../../../sharding/placement/balancer.ts";
+import { planLeaderMoves } from "../../../sharding/placement/leader_moves.ts";
+import { shardsOf } from "../../../sharding/cluster/parts.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
+import { servingAt } from "../resharding/resharded_cluster.ts";
 import type { ShardView } from "../../../sharding/cluster/member.ts";
 import { FakeCluster } from "../cluster/admin_fixture.ts";
-import { membersTo, move, nodesIn, placedCluster } from "./placement_fixture.ts";
+import { arrive, membersTo, move, nodesIn, placedCluster } from "./placement_fixture.ts";
 
 const names = ["n1", "n2", "n3"];
 
@@ -46,10 +47,10 @@ async function plainCluster(settings: object, shardCount = 2): Promise<FakeClust
 
 const lastReason = ({ machine }: FakeCluster) => machine.state.events.at(-1)?.reason;
 
-Deno.test("splitSizeBytesOf() is 8 GiB once shards are placed, unless it is set", async () => {
+Deno.test("splitSizeBytesOf() is 2 GiB once shards are placed, unless it is set", async () => {
   equal(splitSizeBytesOf((await FakeCluster.open()).machine.state), 0);
   const cluster = await placedCluster([[1], [2]]);
-  equal(splitSizeBytesOf(cluster.machine.state), 8 * 2 ** 30);
+  equal(splitSizeBytesOf(cluster.machine.state), 2 * 2 ** 30);
   cluster.apply({ kind: "set", settings: { splitSizeBytes: 0 } });
   equal(splitSizeBytesOf(cluster.machine.state), 0);
 });
@@ -114,7 +115,8 @@ Deno.test("Balancer gives a shard of the busiest leader to another, before it sp
   equal(lastReason(cluster), "n3 takes over as leader of shard 1: n1 has too much write load");
 });
 
-Deno.test("planLeaderMove() moves nothing for few writes, a small gain, or to who cannot lead", () => {
+Deno.test("planLeaderMoves() moves nothing for few writes, a small gain, or to who cannot lead", () => {
+  const planLeaderMove = (views: ShardView[], able: string[]) => planLeaderMoves(views, able).at(0);
   const hot = viewsOf(["n1", 500], ["n1", 500]);
   deepEqual(planLeaderMove(hot, names), { shard: 1, from: "n1", to: "n2" });
   equal(planLeaderMove(viewsOf(["n1", 500], ["n1", 499]), names), undefined);
@@ -197,3 +199,53 @@ for (const [what, { nodeCount, isDraining }, nodes] of lateMoves) {
     deepEqual(nodesIn(cluster), [nodes]);
   });
 }
+
+Deno.test("planLeaderMoves() spreads many small loads at once, and then rests", () => {
+  const views = viewsOf(...Array(30).fill(["n1", 100]), ...Array(30).fill(["n2", 0]));
+  for (const { shard, to } of planLeaderMoves(views, names)) {
+    views[shard - 1] = { ...views[shard - 1], leader: to };
+  }
+  const busy = views.slice(0, 30);
+  deepEqual(names.map((name) => busy.filter(({ leader }) => leader === name).length), [10, 10, 10]);
+  deepEqual(planLeaderMoves(views, names), []);
+});
+
+Deno.test("Balancer separates large or busy shards once, and ignores a burst", async () => {
+  for (const heavy of [{ sizeBytes: 2 ** 30 }, { writesPerSecond: 9_000 }]) {
+    const cluster = await placedCluster([[1], [1], [2], [2]], membersTo(2));
+    const calm = viewsOf(["n1", 0], ["n1", 0], ["n2", 0], ["n2", 0]).map((view) => ({
+      ...view,
+      replicas: [],
+    }));
+    const skewed = calm.map((view) => view.id <= 2 ? { ...view, ...heavy } : view);
+    const views: ShardView[] = [];
+    const lookAfter = await balancerOf(cluster, views);
+    const show = async (samples: ShardView[][]) => {
+      for (const sample of samples) {
+        Object.assign(views, sample);
+        await lookAfter(20_000);
+        arrive(cluster);
+      }
+      return shardsOf(cluster.parts).revision;
+    };
+    equal(await show([]), await show([calm, calm, skewed]));
+    const revision = await show(Array(3).fill(skewed));
+    deepEqual(nodesIn(cluster).slice(0, 2).sort(), ["1", "2"]);
+    equal(await show(Array(9).fill(skewed)), revision);
+  }
+});
+
+Deno.test("Balancer runs due splits back to back, but does not repeat a futile one", async () => {
+  for (const [prefix, shardCount] of [["", 4], ["{tag}", 2]] as const) {
+    await using cluster = ArchivedCluster.closed(["a"]);
+    await cluster.start([["a", undefined]], { isArchiving: false });
+    const random = new SeededRandom(1);
+    for (let at = 0; at < 200; at++) {
+      await cluster.member().put(prefix + at, random.bytes(750).toBase64());
+    }
+    await cluster.member().run({ kind: "set", settings: { splitSizeBytes: 90_000 } });
+    await cluster.until(() => servingAt(cluster).length > 1);
+    await cluster.run(10_000);
+    equal(servingAt(cluster).length, shardCount);
+  }
+});

@@ -6,6 +6,7 @@ import {
   type PlacementNode,
 } from "../../../sharding/placement/placement.ts";
 import type { PlacedState } from "../../../sharding/cluster/placement_state.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
 import { member } from "../cluster/member_fixture.ts";
 import { membersTo } from "./placement_fixture.ts";
 import * as fc from "../../fast_check.ts";
@@ -26,6 +27,9 @@ const inputs: fc.Arbitrary<PlacementInput> = fc.array(
     shards: fc.array(fc.record({
       nodes: fc.subarray(ids(nodes.length), { minLength: 1 }),
       hold: fc.constantFrom(undefined, undefined, "pinned", "fixed"),
+      load: fc.option(fc.record({ sizeBytes: fc.nat(), writesPerSecond: fc.nat(9_000) }), {
+        nil: undefined,
+      }),
     })).map((shards) => shards.map((shard, at) => ({ groupId: at + 2, ...shard }))),
     replicaCount: fc.integer({ min: 1, max: 5 }),
     isEvened: fc.boolean(),
@@ -290,4 +294,53 @@ Deno.test("leadersOf() has each thread lead, also by a chain of changes, and spr
 Deno.test("leadersOf() leaves shards out that are not placed, unless they were given a member", () => {
   deepEqual([...leadersOf(stateOf([{}, { leaderId: 2 }, { leaderId: 7 }]))], [[1, 2]]);
   equal(leadersOf({ members: membersTo(3) }).size, 0);
+});
+
+Deno.test("As many equal shards as nodes give each node three replicas and one leader", () => {
+  for (const count of ids(24).slice(3)) {
+    const shards = ids(count).map((groupId) => {
+      const load = { sizeBytes: count % 2 * 2 ** 30 + groupId, writesPerSecond: 500 + groupId };
+      return { groupId, nodes: ids(count), load };
+    });
+    const nodes = ids(count).map((nodeId) => node(nodeId));
+    const placed = place({ nodes, shards, replicaCount: 3, isEvened: true });
+    deepEqual(countsOf(ids(count), placed), Array(count).fill(3));
+    equal(new Set(leadersOf(stateOf(placed, membersTo(count))).values()).size, count);
+  }
+});
+
+Deno.test("place() balances bytes and load of 1,024 shards on 100 nodes, and settles despite noise", () => {
+  const random = new SeededRandom(1);
+  const nodes = ids(100).map((nodeId) => node(nodeId, { zone: `z${nodeId % 4}` }));
+  const loads = ids(1_024).map(() => ({
+    sizeBytes: (1 + random.below(20)) * 1e8,
+    writesPerSecond: random.below(4) === 0 ? 1_000 : 50,
+  }));
+  let placed: ReturnType<typeof place> = loads.map((_, groupId) => ({ groupId, nodes: [1, 2, 3] }));
+  const noisy = (value: number) => value * (0.95 + random.below(100) / 1_000);
+  const movedCounts = ids(12).map(() => {
+    const shards = placed.map((shard, at) => ({
+      ...shard,
+      load: {
+        sizeBytes: noisy(loads[at].sizeBytes),
+        writesPerSecond: noisy(loads[at].writesPerSecond),
+      },
+    }));
+    placed = place({ nodes, shards, replicaCount: 3, isEvened: true });
+    return placed.filter(({ nodes }, at) => `${nodes}` !== `${shards[at].nodes}`).length;
+  });
+  ok(movedCounts.slice(6).every((count) => count <= 2), `${movedCounts}`);
+  ok(placed.every(({ nodes }) => new Set(nodes.map((nodeId) => nodeId % 4)).size === 3));
+  for (const figure of ["sizeBytes", "writesPerSecond"] as const) {
+    const sums = ids(100).map((id) =>
+      placed.reduce((sum, { nodes }, at) => sum + (nodes.includes(id) ? loads[at][figure] : 0), 0)
+    );
+    ok(Math.max(...sums) < 1.2 * sums.reduce((sum, one) => sum + one) / 100, figure);
+  }
+});
+
+Deno.test("leadersOf() can agree with older releases, which make no chains without threads", () => {
+  const state = stateOf([{ nodes: [1, 2] }, { nodes: [2, 3] }, { nodes: [1] }]);
+  deepEqual([...leadersOf(state, { isLegacy: true }).values()], [1, 2, 1]);
+  deepEqual([...leadersOf(state).values()], [2, 3, 1]);
 });

@@ -150,7 +150,7 @@ Deno.test("clusterView() tells of placed shards that are elsewhere, and calls al
   const { shards, members, replicaCount, settings } = await clusterView(parts, cluster.soon);
   deepEqual(shards.map(({ leader }) => leader), ["n1", "n3"]);
   deepEqual(members.map(({ state }) => state), ["voter", "voter", "voter", "voter"]);
-  deepEqual([members[3].lagEntries, replicaCount, settings.splitSizeBytes], [5, 2, 8 * 2 ** 30]);
+  deepEqual([members[3].lagEntries, replicaCount, settings.splitSizeBytes], [5, 2, 2 * 2 ** 30]);
 });
 
 Deno.test("clusterView() counts the shards that each member holds, and those on their way to it", async () => {
