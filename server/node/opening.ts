@@ -157,7 +157,7 @@ export interface NodeParts extends StatisticsSources {
   readonly standby: Standby | undefined;
 }
 
-const pieceSizeBytesMax = 131_072;
+const pieceSizeBytesMax = 524_288;
 
 /** Opens all parts. `opened` closes them in reverse order. */
 export async function openParts(
