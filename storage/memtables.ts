@@ -147,7 +147,10 @@ export class Memtables {
     end: number,
   ): void {
     const { lastVersion } = this.#applied;
-    invariant(version > lastVersion, () => `Versions rise: ${lastVersion}, then ${version}`);
+    // A message closure would be allocated for every write.
+    if (!(version > lastVersion)) {
+      invariant(false, `Versions rise: ${lastVersion}, then ${version}`);
+    }
     this.#put(key, version, kind, source, start, end);
   }
 

@@ -539,18 +539,18 @@ export class Exchange {
 
   /** Returns an answer with the headers that the client has asked for. */
   answer(status: number, contentType: string, body: AnswerBody): Response {
-    const init = { status, headers: { "content-type": contentType } };
-    if (this.isHead) return this.#completed(new Response(null, init));
+    if (this.isHead) return this.#completed(new Response(null, initOf(status, contentType)));
     const isWhole = typeof body === "string" || body instanceof Uint8Array;
     if (isWhole) this.#host.admission.memory.count(body.length);
     if (isWhole && body.length > plainSizeBytesMax && isCompressible(contentType)) {
-      const answer = this.#answerCompressed(init, body);
+      const answer = this.#answerCompressed(initOf(status, contentType), body);
       if (answer !== undefined) return answer;
     }
     if (isWhole && body.length > answerSizeBytesSmall) {
-      return this.#answerLarge(init, typeof body === "string" ? encoder.encode(body) : body);
+      const bytes = typeof body === "string" ? encoder.encode(body) : body;
+      return this.#answerLarge(initOf(status, contentType), bytes);
     }
-    if (status !== 200) return this.#completed(new Response(body, init));
+    if (status !== 200) return this.#completed(new Response(body, initOf(status, contentType)));
     if (isWhole) {
       // A program that embeds the node passes no connection.
       const isForSocket = this.connection !== undefined && this.headers.isServed;
@@ -663,6 +663,10 @@ export class Exchange {
     }
     return response;
   }
+}
+
+function initOf(status: number, contentType: string): ResponseInit {
+  return { status, headers: { "content-type": contentType } };
 }
 
 function sessionAbandoned(): RequestError {

@@ -6,6 +6,8 @@
 import { isDefaultType } from "./charset.ts";
 import { hasInternals, type HeaderList, innerBody, innerResponse } from "./deno_internals.ts";
 
+/** The global is an accessor, which each use would call. */
+const RuntimeResponse: typeof Response = Response;
 /** Small, because a response that its client does not read retains its whole pool. */
 const poolSizeBytes = 16_384;
 const pooledSizeBytesMax = 2_048;
@@ -34,7 +36,7 @@ export function okResponse(
     response.headers.set("content-type", contentType);
     return response;
   }
-  const inner = innerResponse(latest = new Response());
+  const inner = innerResponse(latest = new RuntimeResponse());
   inner.body = innerBody(typeof body === "string" ? body : copyOf(body, isForSocket));
   inner.headerList = latestHeaders = [["content-type", contentType]];
   return latest;

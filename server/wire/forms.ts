@@ -22,6 +22,9 @@ export const mediaTypes: Readonly<Record<BodyForm, readonly string[]>> = {
 
 const rangeCountMax = 64;
 
+/** The last negotiation. Most clients send the same `Accept` with every request. */
+let negotiated: { accept: string; offered: readonly BodyForm[]; form: BodyForm } | undefined;
+
 /**
  * Returns the form that the client prefers; the first one offered if it has no preference.
  *
@@ -30,6 +33,13 @@ const rangeCountMax = 64;
  */
 export function negotiate(accept: string | null, offered: readonly BodyForm[]): BodyForm {
   if (accept === null || accept === "*/*" || accept === "") return offered[0];
+  if (accept !== negotiated?.accept || offered !== negotiated.offered) {
+    negotiated = { accept, offered, form: preferredForm(accept, offered) };
+  }
+  return negotiated.form;
+}
+
+function preferredForm(accept: string, offered: readonly BodyForm[]): BodyForm {
   const ranges = accept.toLowerCase().split(",").slice(0, rangeCountMax).map(parseRange);
   const qualities = offered.map((form) => qualityOf(form, ranges));
   const best = Math.max(...qualities);
@@ -50,6 +60,7 @@ export function negotiate(accept: string | null, offered: readonly BodyForm[]): 
  * @throws {RequestError} `unsupported_media_type`.
  */
 export function formOfBody(contentType: string | null): "json" | "msgpack" {
+  if (contentType === "application/json") return "json";
   const essence = (contentType ?? "").split(";", 1)[0].trim().toLowerCase();
   if (mediaTypes.json.includes(essence)) return "json";
   if (mediaTypes.msgpack.includes(essence)) return "msgpack";

@@ -92,10 +92,10 @@ export class Memtable {
     }
     const slot = tree.foundSlot;
     const head = leaf.heads[slot];
-    invariant(
-      version >= rows.versions[head],
-      () => `Versions of a key rise: ${rows.versions[head]}, then ${version}`,
-    );
+    // A message closure would be allocated for every entry.
+    if (!(version >= rows.versions[head])) {
+      invariant(false, `Versions of a key rise: ${rows.versions[head]}, then ${version}`);
+    }
     if (rows.kinds[head] === EntryKind.value) this.#liveBytes -= key.length + rows.sizes[head];
     if (version === rows.versions[head]) {
       rows.replace(head, kind, source, start, end);

@@ -133,6 +133,7 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
     !readsBeforeWriting(replica.catalog);
   const isLarge = reads.length + writes.length > smallKeyCountMax ||
     (range !== undefined && !isDeclaration);
+  if (isBlind && !isLarge && footprint.claims === undefined) return;
   return isLarge || (!isBlind && replica.readPolicy?.isSlow === true)
     ? runLoadSteps(probeInSteps(footprint, target), clock)
     : probeNow(footprint, replica, request);

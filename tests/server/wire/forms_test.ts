@@ -37,3 +37,8 @@ Deno.test("formOfBody() knows JSON and MessagePack, and refuses a body that does
     throws(() => formOfBody(type), { code: "unsupported_media_type" });
   }
 });
+
+Deno.test("negotiate() decides again when the same header meets other forms", () => {
+  equal(negotiate("application/msgpack", ["json", "msgpack"]), "msgpack");
+  throws(() => negotiate("application/msgpack", ["json"]), { code: "not_acceptable" });
+});
