@@ -110,7 +110,9 @@ export class NodeLiveness implements Ticked {
     const { channel } = this.#watch;
     const sinceMs = this.#watchedSinceMs.get(nodeId) ?? nowMs;
     this.#watchedSinceMs.set(nodeId, sinceMs);
-    channel.ping(nodeId);
+    // A node that is heard needs no ping. If it does not hear this one, it sends its own.
+    const periodMs = this.#timeoutMs / pingCountPerTimeout;
+    if (nowMs - channel.heardAtMs(nodeId) >= periodMs / 2) channel.ping(nodeId);
     if (nowMs - Math.max(channel.heardAtMs(nodeId), sinceMs) <= this.#timeoutMs) return;
     this.#watchedSinceMs.set(nodeId, nowMs);
     // Leaders were woken by the loss of the connection, and may sleep without that follower.

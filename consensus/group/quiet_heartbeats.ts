@@ -27,8 +27,10 @@ import type { GroupTicker, Ticked } from "./ticker.ts";
 const callKind = "quiet_heartbeats";
 /** The meta group and a single shard have nothing to share. They wake for reads, and so fail over sooner. */
 const groupCountMin = 3;
-/** Heartbeats that a group gets after its last read. */
-const lingerCount = 5;
+/** Renewals come a little early: a late one would end the leases of all groups at once. */
+const renewalFraction = 0.7;
+/** Up to this many groups, renewals are so cheap that any read starts them. */
+const fewGroupCountMax = 128;
 /** Leaders allow a second for the notes of their followers. */
 const sweepMs = 800;
 
@@ -62,6 +64,10 @@ export class QuietHeartbeats implements QuietHost, Ticked {
 
   get isCrowded(): boolean {
     return this.#peers.ticker.isCrowded;
+  }
+
+  get hasManyGroups(): boolean {
+    return this.#peers.groups.size > fewGroupCountMax;
   }
 
   isConnected(nodeId: NodeId): boolean {
@@ -99,10 +105,10 @@ export class QuietHeartbeats implements QuietHost, Ticked {
   tick(nowMs: number): void {
     const { heartbeatMs } = this.#options;
     for (const member of this.#leased) {
-      const isIdle = nowMs - member.readAtMs > lingerCount * heartbeatMs;
+      const isIdle = nowMs > member.leaseWantedUntilMs;
       if (isIdle || !member.isServed) this.#leased.delete(member);
     }
-    this.#renewAtMs = this.#leased.size === 0 ? Infinity : nowMs + heartbeatMs;
+    this.#renewAtMs = this.#leased.size === 0 ? Infinity : nowMs + renewalFraction * heartbeatMs;
     this.#send(nowMs < this.#sweepAtMs ? this.#leased : this.#sweep(nowMs));
   }
 

@@ -26,6 +26,7 @@ export interface SentHeartbeat extends QuietHeartbeat, QuietRound {
 /** The sender of shared heartbeats. */
 export interface QuietHost {
   readonly isCrowded: boolean;
+  readonly hasManyGroups: boolean;
   isConnected(nodeId: NodeId): boolean;
   /** Returns whether a group with these followers can use shared heartbeats. */
   serves(followers: readonly { readonly nodeId: NodeId }[]): boolean;
@@ -47,6 +48,9 @@ export class QuietMember implements QuietReads, SleepPolicy {
   readonly groupId: number;
   readonly #group: GroupState<unknown>;
   readonly #parts: QuietParts;
+  leaseWantedUntilMs = -Infinity;
+  /** Start of the current series of reads. */
+  #seriesStartMs = -Infinity;
 
   constructor(group: GroupState<unknown>, parts: QuietParts) {
     this.groupId = group.groupId;
@@ -58,10 +62,6 @@ export class QuietMember implements QuietReads, SleepPolicy {
 
   get followers(): readonly { readonly nodeId: NodeId }[] {
     return this.#group.node.recipients;
-  }
-
-  get readAtMs(): number {
-    return this.#parts.reads.checkedAtMs;
   }
 
   /** True if this member leads a quiet group that uses shared heartbeats. */
@@ -78,8 +78,14 @@ export class QuietMember implements QuietReads, SleepPolicy {
     return !this.#parts.host.isConnected(nodeId) && this.#isShared;
   }
 
-  leaseUsed(): void {
-    this.#parts.host.keepLease(this);
+  leaseUsed(nowMs: number): void {
+    const { host } = this.#parts;
+    const { heartbeatMs, quietAfterMs } = this.#group.options;
+    // Among many groups, only reads that are more frequent than renewals justify them.
+    const isSparing = host.hasManyGroups;
+    if (nowMs > this.leaseWantedUntilMs) this.#seriesStartMs = nowMs;
+    this.leaseWantedUntilMs = nowMs + (isSparing ? heartbeatMs : quietAfterMs);
+    if (!isSparing || nowMs - this.#seriesStartMs >= 2 * heartbeatMs) host.keepLease(this);
   }
 
   requestRound(): boolean {

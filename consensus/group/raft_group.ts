@@ -338,6 +338,7 @@ export class RaftGroup<Result> implements Ticked {
   /** Has this leader keep its followers up to date for a while, because one of them waits to apply an entry. */
   expedite(): void {
     const group = this.#group;
+    if (group.node.isQuiet) return;
     const nowMs = group.clock.monotonicMs();
     const wasPrompt = nowMs < group.promptUntilMs;
     group.promptUntilMs = nowMs + promptMs;

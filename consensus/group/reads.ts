@@ -13,9 +13,6 @@ import type { GroupState } from "./state.ts";
 
 /** Far less than the time by which the others' patience outlasts a lease. */
 const wallJumpMs = 20;
-/** Reads form a series once they have continued for some time without a long gap. */
-const seriesMsMin = 50;
-const seriesGapMsMax = 200;
 
 interface Waiter {
   readonly deadlineMs: number;
@@ -29,8 +26,8 @@ interface IndexWaiter extends Waiter {
 
 /** Confirms reads without waking a quiet group (`quiet_member.ts`). */
 export interface QuietReads {
-  /** Asks for the lease to be renewed for a while. */
-  leaseUsed(): void;
+  /** Reports a read, after which the lease may be renewed for a while. */
+  leaseUsed(nowMs: number): void;
   /** Asks for a round at the end of this turn. Returns false if the group needs an ordinary one. */
   requestRound(): boolean;
 }
@@ -44,7 +41,6 @@ export class GroupReads {
   #waiting: IndexWaiter[] = [];
   #smallestIndex = Infinity;
   #context = 0;
-  #seriesStartMs = -Infinity;
   /** Distance between wall clock and monotonic clock, as of the last time that it changed much. */
   #wallAheadMs: number;
   #stop: ConsensusError | undefined;
@@ -166,9 +162,7 @@ export class GroupReads {
   #leaseIndex(): number | undefined {
     const { node, clock } = this.#group;
     const nowMs = clock.monotonicMs();
-    // A lone read gets a single round. Renewals pay off only for a series.
-    if (nowMs - this.checkedAtMs > seriesGapMsMax) this.#seriesStartMs = nowMs;
-    if (node.isQuiet && nowMs - this.#seriesStartMs >= seriesMsMin) this.quiet?.leaseUsed();
+    if (node.isQuiet) this.quiet?.leaseUsed(nowMs);
     this.checkedAtMs = nowMs;
     const aheadMs = clock.wallMicros() / 1_000 - nowMs;
     if (Math.abs(aheadMs - this.#wallAheadMs) > wallJumpMs) {

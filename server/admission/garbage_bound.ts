@@ -15,6 +15,9 @@ const mebibyte = 1_048_576;
 const smallCheckMs = 500;
 /** Marking takes time in proportion to the heap, so the pause between collections does too. */
 const restMsPerHeapByte = 4 / mebibyte;
+/** The objects of many shards make the heap large, and V8 would let it grow to four times that. */
+const heapGrowthBytesMin = 96 * mebibyte;
+const heapGrowthFraction = 0.5;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
 
@@ -63,6 +66,7 @@ export function garbageBound(
   heap: Heap = ownHeap,
 ): () => void {
   let liveBytes = 0;
+  let liveHeapBytes = Infinity;
   let restEndMs = -Infinity;
   let checkAtMs = -Infinity;
   return () => {
@@ -71,13 +75,17 @@ export function garbageBound(
     const { rss, heapUsed, external } = heap.usage();
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
+    liveHeapBytes = Math.min(liveHeapBytes, heapUsed);
     if (rss < residentBytesMin) {
       checkAtMs = nowMs + smallCheckMs;
       return;
     }
-    if (nowMs < restEndMs || external < liveBytes + growthBytesMax) return;
+    const hasGrown = external >= liveBytes + growthBytesMax ||
+      heapUsed - liveHeapBytes >= Math.max(heapGrowthBytesMin, heapGrowthFraction * liveHeapBytes);
+    if (nowMs < restEndMs || !hasGrown) return;
     heap.startCollection();
     liveBytes = external;
+    liveHeapBytes = heapUsed;
     restEndMs = nowMs + restMsPerHeapByte * heapUsed;
   };
 }

@@ -46,14 +46,20 @@ interface Gathering {
   readonly version: Promise<number>;
   /** By shard: resolves once it has closed the version. */
   readonly closings: Promise<void>[];
-  /** Resolves once all shards have closed the version. */
-  everywhere?: Promise<unknown>;
 }
+
+/** From this many shards on, closing all of them costs more than waiting to share the next closing. */
+const queuedShardCountMin = 32;
+/** Bounds that wait, since a transaction or an election can hold up a closing. */
+const queuedMsMax = 50;
 
 /** The gates of several shards as one. */
 export class MergedGate {
   readonly #config: MergedGateConfig;
   #gathering: Gathering | undefined;
+  /** Reads of all shards that wait for `#closing` to end. */
+  #queued: Gathering | undefined;
+  #closing: Promise<void> | undefined;
 
   constructor(config: MergedGateConfig) {
     this.#config = config;
@@ -105,7 +111,11 @@ export class MergedGate {
   async #shared(options: GateOptions): Promise<number> {
     const { gates, replica, clock } = this.#config;
     const { deadlineMs, freshness } = options;
-    const gathering = this.#gathering ??= this.#gather(deadlineMs);
+    const shards = this.#shardsOf(options);
+    const isWide = shards.size === gates.length && gates.length >= queuedShardCountMin;
+    const gathering = isWide
+      ? this.#queued ??= this.#queue(deadlineMs)
+      : this.#gathering ??= this.#gather(deadlineMs);
     gathering.deadlineMs = Math.min(gathering.deadlineMs, deadlineMs);
     let version: number;
     try {
@@ -113,9 +123,7 @@ export class MergedGate {
       const shared = { deadlineMs: gathering.deadlineMs };
       const close = (shard: number) =>
         gathering.closings[shard] ??= gates[shard].reach(version, shared);
-      const shards = this.#shardsOf(options);
-      if (shards.size < gates.length) await allReached(shards, close);
-      else await (gathering.everywhere ??= allReached(shards, close));
+      if (!isWide) await allReached(shards, close);
     } catch (error) {
       // Reads with a later deadline ask again.
       if (gathering.deadlineMs >= deadlineMs) throw error;
@@ -130,6 +138,31 @@ export class MergedGate {
     if (version >= sessionVersion) return version;
     await this.reach(sessionVersion, options);
     return sessionVersion;
+  }
+
+  /** Gathers reads of all shards. Their version resolves once it is closed everywhere. */
+  #queue(deadlineMs: number): Gathering {
+    const { gates, oracle, clock } = this.#config;
+    const before = this.#closing;
+    const { promise: closing, resolve: release } = Promise.withResolvers<void>();
+    this.#closing = closing;
+    const close = async (): Promise<number> => {
+      await before;
+      await clock.yield();
+      this.#queued = undefined;
+      const shared = { deadlineMs: gathering.deadlineMs };
+      const timer = clock.setTimer(queuedMsMax, release);
+      try {
+        const version = await oracle.draw(1, shared);
+        await allReached(gates.keys(), (shard) => gates[shard].reach(version, shared));
+        return version;
+      } finally {
+        timer.cancel();
+        release();
+      }
+    };
+    const gathering: Gathering = { deadlineMs, version: close(), closings: [] };
+    return gathering;
   }
 
   #gather(deadlineMs: number): Gathering {

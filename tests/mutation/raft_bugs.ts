@@ -171,6 +171,20 @@ const driverBugs: readonly PlantedBug[] = [
     tests: [twin("group/raft_group_cluster")],
   },
   {
+    name: "a quiet follower acknowledges a lease and votes during it",
+    file: "consensus/raft/quiet_round.ts",
+    find: "  core.heardAtMs = core.nowMs;\n",
+    replace: "",
+    tests: [twin("group/quiet_heartbeats")],
+  },
+  {
+    name: "a follower acknowledges the quiet heartbeat of a former leader",
+    file: "consensus/group/quiet_member.ts",
+    find: " || !node.hearQuietRound(from, term, nowMs)",
+    replace: "",
+    tests: [twin("group/quiet_heartbeats")],
+  },
+  {
     name: "a lease outlives the suspension of its machine",
     file: "consensus/group/reads.ts",
     find: "      node.doubtLease(nowMs);",

@@ -234,6 +234,7 @@ export class Locks {
 
   /** Returns the version above which an attempt may write a key; `Infinity` if none is known to. */
   writtenAbove(key: string): number {
+    if (this.#attempts.size === 0) return Infinity;
     const writer = this.#holders.get(key)?.find((held) => held.keys.get(key) !== LockKind.read);
     return (writer ?? this.#declarerOf(key, ""))?.version ?? Infinity;
   }

@@ -385,7 +385,7 @@ export class Leader {
   }
 
   #isWritten(key: string): boolean {
-    return this.#rangeCount > 0 || this.#written.has(key);
+    return this.#rangeCount > 0 || (this.#written.size > 0 && this.#written.has(key));
   }
 
   /** Has an entry of this leadership applied. */

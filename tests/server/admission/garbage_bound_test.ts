@@ -2,6 +2,21 @@ import { deepEqual } from "node:assert/strict";
 import { garbageBound } from "../../../server/admission/garbage_bound.ts";
 import { ManualClock } from "../manual_clock.ts";
 
+Deno.test("garbageBound() collects when a large heap has grown by half", () => {
+  const clock = new ManualClock();
+  let heapUsed = 0;
+  const collectedAt: number[] = [];
+  const bound = garbageBound(clock, { residentBytesMin: 400e6, growthBytesMax: 40e6 }, {
+    usage: () => ({ rss: 500e6, heapUsed, external: 0 }),
+    startCollection: () => void collectedAt.push(heapUsed),
+  });
+  for (heapUsed of [300e6, 440e6, 460e6, 320e6, 470e6, 490e6]) {
+    clock.advance(5_000);
+    bound();
+  }
+  deepEqual(collectedAt, [460e6, 490e6]);
+});
+
 Deno.test("garbageBound() collects when a large process's buffers grow, and rests by heap size", () => {
   const clock = new ManualClock();
   let usage = { rss: 0, heapUsed: 0, external: 0 };

@@ -5,9 +5,9 @@ import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { noHorizons } from "../../../storage/mod.ts";
 import { ManualClock } from "../../server/manual_clock.ts";
 
-function open() {
-  const map = new ShardMap(3, { kind: "tag" });
-  const closed = [10, 20, 30];
+function open(shardCount: number = 3) {
+  const map = new ShardMap(shardCount, { kind: "tag" });
+  const closed = Array.from({ length: shardCount }, (_, shard) => 10 * (shard % 3 + 1));
   const asked: string[] = [];
   const gates = closed.map((_, shard) => ({
     version: () => {
@@ -30,7 +30,7 @@ function open() {
     },
   };
   const gate = new MergedGate({ map, gates, oracle, replica, clock: new ManualClock() });
-  return { map, gate, asked, oracle, replica };
+  return { map, gate, gates, asked, oracle, replica };
 }
 
 const soon = { deadlineMs: 1_000 };
@@ -60,6 +60,22 @@ Deno.test("MergedGate reads several shards at one new version, which reads of a 
   deepEqual(asked, ["41 in 0", "41 in 1", "41 in 2"]);
   equal(await gate.version(soon), 42);
   equal(oracle.known, 42);
+});
+
+Deno.test("MergedGate has reads of many shards share the next closing, never the running one", async () => {
+  const { gate, gates } = open(40);
+  const [begun, closed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  gates[0].reach = () => {
+    begun.resolve();
+    return closed.promise;
+  };
+  const reads = [gate.version(soon)];
+  await begun.promise;
+  reads.push(gate.version(soon));
+  equal(await gate.version({ ...soon, keys: ["a"] }), 42);
+  reads.push(gate.version(soon));
+  closed.resolve();
+  deepEqual(await Promise.all(reads), [41, 43, 43]);
 });
 
 Deno.test("MergedGate reads eventually at what all shards have closed, unless a session is ahead", async () => {

@@ -1,0 +1,23 @@
+/**
+ * Limits the leader changes that a node records as cluster events. The history keeps 1,000 events, so one restart
+ * with many shards would evict all others, including the operator's transfer that keeps leaders in place.
+ *
+ * @module
+ */
+
+const countMax = 64;
+const windowMs = 60_000;
+
+export class ElectionEventLimit {
+  #windowEndMs = -Infinity;
+  #count = 0;
+
+  /** Returns whether another event may be recorded. */
+  take(nowMs: number): boolean {
+    if (nowMs >= this.#windowEndMs) {
+      this.#windowEndMs = nowMs + windowMs;
+      this.#count = 0;
+    }
+    return ++this.#count <= countMax;
+  }
+}
