@@ -237,7 +237,7 @@ function openUpkeep(
     & ShardGroup
     & Pick<ShardParts, "gate" | "repair" | "expiry">
     & { readonly builder: IndexBuilder },
-  { watches, clock, logger, options, oracle, opened, onFilled, sampler }: ShardConfig,
+  { watches, clock, logger, options, oracle, opened, onFilled, sampler, holdsData }: ShardConfig,
 ): Upkeep {
   const upkeep = new Upkeep({
     replica,
@@ -248,7 +248,7 @@ function openUpkeep(
     upkeepMs: options.upkeepMs,
     // The other shards wait for this one before they forget what all have settled.
     isWatched: () =>
-      !replica.isFollowing && replica.isServing && replica.versionLimit === Infinity &&
+      holdsData && !replica.isFollowing && replica.isServing && replica.versionLimit === Infinity &&
       (watches.isWatched || (oracle?.known ?? 0) > replica.closedVersion),
     // What was given is enough for them. A new version would have all shards close another one, for ever.
     reach: (version, reaching) =>

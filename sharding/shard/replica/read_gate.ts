@@ -269,7 +269,8 @@ export class ReadGate {
     if (closed === undefined) return false;
     if (closed.index > replica.appliedIndex) {
       return group.whenApplied(closed.index, options).then(
-        () => this.#take(response, place, options),
+        // On a witness the group applies entries and the replica does not.
+        () => closed.index <= replica.appliedIndex && this.#take(response, place, options),
         (error) => isRetryable(error) ? false : Promise.reject(toShardError(error)),
       );
     }
