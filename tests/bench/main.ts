@@ -4,7 +4,7 @@
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
  * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
- * scale-out, scale-sim, import and cores, separated by commas.
+ * scale-out, scale-sim, idle-shards, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `.tmp/results/`. Peers that are not installed are left out.
@@ -28,6 +28,7 @@ import { runExpiryPart } from "./expiry_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
 import { runGroupsPart } from "./groups_part.ts";
 import { runHttpPart } from "./http_part.ts";
+import { runIdleShardsPart } from "./idle_shards_part.ts";
 import { runImportPart } from "./import_part.ts";
 import { runIndexedPutsPart } from "./indexed_puts_part.ts";
 import { runLinksPart } from "./links_part.ts";
@@ -81,6 +82,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     failover: runFailoverPart,
     overload: runOverloadPart,
     groups: runGroupsPart,
+    "idle-shards": runIdleShardsPart,
     backup: runBackupPart,
     encryption: runEncryptionPart,
     links: runLinksPart,

@@ -45,6 +45,9 @@ const transferKind = jsonKind<NodeId, void>("transfer");
 /** Asks a voter to take a leadership over by force. */
 const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
 
+/** Shards whose leadership is transferred at once. */
+const transferCountMax = 32;
+
 /** Dependencies of admin commands. */
 export interface AdminContext {
   readonly parts: ClusterParts;
@@ -195,10 +198,13 @@ async function transfer(
   if (shardGroupsOf(parts).length > 1) {
     await noteOrder(parts, { kind: "transfer", nodeId: target }, options);
   }
-  for (const { group, heir } of moving) {
+  const move = async ({ group, heir }: typeof moving[number]): Promise<void> => {
     const call = { kind: transferKind, group, question: heir };
     await parts.calls.atLeader(call, { ...options, effect: "idempotent" });
-  }
+  };
+  const shards = moving.filter(({ group }) => group !== metaGroup);
+  while (shards.length > 0) await Promise.all(shards.splice(0, transferCountMax).map(move));
+  await Promise.all(moving.filter(({ group }) => group === metaGroup).map(move));
   return { isDone: true, nodeId: target };
 }
 
