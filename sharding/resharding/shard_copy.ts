@@ -94,7 +94,7 @@ type Entries = Generator<ContentEntry | undefined, void, undefined>;
 
 /** Clients can wait for a backlog of so few pieces, or for one that is copied so quickly. */
 const smallPieceCount = 2;
-const quickMs = 100;
+const quickMs = 250;
 /** Each stalled round doubles the acceptable backlog, up to this many pieces. */
 const backlogPieceCountMax = 16;
 /** Only reached if a source is not throttled, because its leader runs an older release. */

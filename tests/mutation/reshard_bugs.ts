@@ -140,6 +140,12 @@ export const reshardBugs: readonly PlantedBug[] = [
     replace: "end + lateMicros < 0",
   },
   {
+    ...twinOf("sharding/resharding/copy_throttle"),
+    name: "a split lets its writers outpace the copy",
+    find: "this.#creditBytes -= writtenBytes;",
+    replace: "this.#creditBytes -= 0;",
+  },
+  {
     ...worker,
     name: "a source stays ceded after a cancel",
     find: "if (!isLeft || !group.isLeader) continue;",

@@ -59,6 +59,8 @@ const settledMs = 1_000;
 /** In each such period, a node transfers the leadership of at most this fraction of its shards. */
 const spreadMs = 2_000;
 const spreadPart = 1 / 8;
+/** Time for which a new shard keeps its leader. Requests that waited for the cutover must not wait again. */
+const newShardMs = 5_000;
 /** Time for which the leaders stay where an operator has put them. */
 const orderedMicros = 60_000_000;
 
@@ -80,6 +82,8 @@ export class ClusterKeeper {
   #spreadAtMs = -Infinity;
   /** Transfers since `#spreadAtMs`. */
   #spreadCount = 0;
+  /** When each group was last seen as the target of a split or merge. */
+  readonly #comingAtMs = new WeakMap<AdminGroup, number>();
 
   constructor(parts: ClusterParts, balancer?: Balancing) {
     this.#parts = parts;
@@ -227,7 +231,8 @@ export class ClusterKeeper {
 
   /** Hands a new shard to a node on which it serves. This one lacks others, and would take no writes. */
   async #yield(group: AdminGroup, deadlineMs: number): Promise<void> {
-    const { machine: { state }, channel } = this.#parts;
+    const { machine: { state }, channel, clock } = this.#parts;
+    this.#comingAtMs.set(group, clock.monotonicMs());
     if (!idsOf(state.shards?.current ?? []).includes(group.groupId)) return;
     const { voters, witnesses } = group.membership;
     for (const { nodeId } of group.followers()) {
@@ -281,6 +286,7 @@ export class ClusterKeeper {
     const nowMs = clock.monotonicMs();
     // A split or a merge would begin anew under another leader.
     if (state.shards?.job?.sources.includes(group.groupId) === true) return;
+    if (nowMs - (this.#comingAtMs.get(group) ?? -Infinity) < newShardMs) return;
     if (nowMs - this.#spreadAtMs >= spreadMs) this.#spreadCount = 0;
     if (this.#spreadCount >= spreadPart * dataGroups.length) return;
     const { voters } = group.membership;
