@@ -19,6 +19,7 @@
  * @module
  */
 import type { DescriptorReserve, Logger } from "../../storage/env/mod.ts";
+import { ResponseBatcher } from "./response_batcher.ts";
 
 /** Certificate and key, as PEM; neither for plain HTTP. */
 export interface ListenerTls {
@@ -53,6 +54,7 @@ const tellMsMin = 10_000;
 export class ApiListener {
   readonly #options: ApiListenerOptions;
   readonly #look: ReturnType<typeof setInterval>;
+  readonly #responses = new ResponseBatcher((run) => setImmediate(run));
   #server: Deno.HttpServer<Deno.NetAddr>;
   /** Aborted to drop all connections, also those of retired servers. */
   #connections = new AbortController();
@@ -132,7 +134,7 @@ export class ApiListener {
         logger()?.log("error", "handler_failed", { error: String(error) });
         return new Response(null, { status: 500 });
       },
-    }, (request, info) => handle(request, info));
+    }, (request, info) => this.#responses.add(handle(request, info)));
     this.#connections = connections;
     const again = () => {
       if (this.#server !== server || this.#isRenewing || this.#isStopping) return;
