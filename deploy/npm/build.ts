@@ -18,6 +18,7 @@ const entries: Readonly<Record<string, string>> = {
   main: "server/cli/entry.ts",
   data_worker: "server/threads/data_worker.ts",
   thread_worker: "storage/compaction/thread_worker.ts",
+  reader_worker: "storage/env/reader_worker.ts",
   front_worker: "server/threads/front_worker.ts",
 };
 

@@ -51,6 +51,7 @@ export function narrowestCommand(
   const thread = fileURLToPath(
     new URL("../../storage/compaction/thread_worker.ts", import.meta.url),
   );
+  const reader = fileURLToPath(new URL("../../storage/env/reader_worker.ts", import.meta.url));
   const dataThread = fileURLToPath(new URL("../threads/data_worker.ts", import.meta.url));
   const isPacked = !main.endsWith(".ts");
   const placeOf = (url: string) =>
@@ -78,7 +79,7 @@ export function narrowestCommand(
     ...pathsOf("FILE"),
     ...file,
     ...chain?.read.map((path) => resolve(path)) ?? [],
-    isPacked ? thread : dirname(dirname(thread)),
+    ...isPacked ? [thread, reader] : [dirname(dirname(thread))],
     // Also under `auto`: the command may run on another machine.
     ...hasFronts ? frontSources() : [],
     ...config.number("dataThreads") > 1 ? threadSources : [],

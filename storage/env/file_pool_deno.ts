@@ -5,18 +5,27 @@
  * follows renames, and gives a file a permanent descriptor before its name is removed.
  *
  * The runtime serializes reads on one descriptor, so each asynchronous read takes a handle of its own.
- * `read_depth.ts` limits their number.
+ * `read_depth.ts` limits their number. Frequent small reads go to `reader_threads_deno.ts` first.
  *
  * @module
  */
 import * as fs from "node:fs";
 import { baseReadCount, ReadDepth } from "./read_depth.ts";
+import type { FileName } from "./read_queue.ts";
+import { type ReaderOptions, ReaderThreads } from "./reader_threads_deno.ts";
 
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
 const descriptorCountDefault = 32;
 
 /** Idle handles are searched linearly. */
 const idleCountMax = 64;
+
+/** Reader threads of a node. Every data thread may have at least one. */
+const readerCountMax = 4;
+/** Reader threads leave half of the descriptors for reads to the runtime's pool, up to this many. */
+const reservedCountMax = 256;
+
+const encoder = new TextEncoder();
 
 /** An open file. */
 export interface PooledFile {
@@ -44,6 +53,10 @@ export class FilePool {
   #readCountMax = baseReadCount;
   #idleCountMax = baseReadCount;
   #readCount = 0;
+  #readers: ReaderThreads | undefined;
+  /** The names under which reader threads may open immutable files. */
+  readonly #names = new Map<PooledFile, FileName>();
+  #nextNameId = 0;
 
   /** The descriptors of immutable files and of asynchronous reads. */
   get descriptorCount(): number {
@@ -51,7 +64,11 @@ export class FilePool {
   }
 
   /** Sets the limits of one of a node's data threads. */
-  shareWith(threadCount: number, nodeDescriptorCount: number): void {
+  shareWith(
+    threadCount: number,
+    nodeDescriptorCount: number,
+    readerOptions?: Partial<ReaderOptions>,
+  ): void {
     const descriptorCount = Math.max(
       descriptorCountDefault,
       Math.floor(nodeDescriptorCount / threadCount),
@@ -60,18 +77,30 @@ export class FilePool {
     this.#readCountMax = Math.floor(descriptorCount / 4);
     this.#idleCountMax = Math.min(idleCountMax, Math.floor(descriptorCount / 16));
     this.#descriptorCountMax = descriptorCount - 2 * this.#readCountMax - this.#idleCountMax;
+    const threadCountMax = Math.ceil(readerCountMax / threadCount);
+    const lentCount = 2 * this.#readCountMax - Math.min(this.#readCountMax, reservedCountMax);
+    this.#readers?.stop();
+    this.#readers = new ReaderThreads({
+      threadCountMax,
+      descriptorCount: Math.floor(lentCount / threadCountMax),
+      ...readerOptions,
+    });
   }
 
   /** Registers a file that has just been opened. */
   add(file: PooledFile, { isImmutable }: { readonly isImmutable: boolean }): void {
     this.#files.add(file);
-    if (isImmutable) this.#makeEvictable(file);
+    if (!isImmutable) return;
+    this.#makeEvictable(file);
+    this.#name(file);
   }
 
   /** Closes a file that has no read in flight. */
   close(file: PooledFile): void {
     this.#files.delete(file);
     this.#rescued.delete(file);
+    this.#names.delete(file);
+    if (this.#names.size === 0) this.#readers?.stop();
     for (const idle of this.#idle) if (idle.file === file) idle.handle.close();
     this.#idle = this.#idle.filter((idle) => idle.file !== file);
     this.#closeDescriptor(file);
@@ -118,17 +147,41 @@ export class FilePool {
         }
       }
       this.#evictable.delete(file);
+      this.#names.delete(file);
       file.path = undefined;
     }
   }
 
   /** Follows the rename of a file or folder. */
   renamed(source: string, target: string): void {
-    for (const file of this.#filesAt(source)) file.path = target + file.path?.slice(source.length);
+    for (const file of this.#filesAt(source)) {
+      file.path = target + file.path?.slice(source.length);
+      if (this.#names.has(file)) this.#name(file);
+    }
   }
 
   /** Reads off the thread. Resolves to the byte count, or to undefined if the file cannot be opened again. */
-  async read(file: PooledFile, target: Uint8Array, position: number): Promise<number | undefined> {
+  read(file: PooledFile, target: Uint8Array, position: number): Promise<number | undefined> {
+    const name = this.#names.get(file);
+    const reading = name && this.#readers?.read(name, target, position);
+    if (reading === undefined) return this.#readByHandle(file, target, position);
+    return reading.then((isFilled) =>
+      // After a rename or removal, the thread may have found another file under that name.
+      isFilled && this.#names.get(file) === name
+        ? target.length
+        : this.#readByHandle(file, target, position)
+    );
+  }
+
+  #name(file: PooledFile): void {
+    this.#names.set(file, { id: this.#nextNameId++, path: encoder.encode(file.path) });
+  }
+
+  async #readByHandle(
+    file: PooledFile,
+    target: Uint8Array,
+    position: number,
+  ): Promise<number | undefined> {
     if (this.#mayStart) this.#readCount++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     const handle = this.#takeHandle(file);
@@ -155,7 +208,8 @@ export class FilePool {
   }
 
   get #mayStart(): boolean {
-    return this.#readCount < Math.min(this.#readCountMax, this.#depth.limit);
+    const lentCount = this.#readers?.descriptorCount ?? 0;
+    return this.#readCount < Math.min(this.#readCountMax - lentCount / 2, this.#depth.limit);
   }
 
   #takeHandle(file: PooledFile): Deno.FsFile | undefined {

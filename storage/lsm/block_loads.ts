@@ -7,6 +7,7 @@
  * @module
  */
 import type { DiskFile } from "../env/mod.ts";
+import { recycleBuffer, takeBuffer } from "./block_buffers.ts";
 import type { Block } from "./block_reader.ts";
 import type { TableIndex } from "./table_index.ts";
 
@@ -23,6 +24,8 @@ export interface PinnedBlock {
   /** The bytes as stored, from a successful load until their first use. */
   stored: Uint8Array | undefined;
   decoded: Block | undefined;
+  /** The memory of both, recycled at the last unpin. A reader that keeps a view of it must clear this. */
+  buffer: Uint8Array | undefined;
 }
 
 /** The pinned blocks of one table. */
@@ -56,6 +59,7 @@ export class BlockLoads {
         loading: undefined,
         stored: undefined,
         decoded: undefined,
+        buffer: undefined,
       };
       this.#pinned.set(block, pin);
       pins.push(pin);
@@ -63,11 +67,14 @@ export class BlockLoads {
     const handles = pins.map(({ block }) => index.handleOf(block));
     const { offset } = handles[0];
     const last = handles[handles.length - 1];
-    const bytes = new Uint8Array(last.offset + last.sizeBytes - offset);
+    const sizeBytes = last.offset + last.sizeBytes - offset;
+    const buffer = pins.length === 1 && first !== metadataBlock ? takeBuffer(sizeBytes) : undefined;
+    const bytes = buffer?.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes);
     const finish = (readBytes: number) => {
       pins.forEach((pin, slot) => {
         pin.loading = undefined;
         if (readBytes < bytes.length) return;
+        pin.buffer = buffer;
         const start = handles[slot].offset - offset;
         // A view in the block cache would keep its neighbors alive.
         pin.stored = pins.length === 1
@@ -92,7 +99,9 @@ export class BlockLoads {
 
   /** Ends one hold on a block. */
   unpin(pin: PinnedBlock): void {
-    if (--pin.holderCount === 0) this.#pinned.delete(pin.block);
+    if (--pin.holderCount > 0) return;
+    this.#pinned.delete(pin.block);
+    if (pin.buffer !== undefined) recycleBuffer(pin.buffer);
   }
 
   /** Waits for the reads in flight, if there are any. No load may start afterwards. */

@@ -11,7 +11,7 @@
 import { buggify, type Clock } from "../env/mod.ts";
 
 /** A read that takes less than this, plus the time to copy its bytes, is cheaper than an asynchronous one. */
-const cachedReadMsMax = 0.1;
+const cachedReadMsMax = 0.04;
 const copiedBytesPerMs = 1_048_576;
 
 /** The share of the thread's time that slow reads may take, and how much of it one turn may use. */

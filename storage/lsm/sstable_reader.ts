@@ -520,6 +520,8 @@ export class SstableReader {
       if (this.damage !== undefined) throw repeated(this.damage);
       const handle = this.index.handleOf(block);
       const pin = this.#loads?.get(block);
+      // Only a point lookup that bypasses the cache copies what it needs.
+      if (pin !== undefined && passing !== passingBlock) pin.buffer = undefined;
       if (pin?.stored === undefined) return pin?.decoded ?? this.#readDataBlock(handle, passing);
       const { stored } = pin;
       pin.stored = undefined;

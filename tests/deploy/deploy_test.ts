@@ -124,6 +124,7 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
   const entries = [
     "server/main.ts",
     "storage/compaction/thread_worker.ts",
+    "storage/env/reader_worker.ts",
     "server/threads/front_worker.ts",
     "server/threads/data_worker.ts",
   ];

@@ -130,3 +130,31 @@ Deno.test("A load keeps its table open through a compaction and Engine.close()",
   await closed;
   ok(!disk.exists(`node/tree/${table.name}`));
 });
+
+Deno.test("Values stay intact when the buffers of asynchronous reads are recycled", async () => {
+  for (const cacheBytes of [0, 1_000_000]) {
+    const engine = await openEngine({
+      disk: new SimDisk(),
+      blockCache: new BlockCache(cacheBytes),
+    });
+    await using _ = { [Symbol.asyncDispose]: () => engine.close() };
+    applyEntry(engine, keys.map((key) => ({ key, value: key.repeat(500) })));
+    await engine.flush();
+    engine.readPolicy.mode = "async";
+    const version = engine.applied.lastVersion;
+    const values: (Uint8Array | undefined)[] = [];
+    for (const [at, key] of keys.entries()) {
+      using pins = new BlockPins();
+      values.push(await pins.run(() => engine.get(key, version)?.bytes));
+      if (at % 2 === 0) continue;
+      // A cursor shares the block that the lookup has decoded.
+      const cursor = engine.cursor({ start: key, end: `${key}\0`, version });
+      values[at] = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
+      cursor.close();
+    }
+    deepEqual(
+      values.map((bytes) => new TextDecoder().decode(bytes)),
+      keys.map((key) => key.repeat(500)),
+    );
+  }
+});
