@@ -174,33 +174,67 @@ export function restOf(
 
 /** Each step that runs takes 2 ms of every turn of the event loop. */
 const runningCountMax = 4;
+/** Includes the steps that wait for the disk. Each may keep a few megabytes. */
+const startedCountMax = 16;
 const waitingCountMax = 16_384;
+
+/** Lets another step run until a wait for the disk has ended. A step awaits one at a time. */
+export type Suspend = (wait: Promise<unknown>) => Promise<unknown>;
 
 /** Lets a few steps run at a time, and the others in the order in which they came. */
 export class StepQueue {
   readonly #clock: Pick<Clock, "monotonicMs" | "defer">;
   readonly #waiting: (() => void)[] = [];
+  /** Suspended steps whose wait has ended. They precede new ones. */
+  readonly #resuming: (() => void)[] = [];
   #runningCount = 0;
+  #startedCount = 0;
 
   constructor(clock: Pick<Clock, "monotonicMs" | "defer">) {
     this.#clock = clock;
   }
 
   /** Runs a step in its turn. @throws {ShardError} `overloaded`, `deadline_exceeded`. */
-  async run(deadlineMs: number, step: () => Promise<StepResult>): Promise<StepResult> {
+  async run(
+    deadlineMs: number,
+    step: (suspend: Suspend) => Promise<StepResult>,
+  ): Promise<StepResult> {
     if (this.#waiting.length >= waitingCountMax) {
       throw new ShardError("overloaded", "The query queue is full; retry later");
     }
-    if (this.#runningCount < runningCountMax) this.#runningCount++;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    if (this.#runningCount < runningCountMax && this.#startedCount < startedCountMax) {
+      this.#runningCount++;
+      this.#startedCount++;
+    } else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
       checkDeadline(this.#clock.monotonicMs(), deadlineMs);
-      return await step();
+      return await step(this.#suspend);
     } finally {
-      const next = this.#waiting.shift();
+      this.#startedCount--;
+      this.#release();
+    }
+  }
+
+  readonly #suspend: Suspend = (wait) => {
+    this.#release();
+    return wait.finally(async () => {
+      if (this.#runningCount < runningCountMax) this.#runningCount++;
+      else await new Promise<void>((resolve) => this.#resuming.push(resolve));
+    });
+  };
+
+  #release(): void {
+    this.#runningCount--;
+    while (this.#runningCount < runningCountMax) {
+      let next = this.#resuming.shift();
+      if (next === undefined) {
+        next = this.#startedCount < startedCountMax ? this.#waiting.shift() : undefined;
+        if (next === undefined) return;
+        this.#startedCount++;
+      }
+      this.#runningCount++;
       // Not at once: short steps would follow each other without a turn for anything else.
-      if (next === undefined) this.#runningCount--;
-      else this.#clock.defer(next);
+      this.#clock.defer(next);
     }
   }
 }

@@ -6,9 +6,10 @@
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { KeyRange, QueryResult } from "../api/database.ts";
 import { resharding } from "../model/failures.ts";
-import { runQuery, StepQueue, type VersionedQuery } from "../query/run.ts";
+import { runQuery, StepQueue, type Suspend, type VersionedQuery } from "../query/run.ts";
 import { type QueryStep, type StepResult, walkStep } from "../query/step.ts";
 import { olderHolderError, refuseOlderHolder } from "./calls.ts";
+import { waitForDisk } from "./cold_reads.ts";
 import {
   dispatch,
   isPlaced,
@@ -32,7 +33,8 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
   read(request, context) {
     const { range, options, steps } = request;
     const { clock, deadlineMs, placed } = context;
-    const lane = (step: QueryStep) => steps.run(deadlineMs, () => readStep(step, context));
+    const lane = (step: QueryStep) =>
+      steps.run(deadlineMs, (suspend) => readStep(step, context, suspend));
     return runQuery(range, options, { lanes: [lane], clock }).catch((error) =>
       // The shards may have been placed between two steps.
       isPlaced(placed) ? dispatch(queryRead, request, context) : Promise.reject(error)
@@ -60,21 +62,22 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
     async answer(step, { shard, deadlineMs }) {
       // Outside the queue: a shard without a leader would keep the others waiting.
       await shard.reads.reach(step.at, { deadlineMs });
-      return await steps.run(deadlineMs, () => {
+      return await steps.run(deadlineMs, (suspend) => {
         // It may have left this node meanwhile.
         if (!shard.replica.isServing) throw resharding();
         return shard.reads.atVersion(
           { at: step.at, deadlineMs },
-          (_, context) => readStep(step, context),
+          (_, context) => readStep(step, context, suspend),
         );
       });
     },
   };
 }
 
-function readStep(step: QueryStep, context: ReadContext): Promise<StepResult> {
+function readStep(step: QueryStep, context: ReadContext, suspend: Suspend): Promise<StepResult> {
   const { replica, clock, deadlineMs, placed } = context;
   if (isPlaced(placed)) throw resharding();
-  const { hold, limitWait } = walkOf(step, context);
+  const { hold } = walkOf(step, context);
+  const limitWait = (wait: Promise<unknown>) => suspend(waitForDisk(wait, context));
   return walkStep({ replica, clock, deadlineMs, hold, limitWait }, step);
 }

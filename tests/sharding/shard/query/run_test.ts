@@ -62,3 +62,27 @@ Deno.test("StepQueue runs four steps at a time, and none after its deadline", as
   equal((await ends).findIndex(({ status }) => status === "rejected"), 4);
   equal(begunCount, 5);
 });
+
+Deno.test("StepQueue starts up to 16 steps that wait for the disk, and resumes four at a time", async () => {
+  const queue = new StepQueue({ monotonicMs: () => 5, defer: (run) => run() });
+  const [disk, work] = [Promise.withResolvers<void>(), Promise.withResolvers<StepResult>()];
+  const settle = () => new Promise((resolve) => setImmediate(resolve));
+  let [startedCount, resumedCount] = [0, 0];
+  const ends = Promise.allSettled(
+    Array.from({ length: 40 }, (_, at) =>
+      queue.run(9, async (suspend) => {
+        startedCount++;
+        await suspend(at < 20 ? disk.promise : Promise.reject(new Error("Timed out")));
+        resumedCount++;
+        return await work.promise;
+      })),
+  );
+  await settle();
+  deepEqual([startedCount, resumedCount], [16, 0]);
+  disk.resolve();
+  await settle();
+  deepEqual([startedCount, resumedCount], [16, 4]);
+  work.resolve({} as StepResult);
+  await ends;
+  deepEqual([startedCount, resumedCount], [40, 20]);
+});
