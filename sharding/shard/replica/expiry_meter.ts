@@ -8,10 +8,11 @@
  * @module
  */
 import type { Clock, Logger, Timer } from "../../../storage/env/mod.ts";
-import { blockMiss, dropsOf, readWithoutBlocking, StorageError } from "../../../storage/mod.ts";
+import { blockMiss, dropsOf, readWithoutBlocking } from "../../../storage/mod.ts";
 import { expiryTreeKey, hasExpired, nextDue, parseExpiryKey } from "../model/expiry_index.ts";
 import { Lookups } from "../model/lookups.ts";
 import { firstEntries } from "../model/range_walk.ts";
+import { Refresher } from "../model/refresher.ts";
 import type { Replica } from "./replica.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 
@@ -46,6 +47,7 @@ const stepKeyCount = 512;
 const bytesPerKey = 512;
 const pauseMs = 10;
 const backlogCountMax = 10_000;
+const noBacklog = { lagMs: 0, count: 0 };
 /** Beyond it, consecutive entries count as one. */
 const pendingCountMax = 4_096;
 
@@ -66,6 +68,9 @@ export class ExpiryMeter {
   #resetCount = 0;
   #running: Promise<void> | undefined;
   #isStopped = false;
+  /** The last measured backlog. */
+  #backlog = noBacklog;
+  readonly #backlogRefresher = new Refresher();
 
   constructor(config: ExpiryMeterConfig) {
     this.#config = config;
@@ -91,25 +96,35 @@ export class ExpiryMeter {
     this.#schedule();
   }
 
-  /** Adds the backlog of this replica to that of others. A standby has none: it is behind by design. */
+  /**
+   * Adds the backlog of this replica to that of others. A standby has none: it is behind by design. On a slow disk,
+   * it reports the measurement that the previous call started.
+   */
   addBacklog(others: ExpiryBacklog): ExpiryBacklog {
-    const { engine, replica: { lastVersion: version, versionNow, isFollowing } } = this.#config;
-    if (isFollowing || versionNow < this.#nextDue || versionNow <= version) return others;
-    let { expiryLagMs, expiryBacklogCount } = others;
-    const [start, end] = [version, versionNow].map((after) => expiryTreeKey(after + 1, ""));
-    try {
-      using opened = new DisposableStack();
-      const cursor = opened.adopt(engine.cursor({ start, end, version }), (one) => one.close());
-      if (!cursor.isValid) return others;
-      expiryLagMs = Math.max(expiryLagMs, (versionNow - parseExpiryKey(cursor.key).due) / 1_000);
-      for (; cursor.isValid && expiryBacklogCount < backlogCountMax; cursor.next()) {
-        expiryBacklogCount++;
-      }
-    } catch (error) {
-      // A damaged node must still serve its metrics.
-      if (!(error instanceof StorageError)) throw error;
+    const { lastVersion, versionNow, isFollowing } = this.#config.replica;
+    if (isFollowing || versionNow < this.#nextDue || versionNow <= lastVersion) {
+      this.#backlog = noBacklog;
+      return others;
     }
-    return { expiryLagMs, expiryBacklogCount };
+    const countMax = backlogCountMax - others.expiryBacklogCount;
+    this.#backlogRefresher.refresh(() => this.#measureBacklog(countMax));
+    const { lagMs, count } = this.#backlog;
+    return {
+      expiryLagMs: Math.max(others.expiryLagMs, lagMs),
+      expiryBacklogCount: others.expiryBacklogCount + Math.min(count, countMax),
+    };
+  }
+
+  #measureBacklog(countMax: number): void {
+    const { engine, replica: { lastVersion: version, versionNow } } = this.#config;
+    if (this.#isStopped || versionNow <= version) return;
+    const [start, end] = [version, versionNow].map((after) => expiryTreeKey(after + 1, ""));
+    using opened = new DisposableStack();
+    const cursor = opened.adopt(engine.cursor({ start, end, version }), (one) => one.close());
+    const lagMs = cursor.isValid ? (versionNow - parseExpiryKey(cursor.key).due) / 1_000 : 0;
+    let count = 0;
+    for (; cursor.isValid && count < countMax; cursor.next()) count++;
+    this.#backlog = { lagMs, count };
   }
 
   /** Waits for a running step, whose cursor keeps tables open. The step logs its own failure. */

@@ -52,6 +52,7 @@ import type {
 } from "../api/database.ts";
 import { ExpiryWalk, nextDue } from "../model/expiry_index.ts";
 import { toShardError } from "../model/failures.ts";
+import { Refresher } from "../model/refresher.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { CatchUp, type CatchUpPiece, type CatchUpRequest } from "./catch_up.ts";
 import { ChangeEvents, type SharedEvent } from "./event.ts";
@@ -147,6 +148,7 @@ export class WatchHub {
   #appliedVersion: number;
   /** No key expires above `#appliedVersion` and below this version. */
   #nextDue = 0;
+  readonly #nextDueRefresher = new Refresher();
   #isClosed = false;
 
   constructor(config: WatchHubConfig) {
@@ -355,17 +357,41 @@ export class WatchHub {
     if (watch.isFull) return undefined;
     const event = tryRead(() => events.of(watch.request));
     if (event !== blockMiss) return event;
-    const neededVersion = Math.min(watch.untoldVersion ?? Infinity, firstVersion) - 1;
-    if (neededVersion < this.#oldestVersion(watch.request.range)) return events.of(watch.request);
+    if (!this.#canCatchUp(watch, firstVersion)) return events.of(watch.request);
     watch.isFull = true;
     return undefined;
   }
 
+  /** Returns true if the history is retained that a watch would need after falling behind. */
+  #canCatchUp(watch: WatchQueue, firstVersion: number): boolean {
+    const neededVersion = Math.min(watch.untoldVersion ?? Infinity, firstVersion) - 1;
+    return neededVersion >= this.#oldestVersion(watch.request.range);
+  }
+
   /**
    * Returns the keys that may have expired above a version, up to that of the last entry; undefined if
-   * they are too many, or cannot be read.
+   * they are too many, or cannot be read. A slow disk is treated as in `#readEvent`.
    */
   #expiredAfter(after: number): AppliedChange[] | undefined {
+    const expired = tryRead(() => this.#readExpired(after));
+    if (expired !== blockMiss) return expired;
+    const mustStayLive = this.#watches.values()
+      .some((watch) => watch.state === "live" && !this.#canCatchUp(watch, after + 1));
+    if (mustStayLive) return this.#readExpired(after);
+    // Otherwise every later entry would miss the same block.
+    this.#refreshNextDue();
+    return undefined;
+  }
+
+  #refreshNextDue(): void {
+    this.#nextDueRefresher.refresh(() => {
+      if (this.#isClosed) return;
+      const { store, replica: { lastVersion } } = this.#config;
+      this.#nextDue = nextDue(store, { after: this.#appliedVersion, version: lastVersion });
+    });
+  }
+
+  #readExpired(after: number): AppliedChange[] | undefined {
     const { store, replica: { lastVersion } } = this.#config;
     const expired: AppliedChange[] = [];
     try {
@@ -512,18 +538,10 @@ export class WatchHub {
 
   /** Returns the newest version up to which nothing happened since the last entry. */
   #findQuietVersion(): number {
-    const { store, replica } = this.#config;
-    const { lastVersion, closedVersion, quietVersion = closedVersion } = replica;
+    const { lastVersion, closedVersion, quietVersion = closedVersion } = this.#config.replica;
     if (this.#live.size === 0) return lastVersion;
-    try {
-      if (this.#nextDue <= quietVersion) {
-        this.#nextDue = nextDue(store, { after: lastVersion, version: lastVersion });
-      }
-      return Math.min(quietVersion, this.#nextDue - 1);
-    } catch (error) {
-      if (!(toShardError(error) instanceof ShardError)) throw error;
-      return lastVersion;
-    }
+    if (this.#nextDue <= quietVersion) this.#refreshNextDue();
+    return Math.min(quietVersion, Math.max(lastVersion, this.#nextDue - 1));
   }
 
   #isTooSlow(watch: WatchQueue, lag: number): boolean {

@@ -195,3 +195,27 @@ Deno.test("Scans keep their deadline on a disk that hangs", async () => {
   await Promise.all(scans.map((scan) => rejects(scan, { code: "deadline_exceeded" })));
   deepEqual(database.holders().filter(({ kind }) => kind === "read"), []);
 });
+
+Deno.test("Live watches and the backlog metric read the expiry index without blocking", async () => {
+  for (const [shardCount, retentionMs] of [[1, 86_400_000], [3, 86_400_000], [1, 0]]) {
+    await using cold = await coldNode(shardCount, retentionMs);
+    const { test } = cold;
+    await new LinkedData(test).set(keys, "value", 60_000_000);
+    await test.node.flush();
+    const events = await cold.slowly(async () => {
+      const watching = eventsOf(test.database.watch({ range, owner: "" }), keys.length);
+      test.clock.pass(61_000_000);
+      const backlog = () => test.node.statistics().time.expiryBacklogCount;
+      // Reads that end without a timer let the count finish before the keys expire.
+      cold.counts.delay = () => Promise.resolve();
+      for (let count = 0; backlog() < keys.length; await Promise.resolve()) ok(count++ < 1_000);
+      equal(backlog(), keys.length);
+      await test.commit(putJson("last", 1));
+      return await watching;
+    }, retentionMs > 0 ? inCommands : /watch\/hub/);
+    deepEqual(
+      events.map(({ kind, key }) => `${kind} ${key}`).sort(),
+      keys.map((key) => `expire ${key}`),
+    );
+  }
+});
