@@ -2,7 +2,7 @@
  * The work of the compaction lane, one merge a step: urgent ones first, then a VACUUM that was asked
  * for, then what autovacuum finds.
  *
- * Merges for VACUUM keep to a limit of bytes a second, urgent ones do not. The limit of a merge is
+ * Merges for VACUUM keep to a limit of bytes a second, urgent ones only as in `merge_pacing.ts`. A limit is
  * lifted when an urgent one waits for it to end: after a flush that fills level 0, at close.
  *
  * @module
@@ -10,6 +10,7 @@
 import type { Horizons } from "../key_space.ts";
 import type { Tree } from "../tree.ts";
 import { Autovacuum } from "./autovacuum.ts";
+import { MergePacing } from "./merge_pacing.ts";
 import { Merger } from "./merger.ts";
 import { pickCompaction } from "./picker.ts";
 import { Vacuum } from "./vacuum.ts";
@@ -19,12 +20,14 @@ export class Compactor {
   readonly #tree: Tree;
   readonly merger: Merger;
   readonly #autovacuum: Autovacuum;
+  readonly #pacing: MergePacing;
 
   constructor(tree: Tree) {
     this.#tree = tree;
     this.merger = new Merger(tree);
     this.vacuum = new Vacuum(tree, this.merger);
     this.#autovacuum = new Autovacuum(tree, this.merger);
+    this.#pacing = new MergePacing(tree);
   }
 
   /** True while VACUUM is at work, by itself or by request. */
@@ -45,7 +48,7 @@ export class Compactor {
     if (urgent === undefined) {
       return await this.vacuum.step() || await this.#autovacuum.step(overdue);
     }
-    await this.merger.run(urgent, 0);
+    await this.merger.run(urgent, this.vacuum.isRunning ? 0 : this.#pacing.start(urgent));
     return true;
   }
 

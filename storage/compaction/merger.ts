@@ -174,8 +174,8 @@ export class Merger {
     counters.compactionWrittenBytes += writtenBytes;
     counters.droppedCount += droppedCount;
     counters.droppedBytes += droppedBytes;
-    counters.throttledMs += throttledMs;
     if (reason === "reclaim" || reason === "vacuum") {
+      counters.throttledMs += throttledMs;
       counters.vacuumCount++;
       counters.vacuumReadBytes += readBytes;
       counters.vacuumWrittenBytes += writtenBytes;
