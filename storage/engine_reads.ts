@@ -27,18 +27,16 @@ import type { Tree } from "./tree.ts";
  * @throws {StorageError} `corruption`, `io`.
  */
 export function findInTables(
-  { levels }: TableSet,
+  set: TableSet,
   { key, version }: { key: string; version: number },
 ): FoundEntry | undefined {
+  const { levels } = set;
   for (const table of levels[0]) {
     const found = table.get(key, version);
     if (found !== undefined) return found;
   }
   for (let level = 1; level < levels.length; level++) {
-    const tables = levels[level];
-    if (tables.length === 0) continue;
-    const slot = findTable(tables, key);
-    const found = slot < tables.length ? tables[slot].get(key, version) : undefined;
+    const found = set.tableFor(level, key)?.get(key, version);
     if (found !== undefined) return found;
   }
   return undefined;

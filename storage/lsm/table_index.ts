@@ -98,6 +98,10 @@ export interface BlockSpan {
 /** The last separator while an index is decoded. */
 const separator = new Uint8Array(treeKeySizeBytesMax);
 
+/** Blocks per abbreviated separator, and its length in digits of base 257. */
+const abbreviationInterval = 16;
+const abbreviationLength = 6;
+
 /** The index in memory. */
 export class TableIndex {
   readonly blockCount: number;
@@ -111,6 +115,8 @@ export class TableIndex {
   /** The blocks whose separator has a version other than 0, and these versions. */
   readonly #versionedBlocks: Uint32Array;
   readonly #versions: Float64Array;
+  /** The start of every 16th suffix as a number. In a large tree, CPU cache misses dominate a search. */
+  readonly #abbreviations: Float64Array;
 
   /** Reads an index, and keeps none of the reader's bytes. @throws {MalformedBytesError} */
   constructor(reader: ByteReader) {
@@ -138,12 +144,15 @@ export class TableIndex {
       this.#versionedBlocks[versioned] = block;
       this.#versions[versioned++] = version;
     }
+    this.#abbreviations = new Float64Array(Math.floor(count / abbreviationInterval))
+      .map((_, slot) => abbreviate(this.#keyOf((slot + 1) * abbreviationInterval - 1), prefixSize));
   }
 
   /** The memory that the index takes. */
   get sizeBytes(): number {
     return this.#prefix.length + this.#suffixes.length + this.#suffixStarts.byteLength +
-      this.#offsets.byteLength + this.#versionedBlocks.byteLength + this.#versions.byteLength;
+      this.#offsets.byteLength + this.#versionedBlocks.byteLength + this.#versions.byteLength +
+      this.#abbreviations.byteLength;
   }
 
   /** Returns the blocks that may have keys of a range which reaches into the table, and their bytes in the file. */
@@ -195,8 +204,13 @@ export class TableIndex {
   find(key: string, version: number): number {
     const side = this.#comparePrefix(key);
     if (side !== 0) return side < 0 ? 0 : this.blockCount;
-    let low = 0;
-    let high = this.blockCount;
+    const abbreviations = this.#abbreviations;
+    const abbreviation = abbreviate(key, this.#prefix.length);
+    const first = firstAtOrAbove(abbreviations, abbreviation);
+    const isTied = first < abbreviations.length && abbreviations[first] === abbreviation;
+    const last = isTied ? firstAtOrAbove(abbreviations, abbreviation + 1) : first;
+    let low = first * abbreviationInterval;
+    let high = Math.min((last + 1) * abbreviationInterval - 1, this.blockCount);
     while (low < high) {
       const middle = (low + high) >>> 1;
       if (this.#precedes(this.#compareSuffix(key, middle), middle, version)) high = middle;
@@ -240,6 +254,17 @@ export class TableIndex {
     const place = firstAtOrAbove(this.#versionedBlocks, block);
     return this.#versionedBlocks[place] === block ? this.#versions[place] : 0;
   }
+}
+
+/** Maps the characters from `start` on to an integer. A larger key never gets a smaller one. */
+function abbreviate(key: string, start: number): number {
+  let value = 0;
+  for (let at = start, digit = 0; at < start + abbreviationLength; at++) {
+    // The bound of a scan may have a character above all bytes.
+    if (digit < 256) digit = at < key.length ? Math.min(key.charCodeAt(at), 256) : 0;
+    value = 257 * value + digit;
+  }
+  return value;
 }
 
 /** Validates and measures the entries. Leaves the last key in `separator`. @throws {MalformedBytesError} */

@@ -26,6 +26,8 @@ export class TableSet {
   readonly levels: readonly (readonly SstableReader[])[];
   readonly #onUnused: () => void;
   #useCount = 1;
+  /** By level, built on first use. Searching these touches a third of the objects that the tables would. */
+  #largestKeys: readonly (readonly string[])[] | undefined;
 
   /** @param onUnused Called once, by the last `release()`. */
   constructor(levels: readonly (readonly SstableReader[])[], onUnused: () => void) {
@@ -43,6 +45,19 @@ export class TableSet {
   release(): void {
     invariant(this.#useCount > 0, "A set is released as often as it is held");
     if (--this.#useCount === 0) this.#onUnused();
+  }
+
+  /** Returns the only table of a level below 0 that can hold a key. */
+  tableFor(level: number, key: string): SstableReader | undefined {
+    this.#largestKeys ??= this.levels.map((tables) => tables.map(({ meta }) => meta.largestKey));
+    const keys = this.#largestKeys[level];
+    let low = 0;
+    for (let high = keys.length; low < high;) {
+      const middle = (low + high) >>> 1;
+      if (keys[middle] < key) low = middle + 1;
+      else high = middle;
+    }
+    return low < keys.length ? this.levels[level][low] : undefined;
   }
 
   /** Returns all tables, from level 0 down. */

@@ -46,6 +46,23 @@ Deno.test("TableIndex.find() returns the block of an entry, or the block before 
   );
 });
 
+Deno.test("TableIndex.find() agrees with a linear search in a large index", () => {
+  const parts = ["", "\0", "a", "aaaaaaa", "\xff"];
+  const keys = parts.flatMap((a) => parts.flatMap((b) => parts.map((c) => `k${a}${b}${c}`)));
+  const entries = [...new Set(keys)].sort()
+    .flatMap((key) => [9, 6, 3].map((version) => ({ key, version })));
+  for (const count of [15, 16, 17, 64, entries.length]) {
+    const index = new TableIndex(new ByteReader(indexBytes(entries.slice(-count), 1)));
+    for (const key of keys.flatMap((key) => [key, `${key}b`, `${key}\uffff`])) {
+      for (const version of [10, 6, 0]) {
+        let block = 0;
+        while (block < count && !index.isWithin(block, key, version)) block++;
+        equal(index.find(key, version), block);
+      }
+    }
+  }
+});
+
 Deno.test("TableIndex.handleOf() returns blocks without gaps", () => {
   const entries = ["ka", "kb", "kc"].map((key) => ({ key, version: 1 }));
   const index = new TableIndex(new ByteReader(indexBytes(entries, 1)));
