@@ -67,7 +67,7 @@ export class ReaderThreads {
   #idleTimer: ReturnType<typeof setInterval> | undefined;
   /** Reads in this event-loop iteration. */
   #batchedCount = 0;
-  #isWaiting = false;
+  #waiting: Promise<void> | undefined;
 
   constructor(options: ReaderOptions) {
     this.#options = { ...defaults, ...options };
@@ -134,10 +134,9 @@ export class ReaderThreads {
       resolve(data.length === target.length);
       return false;
     });
-    if (this.#pending.length === 0 || this.#isWaiting) return;
-    this.#isWaiting = true;
-    void queue.completion(completedCount).then(() => {
-      this.#isWaiting = false;
+    if (this.#pending.length === 0) return;
+    this.#waiting ??= queue.completion(completedCount).then(() => {
+      this.#waiting = undefined;
       this.#collect();
     });
   }

@@ -9,14 +9,14 @@ import { toShardError } from "./failures.ts";
 
 /** Runs one read at a time. */
 export class Refresher {
-  #isRunning = false;
+  #running: Promise<void> | undefined;
 
   /**
    * Runs a read that stores its own result: at once if its blocks are in memory, otherwise after loading them. Does
    * nothing while an earlier read waits. After a storage error, the previous result remains.
    */
   refresh(read: () => void): void {
-    if (this.#isRunning) return;
+    if (this.#running !== undefined) return;
     const running = readWithoutBlocking(() => {
       try {
         read();
@@ -25,7 +25,6 @@ export class Refresher {
       }
     });
     if (!(running instanceof Promise)) return;
-    this.#isRunning = true;
-    void running.finally(() => this.#isRunning = false);
+    this.#running = running.finally(() => this.#running = undefined);
   }
 }

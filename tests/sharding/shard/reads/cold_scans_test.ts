@@ -203,7 +203,10 @@ Deno.test("Live watches and the backlog metric read the expiry index without blo
     await new LinkedData(test).set(keys, "value", 60_000_000);
     await test.node.flush();
     const events = await cold.slowly(async () => {
-      const watching = eventsOf(test.database.watch({ range, owner: "" }), keys.length);
+      const watching = eventsOf(
+        test.database.watch({ range, withPrevious: false, owner: "" }),
+        keys.length,
+      );
       test.clock.pass(61_000_000);
       const backlog = () => test.node.statistics().time.expiryBacklogCount;
       // Reads that end without a timer let the count finish before the keys expire.
