@@ -77,7 +77,7 @@ export class FilePool {
     this.#readCountMax = Math.floor(descriptorCount / 4);
     this.#idleCountMax = Math.min(idleCountMax, Math.floor(descriptorCount / 16));
     this.#descriptorCountMax = descriptorCount - 2 * this.#readCountMax - this.#idleCountMax;
-    const threadCountMax = Math.ceil(readerCountMax / threadCount);
+    const threadCountMax = Math.max(1, Math.floor(readerCountMax / threadCount));
     const lentCount = 2 * this.#readCountMax - Math.min(this.#readCountMax, reservedCountMax);
     this.#readers?.stop();
     this.#readers = new ReaderThreads({
