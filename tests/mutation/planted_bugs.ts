@@ -480,7 +480,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a watch is told that nothing happened while a key has expired",
     file: "sharding/shard/watch/hub.ts",
-    find: "return Math.min(quietVersion, this.#nextDue - 1);",
+    find: "return Math.min(quietVersion, Math.max(lastVersion, this.#nextDue - 1));",
     replace: "return quietVersion;",
     tests: ["tests/sharding/shard/watch/hub_test.ts", ...simulation],
   },
