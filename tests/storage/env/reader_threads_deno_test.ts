@@ -102,11 +102,12 @@ Deno.test("FilePool discards what a reader thread finds under a file's former na
     return isServed;
   });
   const target = new Uint8Array(16);
-  const reads = [pool.read(renamed, target, 0), pool.read(replaced, new Uint8Array(16), 0)];
+  // The thread always accepts the first read, and the second unless the disk seems slow.
+  const reads = [pool.read(replaced, new Uint8Array(16), 0), pool.read(renamed, target, 0)];
   pool.detach(`${root}/2`);
   Deno.renameSync(`${root}/1`, `${root}/2`);
   pool.renamed(`${root}/1`, `${root}/2`);
   Deno.renameSync(`${root}/3`, `${root}/1`);
-  deepEqual(await Promise.all(reads), [16, undefined]);
+  deepEqual(await Promise.all(reads), [undefined, 16]);
   deepEqual(target, contents[1].slice(0, 16));
 });
