@@ -63,6 +63,9 @@ const pauseMsMin = 1_000;
 const pauseMsMax = 60_000;
 /** So small that hardly a damaged block hides behind another. */
 const metSizeBytes = 4_096;
+/** A check of the disk space visits every tree, so with many shards it cannot precede every upload. */
+const roomCheckMsPerShard = 0.5;
+const nextRoomChecksMs = new WeakMap<Tables, number>();
 
 /**
  * Makes a full backup, or goes on with the one that a restart has broken off.
@@ -262,7 +265,10 @@ async function patiently<Result>(
 }
 
 /** Lets go before the tables that only the backup needs have more of the disk than is free. */
-function checkRoom({ scratch, shards }: ArchiveWork, kept: Tables): void {
+function checkRoom({ scratch, shards, clock }: ArchiveWork, kept: Tables): void {
+  if (clock.monotonicMs() < (nextRoomChecksMs.get(kept) ?? -Infinity)) return;
+  const pauseMs = roomCheckMsPerShard * (shards().length - 1);
+  nextRoomChecksMs.set(kept, clock.monotonicMs() + pauseMs);
   const engines = shards().map(({ engine }) => engine);
   const isFull = engines.some(({ failure }) => failure?.code === "disk_full");
   const freeBytes = isFull ? 0 : scratch.disk.freeSpaceBytes(scratch.directory) ?? Infinity;

@@ -248,7 +248,8 @@ function openUpkeep(
     upkeepMs: options.upkeepMs,
     // The other shards wait for this one before they forget what all have settled.
     isWatched: () =>
-      holdsData && !replica.isFollowing && replica.isServing && replica.versionLimit === Infinity &&
+      holdsData && group.leaderId !== undefined && !replica.isFollowing && replica.isServing &&
+      replica.versionLimit === Infinity &&
       (watches.isWatched || (oracle?.known ?? 0) > replica.closedVersion),
     // What was given is enough for them. A new version would have all shards close another one, for ever.
     reach: (version, reaching) =>

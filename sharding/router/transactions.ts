@@ -180,6 +180,9 @@ const never = 0;
 
 const settleMsMax = 10_000;
 const pauseMsMax = 20;
+/** An ordered attempt takes a commit per shard in a row. Over more shards, only repeated conflicts justify that. */
+const narrowPartCountMax = 64;
+const wideConflictCountMax = 2;
 /** Time after which a lock is looked after. */
 const orphanMs = 200;
 /** Of a request whose client has given no identity: only nodes ask with it. */
@@ -212,7 +215,8 @@ export class Transactions implements AcrossShards {
     this.#map = config.map;
     this.#task = new PeriodicTask({
       clock: config.clock,
-      periodMs: orphanMs,
+      // A declaration locks every shard, and its participants must not flood the coordinator with inquiries.
+      periodMs: () => Math.max(orphanMs, this.#shards.length),
       run: () => this.#lookAfterLocks(),
     });
   }
@@ -281,7 +285,9 @@ export class Transactions implements AcrossShards {
     // An attempt that waits for nobody would only be in the way of others.
     let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
+    let conflictCount = 0;
     for (;; isOrdered = true) {
+      if (plan.parts.size > narrowPartCountMax) isOrdered = conflictCount >= wideConflictCountMax;
       const { checks } = claims;
       if (checks.length > smallNoteCountMax) await clock.yield();
       const claiming = this.#withClaims(plan, checks);
@@ -295,6 +301,7 @@ export class Transactions implements AcrossShards {
         continue;
       }
       this.#counts.givenUpCount++;
+      if (result.code === "contended") conflictCount++;
       if (result.code === "contended") contended = result;
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;
       // Perhaps a key has expired. The first attempt goes without: to tell all expiries costs room in the log.

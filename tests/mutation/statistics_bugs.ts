@@ -77,7 +77,7 @@ export const statisticsBugs: readonly PlantedBug[] = [
   {
     name: "samples take any amount of memory",
     file: "sharding/shard/maintenance/sampler.ts",
-    find: "      this.#fit();\n",
+    find: "      this.#fit(sample.reservoir.memoryBytes);\n",
     replace: "",
     tests: sampler,
   },

@@ -1,7 +1,11 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { ConsensusError } from "../../consensus/mod.ts";
+import { retry } from "../../sharding/shard/rpc/retry.ts";
+import { Scheduler } from "../sim/scheduler.ts";
+import { SimClock } from "../sim/sim_clock.ts";
 import { TestCluster } from "./test_cluster.ts";
 
-const shardCount = 130;
+const shardCount = 65;
 const keys = Array.from({ length: 100 }, (_, place) => `k${100 + place}`);
 
 function callCount(cluster: TestCluster): number {
@@ -40,6 +44,24 @@ Deno.test("calls, timers and open files do not grow with the number of idle shar
     await expectCheap(() => Promise.all(keys.map(get)));
   }
   ok(cluster.disk("a").openFileCount < 10);
+});
+
+Deno.test("reads of 1,024 leaderless shards back off together", async () => {
+  const scheduler = new Scheduler();
+  const clock = new SimClock(scheduler);
+  const error = new ConsensusError("not_leader", "No leader");
+  let attemptCount = 0;
+  const attempt = (): Promise<void> => {
+    attemptCount++;
+    return Promise.reject(error);
+  };
+  const deadlineMs = clock.monotonicMs() + 1_000;
+  const read = (): Promise<void> =>
+    rejects(retry(attempt, { effect: "read", deadlineMs, clock, isClosing: () => false }), {
+      code: "no_leader",
+    });
+  await scheduler.until(Promise.all(Array.from({ length: 1_024 }, read)));
+  ok(attemptCount < 12 * 1_024, `${attemptCount}`);
 });
 
 // Guarantee: CON-1

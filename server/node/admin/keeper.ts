@@ -53,6 +53,9 @@ import { keepRecoveries } from "../../../sharding/placement/shard_recovery.ts";
 import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/shards_state.ts";
 
 const lookMs = 200;
+const groupsPerLook = 128;
+/** Time after a change during which every look covers all groups. */
+const attentiveMs = 2_000;
 const workMsMax = 10_000;
 /** Time before the meta group follows the leader of the data. */
 const settledMs = 1_000;
@@ -78,6 +81,8 @@ export class ClusterKeeper {
   readonly #task: PeriodicTask;
   /** The time of the last connection to each lost member. */
   readonly #lostSinceMs = new Map<NodeId, number>();
+  #seen: (Pick<MetaState, "members" | "shards"> & { readonly atMs: number }) | undefined;
+  #lookCount = 0;
   #apartSinceMs = Infinity;
   #spreadAtMs = -Infinity;
   /** Transfers since `#spreadAtMs`. */
@@ -115,7 +120,7 @@ export class ClusterKeeper {
     const { metaGroup, logger } = this.#parts;
     this.#noteLost();
     if (buggify("keeper_idle")) return;
-    for (const group of groupsOf(this.#parts)) {
+    for (const group of this.#dueGroups()) {
       if (!group.isLeader || this.#task.isStopped) continue;
       try {
         await this.#keep(group);
@@ -134,6 +139,20 @@ export class ClusterKeeper {
     } catch (error) {
       logger.log("info", "keeper_failed", { groupId: metaGroup.groupId, reason: String(error) });
     }
+  }
+
+  /** Returns the groups for this look. Many shards take turns, except after a change of the members or shards. */
+  #dueGroups(): readonly AdminGroup[] {
+    const { machine: { state: { members, shards } }, metaGroup, clock } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    if (members !== this.#seen?.members || shards !== this.#seen.shards) {
+      this.#seen = { members, shards, atMs: nowMs };
+    }
+    const groups = groupsOf(this.#parts);
+    if (nowMs - this.#seen.atMs < attentiveMs) return groups;
+    const stride = Math.ceil(groups.length / groupsPerLook);
+    const turn = this.#lookCount++ % stride;
+    return groups.filter((group, place) => place % stride === turn || group === metaGroup);
   }
 
   async #keep(group: AdminGroup): Promise<void> {

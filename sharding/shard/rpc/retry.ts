@@ -32,6 +32,11 @@ export interface RetryOptions {
 
 const pauseMsMin = 5;
 const pauseMsMax = 50;
+/** A read of all shards retries in each one. Together they must leave the thread time to elect leaders. */
+const pauseMsPerRead = 0.25;
+const crowdedPauseMsMax = 1_000;
+/** Reads that pause before a retry, by the clock of their node. */
+const pausedReadCounts = new WeakMap<Clock, number>();
 
 /**
  * Attempts a call until it succeeds, fails for good, or the deadline passes.
@@ -64,13 +69,15 @@ async function repeat<Answer>(
   const isOver = () => options.isClosing() || clock.monotonicMs() >= deadlineMs;
   let error = failure;
   let isDoubtful = false;
-  for (let pauseMs = pauseMsMin;; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+  for (let pauseMs = pauseMsMin;; pauseMs = Math.min(2 * pauseMs, pauseLimitMs(options))) {
     const isInDoubt = isUncertain(error);
     if (isInDoubt && effect !== "read") isDoubtful = true;
     const mayRepeat = isRetryable(error) || (isInDoubt && effect !== "once");
     if (mayRepeat && !isOver()) {
+      countPausedRead(options, 1);
       // Less than a millisecond may round to no time at all.
       await clock.sleep(Math.min(pauseMs, Math.max(deadlineMs - clock.monotonicMs(), 1)));
+      countPausedRead(options, -1);
     }
     if (!mayRepeat || isOver()) {
       if (isDoubtful) throw outcomeUnknown(error, clock.monotonicMs() >= deadlineMs);
@@ -92,6 +99,15 @@ async function repeat<Answer>(
       error = next;
     }
   }
+}
+
+function countPausedRead({ effect, clock }: RetryOptions, change: number): void {
+  if (effect === "read") pausedReadCounts.set(clock, (pausedReadCounts.get(clock) ?? 0) + change);
+}
+
+function pauseLimitMs({ effect, clock }: RetryOptions): number {
+  const count = effect === "read" ? pausedReadCounts.get(clock) ?? 0 : 0;
+  return Math.max(pauseMsMax, Math.min(crowdedPauseMsMax, Math.ceil(pauseMsPerRead * count)));
 }
 
 function outcomeUnknown(cause: unknown, isLate: boolean): ShardError {

@@ -57,11 +57,18 @@ class Fixture {
   readonly isOneOfMany: boolean;
   readonly gate: ReadGate;
 
-  constructor({ isOneOfMany = false } = {}) {
+  constructor({ isOneOfMany = false, isBatched = false } = {}) {
     this.isOneOfMany = isOneOfMany;
     const oracle = { known: 130, draw: () => Promise.resolve(140 + this.drawnCount++) };
     this.gate = new ReadGate({
       oracle: isOneOfMany ? oracle : undefined,
+      batching: !isBatched ? undefined : {
+        add: () => ({
+          count: 1,
+          response: Promise.resolve({ sentAtMs: 0, marks: [{ mark: 120, index: 12 }] }),
+        }),
+        closeNow: () => {},
+      },
       clock: this.clock,
       replica: this.replica,
       group: this.group,
@@ -419,4 +426,18 @@ Deno.test("Among several shards, ReadGate tells `contended` only to reads of the
   };
   const reads = await Promise.allSettled([gate.version(soon, "a"), gate.version(soon, "b")]);
   deepEqual(reads.map(({ status }) => status), ["rejected", "fulfilled"]);
+});
+
+Deno.test("ReadGate uses a batched mark once its entry is applied, and otherwise asks again", async () => {
+  for (const isApplied of [true, false]) {
+    const test = new Fixture({ isOneOfMany: true, isBatched: true });
+    let waitCount = 0;
+    test.answer = () => ({ mark: 110, index: 10 });
+    test.group.whenApplied = (index) => {
+      equal(++waitCount, 1);
+      if (isApplied) test.replica.appliedIndex = index;
+      return Promise.resolve();
+    };
+    equal(await test.gate.version({ deadlineMs: Infinity }, "a"), isApplied ? 120 : 110);
+  }
 });
