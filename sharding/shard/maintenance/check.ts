@@ -57,7 +57,14 @@ export interface IndexCheckReport {
 /** A replica, as the comparison reads it. */
 export type CheckedReplica = Pick<
   Replica,
-  "store" | "catalog" | "hold" | "lastVersion" | "closedVersion" | "isFollowing" | "horizons"
+  | "store"
+  | "catalog"
+  | "hold"
+  | "lastVersion"
+  | "closedVersion"
+  | "isFollowing"
+  | "horizons"
+  | "tenure"
 >;
 
 const namedCountMax = 100;
@@ -90,6 +97,8 @@ export async function checkIndexes(
     if (fault !== undefined && ++report.faultCount <= namedCountMax) faults.push(fault);
   };
   for (const replica of replicas) {
+    // The target of a split or merge receives its catalog after the index entries.
+    if (!replica.tenure.isWhole) continue;
     report.shardCount++;
     using check = new ShardCheck(replica, clock);
     for (const index of check.indexes) {

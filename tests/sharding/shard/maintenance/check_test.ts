@@ -1,6 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import type { Command } from "../../../../server/node/mod.ts";
 import { checkIndexes } from "../../../../sharding/shard/maintenance/check.ts";
+import { emptyTenure } from "../../../../sharding/shard/commands/tenure.ts";
 import { severalFlag } from "../../../../sharding/shard/indexes/entries.ts";
 import { type DeclaredIndex, EntryKind, indexPrefix } from "../../../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "../../driven_replica.ts";
@@ -139,4 +140,15 @@ Deno.test("checkIndexes() holds its version, and fails once an operator ends the
   const shard = new Shard();
   const end = () => equal(shard.replica.endHold(shard.replica.holders[0].id), true);
   await rejects(shard.check(end), { code: "version_vacuumed" });
+});
+
+Deno.test("checkIndexes() skips a replica that is still applying a split", async () => {
+  const shard = new Shard();
+  Object.defineProperty(shard.replica, "catalog", {
+    value: { ...shard.replica.catalog, indexes: [] },
+  });
+  equal((await shard.check()).faultCount, 5);
+  Object.defineProperty(shard.replica, "tenure", { value: emptyTenure });
+  const { shardCount, faultCount } = await shard.check();
+  deepEqual([shardCount, faultCount], [0, 0]);
 });
