@@ -13,7 +13,9 @@ import { cpuSeconds, residentMebibytes } from "./process_meter.ts";
 import { valueSizeBytes } from "./protocols.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
-const keyCount = 20 * shardCountMax;
+const keyCount = 16 * shardCountMax;
+/** Nearly every key is a log entry of its own, so a large batch could miss its deadline. */
+const batchKeyCount = 512;
 /** Groups fall asleep, leaders spread, and the planner draws its samples. */
 const settleMs = 10_000;
 const measuredMs = 10_000;
@@ -46,7 +48,9 @@ export async function runIdleShardsPart(settings: RunSettings, samples: Samples)
     add("first start", (performance.now() - startMs) / 1_000, "s");
     const leader = await cluster.leader();
     const [{ url }] = cluster.nodes.filter((node) => node !== leader);
-    await fillByBatches(new Api({ url }), { firstKey: 0, keyCount, valueSizeBytes });
+    for (let firstKey = 0; firstKey < keyCount; firstKey += batchKeyCount) {
+      await fillByBatches(new Api({ url }), { firstKey, keyCount: batchKeyCount, valueSizeBytes });
+    }
     await sleep(settleMs);
     await measure("idle");
     const watch = await fetch(`${url}/v1/watch?prefix=k`);
