@@ -23,6 +23,7 @@ export type AdminGroup = Pick<
   | "isQuiet"
   | "isChanging"
   | "leaderId"
+  | "role"
   | "term"
   | "membership"
   | "appliedIndex"

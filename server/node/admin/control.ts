@@ -30,6 +30,7 @@ import {
   isOfSecrets,
 } from "../../../sharding/cluster/access_state.ts";
 import { type AdminContext, runAdminCommand, serveLeadership } from "./admin_commands.ts";
+import { campaignAlong } from "./leader_affinity.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
 import { Balancer } from "../../../sharding/placement/balancer.ts";
@@ -641,6 +642,7 @@ export class ClusterControl implements ClusterAdmin {
     this.#lags.get(group)?.roleChanged();
     if (!isLeader || this.#isStopped) return;
     const { groupId } = group;
+    campaignAlong(this.#parts, group);
     if (group === this.#parts.metaGroup) this.created = this.#inBackground(this.#create());
     const { identity, clock, machine } = this.#parts;
     const kind = why.startsWith("transfer") ? "transfer" : "election";
