@@ -16,7 +16,7 @@ import type { PeerChannel } from "../peers/channel.ts";
 
 /** Uncommitted entries of a wave from which the next wave waits. */
 const waveCountMin = 4;
-const paceMsMax = 25;
+const paceMsMax = 50;
 const deferMsMin = 10;
 const deferMsMax = 50;
 /** A node is busy after this many entries without a longer pause. */

@@ -39,6 +39,7 @@ import {
   type Gathering,
   itemKinds,
   type ItemTarget,
+  piggybackMs,
   readFrame,
 } from "./frames.ts";
 import { LaneSelector } from "./lane_selector.ts";
@@ -76,6 +77,8 @@ export interface CallOptions {
    * body nor that of its answer may change afterwards.
    */
   readonly isGathered?: boolean;
+  /** Set if it may wait briefly for the next frame, while there is other traffic to its target. */
+  readonly isBackground?: boolean;
 }
 
 /**
@@ -146,6 +149,9 @@ export class PeerChannel {
   readonly #askHandlers = new Map<string, AskHandler>();
   readonly #observers: PeerObserver[] = [];
   readonly #heardAtMs = new Map<NodeId, number>();
+  /** Time of the last gathered call to each node. */
+  readonly #gatheredAtMs = new Map<NodeId, number>();
+  readonly #notificationKinds = new Set<string>();
   readonly #connected = new Set<NodeId>();
   #onRaft: (source: NodeId, groupId: number, message: Message) => void = () => {};
   #onCall: (nowMs: number) => void = () => {};
@@ -284,8 +290,14 @@ export class PeerChannel {
    * Registers the handler of a kind of call, in place of an earlier one.
    *
    * @param kind A short latin1 name. It is on the wire: never rename.
+   * @param options.isNotification Set if no caller waits for the response, so that it is background traffic.
    */
-  handle(kind: string, handler: CallHandler): void {
+  handle(
+    kind: string,
+    handler: CallHandler,
+    options?: { readonly isNotification?: boolean },
+  ): void {
+    if (options?.isNotification === true) this.#notificationKinds.add(kind);
     this.#callHandlers.set(kind, handler);
   }
 
@@ -326,8 +338,13 @@ export class PeerChannel {
     const part = { number, tag: leftMs, body };
     const isGathered = options.isGathered === true && lane === "control" &&
       this.protocolOf(target) >= protocolSince.batchedCalls;
-    if (isGathered) this.#gather(target, head, part);
-    else this.#addCall({ target, lane }, head, part);
+    if (isGathered) {
+      this.#gatheredAtMs.set(target, nowMs);
+      this.#gather(target, head, part);
+    } else {
+      const isPiggybacked = options.isBackground === true && this.#hasTraffic(target, nowMs);
+      this.#addCall({ target, lane, isPiggybacked }, head, part);
+    }
     promise.catch(() => this.#counts.failedCallCount++);
     return promise;
   }
@@ -366,10 +383,14 @@ export class PeerChannel {
   /** Closes the transport. Open calls fail. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
-    this.#gatherer.flush();
+    this.#gatherer.flushAll();
     this.#isClosed = true;
     this.#sentCalls.close();
     await this.#transport.close();
+  }
+
+  #hasTraffic(target: NodeId, nowMs: number): boolean {
+    return nowMs - (this.#gatheredAtMs.get(target) ?? -Infinity) < piggybackMs;
   }
 
   #notSent(code: ConsensusErrorCode, reason: string): Promise<Uint8Array> {
@@ -491,11 +512,12 @@ export class PeerChannel {
   }
 
   #addCall(
-    { target, lane }: Pick<ItemTarget, "target" | "lane">,
+    { target, lane, isPiggybacked }: Omit<ItemTarget, "kind">,
     { incarnation, kind }: ManyHead,
     { number, tag: leftMs, body }: Part,
   ): void {
-    this.#gatherer.add({ target, lane, kind: itemKinds.call, callNumbers: [number] }, (out) => {
+    const item = { target, lane, kind: itemKinds.call, callNumbers: [number], isPiggybacked };
+    this.#gatherer.add(item, (out) => {
       out.u64(incarnation);
       out.varint(number);
       out.latin1Prefixed(kind);
@@ -504,8 +526,13 @@ export class PeerChannel {
     });
   }
 
-  #addAnswer(target: NodeId, { incarnation }: ManyHead, { number, tag, body }: Part): void {
-    this.#gatherer.add({ target, lane: laneOf(body.length), kind: tag }, (out) => {
+  #addAnswer(
+    target: NodeId,
+    { incarnation }: ManyHead,
+    { number, tag, body }: Part,
+    isPiggybacked = false,
+  ): void {
+    this.#gatherer.add({ target, lane: laneOf(body.length), kind: tag, isPiggybacked }, (out) => {
       out.u64(incarnation);
       out.varint(number);
       out.bytes(body);
@@ -524,10 +551,11 @@ export class PeerChannel {
     const nowMs = this.#clock.monotonicMs();
     const head = { incarnation, kind: "" };
     const isMany = parts.length > 1;
+    const isPiggybacked = this.#notificationKinds.has(kind) && this.#hasTraffic(source, nowMs);
     const answer = (part: Part) => {
       if (this.#isClosed || !this.#connected.has(source)) return;
       if (isMany && laneOf(part.body.length) === "control") this.#gather(source, head, part);
-      else this.#addAnswer(source, head, part);
+      else this.#addAnswer(source, head, part, isPiggybacked);
     };
     for (const { number, tag: leftMs, body } of parts) {
       if (!this.#receivedCalls.isNew(source, incarnation, number)) continue;
@@ -574,6 +602,8 @@ export class PeerChannel {
   #down(nodeId: NodeId): void {
     this.#connected.delete(nodeId);
     this.#lanes.forget(nodeId);
+    this.#gatheredAtMs.delete(nodeId);
+    this.#gatherer.discard(nodeId);
     this.#sentCalls.lost(nodeId);
     for (const observer of this.#observers) observer.down?.(nodeId);
   }

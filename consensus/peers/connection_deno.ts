@@ -42,6 +42,8 @@ export class PeerConnection {
   frameSizeBytesMax = strangeFrameSizeBytesMax;
   /** Time when the last bytes came. */
   heardAtMs = performance.now();
+  /** Frames taken since the owner last reset it. */
+  sentCount = 0;
 
   constructor(stream: PeerStream, options: { readonly queueSizeBytesMax: number }) {
     this.#stream = stream;
@@ -74,6 +76,7 @@ export class PeerConnection {
     setU32(this.#waiting, this.#waitingSizeBytes + 4, crc32(body));
     if (direct === undefined) this.#waiting.set(body, this.#waitingSizeBytes + headSizeBytes);
     this.#waitingSizeBytes += copiedBytes;
+    this.sentCount++;
     // It never rejects: what fails closes the connection.
     if (!this.#isWriting) this.#write(direct).catch(() => this.close());
     return true;

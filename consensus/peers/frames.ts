@@ -21,7 +21,7 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock, Timer } from "../../storage/env/mod.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { Lane } from "./transport.ts";
@@ -43,6 +43,8 @@ export const bulkItemSizeBytes = 65_536;
 
 const frameSizeBytesMax = 1_048_576;
 const frameSizeBytesStart = 1_024;
+/** Longest wait of a piggybacked item. */
+export const piggybackMs = 100;
 
 /** An item of a received frame. */
 export interface FrameItem {
@@ -69,6 +71,8 @@ export interface ItemTarget {
   readonly kind: number;
   /** Set for calls only. */
   readonly callNumbers?: readonly number[];
+  /** Set if it waits for the next frame to its target, instead of causing one. */
+  readonly isPiggybacked?: boolean;
 }
 
 /** Dependencies of a {@linkcode FrameGatherer}. */
@@ -89,6 +93,9 @@ export class FrameGatherer {
     control: new Map(),
     bulk: new Map(),
   };
+  /** The frames that leave with the next flush. */
+  #due: OpenGathering[] = [];
+  #piggybackTimer: Timer | undefined;
   #isScheduled = false;
   /** Arranges a call of `flush`. */
   scheduleFlush: () => void = () => this.#config.clock.defer(() => this.flush());
@@ -112,7 +119,8 @@ export class FrameGatherer {
     out.u32At(lengthAt, out.length - lengthAt - 4);
     if (item.callNumbers !== undefined) gathering.callNumbers.push(...item.callNumbers);
     if (out.length >= frameSizeBytesMax) this.#send(gathering);
-    else this.schedule();
+    else if (item.isPiggybacked !== true) this.#markDue(gathering);
+    else this.#piggybackTimer ??= this.#config.clock.setTimer(piggybackMs, () => this.flushAll());
   }
 
   /** Has the frames leave at the end of this turn. */
@@ -122,13 +130,40 @@ export class FrameGatherer {
     this.scheduleFlush();
   }
 
-  /** Sends all gathered items now. */
+  /** Sends all frames now, except those with only piggybacked items. */
   flush(): void {
     if (!this.#isScheduled) return;
     this.#config.beforeFlush?.();
     this.#isScheduled = false;
+    const due = this.#due;
+    this.#due = [];
+    for (const gathering of due) gathering.isDue = false;
+    for (const gathering of due) if (gathering.lane === "control") this.#send(gathering);
+    for (const gathering of due) if (gathering.lane === "bulk") this.#send(gathering);
+  }
+
+  /** Sends all frames now. */
+  flushAll(): void {
+    this.#piggybackTimer?.cancel();
+    this.#piggybackTimer = undefined;
+    this.flush();
     for (const gathering of this.#waiting.control.values()) this.#send(gathering);
     for (const gathering of this.#waiting.bulk.values()) this.#send(gathering);
+  }
+
+  /** Drops the items for a lost node. Its next connection may use another protocol version. */
+  discard(target: NodeId): void {
+    for (const waiting of Object.values(this.#waiting)) {
+      waiting.get(target)?.out.clear();
+      waiting.delete(target);
+    }
+  }
+
+  #markDue(gathering: OpenGathering): void {
+    if (gathering.isDue) return;
+    gathering.isDue = true;
+    this.#due.push(gathering);
+    this.schedule();
   }
 
   #gathering(target: NodeId, lane: Lane): OpenGathering {
@@ -143,16 +178,13 @@ export class FrameGatherer {
   }
 
   #send(gathering: OpenGathering): void {
-    const { target, lane, out } = gathering;
+    const { out } = gathering;
     if (out.length === 0) return;
     // The memory of a very large frame is not reused, so the transport need not copy it.
     const isTransferred = out.buffer.length > 2 * frameSizeBytesMax;
     this.#config.send(out.view(), gathering, isTransferred);
-    if (isTransferred) {
-      this.#waiting[lane].set(target, newGathering(target, lane));
-      return;
-    }
-    out.clear();
+    if (isTransferred) gathering.out = new ByteWriter(frameSizeBytesStart);
+    else out.clear();
     if (gathering.callNumbers.length > 0) gathering.callNumbers = [];
   }
 }
@@ -174,9 +206,12 @@ export function readFrame(frame: Uint8Array, take: (item: FrameItem) => void): v
 
 interface OpenGathering extends Gathering {
   version: number;
+  out: ByteWriter;
+  isDue: boolean;
   callNumbers: number[];
 }
 
 function newGathering(target: NodeId, lane: Lane): OpenGathering {
-  return { target, lane, version: 0, out: new ByteWriter(frameSizeBytesStart), callNumbers: [] };
+  const out = new ByteWriter(frameSizeBytesStart);
+  return { target, lane, version: 0, out, isDue: false, callNumbers: [] };
 }

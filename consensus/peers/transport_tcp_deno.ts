@@ -38,6 +38,8 @@ const dialMsMax = 1_000;
 const backoffMsMin = 20;
 const backoffMsMax = 500;
 const keepAliveMs = 500;
+/** Frames in that time which make a sign of life unnecessary. */
+const busyFrameCount = 4;
 const silenceMsMax = 2_500;
 const strangerCountMax = 64;
 const queueSizeBytesMaxDefault = 32 * 1_048_576;
@@ -388,7 +390,10 @@ export class TcpTransport implements Transport {
         const isSilent = nowMs - connection.heardAtMs > silenceMsMax;
         if (isSilent && lane === "control") this.#drop(peer);
         else if (isSilent) connection.close();
-        else if (connection.queuedBytes === 0) connection.send(nothing);
+        else if (connection.queuedBytes === 0 && connection.sentCount < busyFrameCount) {
+          connection.send(nothing);
+        }
+        connection.sentCount = 0;
       }
     }
   }

@@ -17,6 +17,10 @@ import type { LeaderState, RaftState } from "./raft_state.ts";
 const raceEntryCount = 32;
 /** Payload from which a larger batch saves nothing. */
 const deferredSizeBytesMax = 49_152;
+/** Time after a read for which heartbeats keep renewing the lease. */
+const leaseWantedMs = 3_000;
+/** Heartbeats also carry notes and reveal lost appends, so they are never rarer than this. */
+const heartbeatMsMax = 150;
 
 /** Returns whether everything that is due to a follower can wait. */
 export function canDefer(core: RaftState, leader: LeaderState, progress: Progress): boolean {
@@ -35,6 +39,19 @@ export function countDeferred(core: RaftState, leader: LeaderState, sizeBytes: n
   if (leader.isDeferring && !isRace && leader.deferredBytes < deferredSizeBytesMax) return;
   leader.undeferredIndex = lastIndex;
   leader.deferredBytes = 0;
+}
+
+/** Lets small appends stand in for heartbeats, while no read needs the lease. */
+export function postponeHeartbeat({ nowMs, options, log }: RaftState, leader: LeaderState): void {
+  if (leader.undeferredIndex >= log.lastIndex || leader.undeferredIndex === 0) return;
+  if (nowMs - leader.leaseWantedAtMs < leaseWantedMs || leader.transfer !== undefined) return;
+  const { heartbeatMs } = options;
+  let dueMs = (leader.roundTimes.at(-1) ?? -Infinity) + Math.min(3 * heartbeatMs, heartbeatMsMax);
+  for (const { sentAtMs, heardAtMs } of leader.followers) {
+    // Responses to appends wait for the disk, and the leader must keep hearing its quorum.
+    dueMs = Math.min(dueMs, sentAtMs + heartbeatMs, heardAtMs + 2 * heartbeatMs);
+  }
+  leader.heartbeatDueMs = Math.max(leader.heartbeatDueMs, dueMs);
 }
 
 /** Decides whether a follower that has just acknowledged new entries is spare. */

@@ -54,6 +54,8 @@ export class Progress {
   isLoading = false;
   /** Faster followers form a quorum without it (`deferral.ts`). */
   isSpare = false;
+  /** Time of the last append or heartbeat to it. */
+  sentAtMs = -Infinity;
   /** The last commit index that it was told. */
   commitSentIndex = 0;
   /** The last round of heartbeats that it answered, and the time when that was sent. */

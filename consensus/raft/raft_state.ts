@@ -335,6 +335,8 @@ export class LeaderState {
   /** Entries up to here go to every follower at once, and the payload of those after it. */
   undeferredIndex = 0;
   deferredBytes = 0;
+  /** Time at which a read last asked for the lease. */
+  leaseWantedAtMs = -Infinity;
 
   // Arguments of `quorumValue`, for each member. The leader's own log counts once it is durable.
   readonly matchOf: (nodeId: NodeId) => number;

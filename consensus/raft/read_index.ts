@@ -79,6 +79,7 @@ export function leaseIndex(core: RaftState): number | undefined {
   if (leader === undefined || !options.isLeaseOn || core.isWitness) {
     return undefined;
   }
+  leader.leaseWantedAtMs = nowMs;
   if (leader.transfer !== undefined || leader.hasSentTimeoutNow) return undefined;
   if (buggify("lease_lapsed") || commitIndex < leader.startIndex) return undefined;
   const sentAtMs = quorumValue(core.membership, leader.roundSentAtOf);

@@ -16,7 +16,7 @@
  * @module
  */
 import { buggify, invariant } from "../../storage/env/mod.ts";
-import { canDefer, rankFollower } from "./deferral.ts";
+import { canDefer, postponeHeartbeat, rankFollower } from "./deferral.ts";
 import { bestDataVoter, reviewTransfer, reviewWitness, tellToCampaign } from "./leader_transfer.ts";
 import { dataVotersOf, isJoint, quorumValue } from "./membership.ts";
 import { continueChange } from "./membership_change.ts";
@@ -47,6 +47,7 @@ export function pump(core: RaftState): void {
   for (const progress of leader.followers) {
     if (!canDefer(core, leader, progress)) sendDue(core, progress);
   }
+  postponeHeartbeat(core, leader);
   if (leader.followers.length > 0) leader.dismiss(core);
 }
 
@@ -227,6 +228,7 @@ function sendAppend(core: RaftState, progress: Progress, loaded?: readonly Entry
     safeIndex: core.safeIndex,
   });
   progress.isProbeDue = false;
+  progress.sentAtMs = core.nowMs;
   if (state === "probe") {
     progress.isPaused = true;
   } else if (entries.length > 0) {
@@ -302,6 +304,7 @@ function sendHeartbeat(
 ): void {
   const commitIndex = Math.min(core.commitIndex, progress.matchIndex);
   progress.commitSentIndex = Math.max(progress.commitSentIndex, commitIndex);
+  progress.sentAtMs = core.nowMs;
   core.send({
     kind: "heartbeat",
     from: core.id,

@@ -81,7 +81,7 @@ interface Heard {
   readonly writtenBytes: number;
 }
 
-const tellKind = jsonKind<Tell, void>("tell", { isForMembers: true });
+const tellKind = jsonKind<Tell, void>("tell", { isForMembers: true, isNotification: true });
 const tellMs = 250;
 /** Least time between two tells of a newer version. */
 const newsMs = 5;
@@ -208,7 +208,7 @@ export class Neighbours {
     });
   }
 
-  #send(nodeIds: readonly NodeId[], report: NodeReport | undefined): void {
+  #send(nodeIds: readonly NodeId[], report: NodeReport | undefined, isBackground = false): void {
     const { nodeId, calls, channel, metaGroup: group, clock } = this.#config;
     const question = { nodeId, newestVersion: this.#ownVersion, report };
     const options = { deadlineMs: clock.monotonicMs() + silentMs };
@@ -218,7 +218,9 @@ export class Neighbours {
     for (const other of nodeIds) {
       if (other === nodeId || !channel.isConnected(other)) continue;
       // The next one tells it again.
-      calls.atNode(other, { kind: tellKind, group, question, body }, options).catch(() => {});
+      calls.atNode(other, { kind: tellKind, group, question, body, isBackground }, options).catch(
+        () => {},
+      );
     }
   }
 
@@ -243,7 +245,7 @@ export class Neighbours {
   }
 
   #tick(): void {
-    this.tell();
+    this.#send(this.#config.dataNodes(), this.#config.report(), true);
     this.#reviewHolds();
     this.#reviewSilence();
   }

@@ -58,6 +58,8 @@ export interface CallKind<Question, Answer> {
   readonly isForMembers?: boolean;
   /** Set if the calls of a turn travel to their node as one. The bytes of an answer must never change. */
   readonly isGathered?: boolean;
+  /** Set if no caller waits for the response. */
+  readonly isNotification?: boolean;
 }
 
 /** A question to a group. */
@@ -69,6 +71,8 @@ export interface GroupCall<Question, Answer> {
   readonly body?: Uint8Array;
   /** Set if it must not queue behind bulk traffic, because its transaction holds locks. */
   readonly isUrgent?: boolean;
+  /** Set if it may wait briefly for a frame that leaves anyway. */
+  readonly isBackground?: boolean;
 }
 
 /** Encodes a question directly into the body of its call, which saves a copy. */
@@ -137,6 +141,7 @@ export class GroupCalls {
       this.#config.channel.handle(
         kind.name,
         (_source, body, options) => this.#answer(kind, body, options),
+        { isNotification: kind.isNotification },
       );
     }
     handlers.set(group.groupId, { group, handler: handler as Registered["handler"] });
@@ -189,7 +194,7 @@ export class GroupCalls {
    */
   async atNode<Question, Answer>(
     nodeId: NodeId,
-    { kind, group, question, body, isUrgent }: GroupCall<Question, Answer>,
+    { kind, group, question, body, isUrgent, isBackground }: GroupCall<Question, Answer>,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<Answer> {
     if (body === undefined) {
@@ -200,7 +205,7 @@ export class GroupCalls {
       });
     }
     const { channel } = this.#config;
-    const options = { deadlineMs, isGathered: kind.isGathered, isUrgent };
+    const options = { deadlineMs, isGathered: kind.isGathered, isUrgent, isBackground };
     return kind.answer.decode(await channel.call(nodeId, kind.name, body, options));
   }
 
@@ -247,7 +252,7 @@ export class GroupCalls {
 /** Returns a kind of call whose question and answer are JSON. */
 export function jsonKind<Question, Answer>(
   name: string,
-  options: Pick<CallKind<Question, Answer>, "isForMembers"> = {},
+  options: Pick<CallKind<Question, Answer>, "isForMembers" | "isNotification"> = {},
 ): CallKind<Question, Answer> {
   return {
     name,

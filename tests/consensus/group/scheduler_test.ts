@@ -111,3 +111,49 @@ Deno.test("entries of many groups share one sync on every node", () =>
     await cluster.pass(5);
     deepEqual(cluster.running.map((node, at) => syncsOf(node) - before[at]), [2, 2, 2]);
   }));
+
+Deno.test("appends stand in for heartbeats, until reads need the lease", () =>
+  TestCluster.run(near, async (cluster) => {
+    const { leader } = await busy(cluster);
+    let ageMsMax = 0;
+    for (let round = 0; round < 60; round++) {
+      await write(cluster, leader, 10);
+      ageMsMax = Math.max(ageMsMax, cluster.deadline(leader, 0).deadlineMs - leader.group.ledAtMs);
+    }
+    ok(ageMsMax > 100 && ageMsMax < 350, `${ageMsMax}`);
+    await leader.group.confirmByQuorum(cluster.deadline(leader));
+    for (let round = 0; round < 60; round++) {
+      ok(leader.group.holdsLease());
+      await write(cluster, leader, 10);
+    }
+  }));
+
+Deno.test("a background call shares the next frame to a busy peer, and leaves without one too", () =>
+  TestCluster.run({ ...near, options: { quietAfterMs: 100 } }, async (cluster) => {
+    const leader = await cluster.led();
+    await cluster.pass(1_000);
+    const [source, target] = cluster.running.filter((node) => node !== leader);
+    const received: number[] = [];
+    target.running?.channel.handle("note", (_source, body) => {
+      received.push(body[0]);
+      return Promise.resolve(body);
+    });
+    const call = (number: number, options: object) =>
+      source.running?.channel.call(target.nodeId, "note", Uint8Array.of(number), {
+        ...cluster.deadline(source),
+        ...options,
+      });
+    const calls = [call(1, { isBackground: true })];
+    await cluster.pass(1);
+    deepEqual(received, [1]);
+    await call(2, { isGathered: true });
+    calls.push(call(3, { isBackground: true }));
+    await cluster.pass(10);
+    deepEqual(received, [1, 2]);
+    await call(4, { isGathered: true });
+    deepEqual(received, [1, 2, 3, 4]);
+    calls.push(call(5, { isBackground: true }));
+    await cluster.pass(101);
+    equal(received.at(-1), 5);
+    await Promise.all(calls);
+  }));
