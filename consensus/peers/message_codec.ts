@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { ByteReader, type ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
+import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import { decodeMembership, encodeMembership } from "../raft/membership.ts";
 import type { Message, MessageHead } from "../raft/message.ts";
 import type { Entry, EntryKind } from "../raft/types.ts";
@@ -92,12 +92,7 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
   }
 }
 
-/** Decodes a message. Payloads are copies. @throws {MalformedBytesError} */
-export function decodeMessage(bytes: Uint8Array, version: number): Message {
-  return readMessage(new ByteReader(bytes), version);
-}
-
-/** Decodes the rest of a reader as a message. @throws {MalformedBytesError} */
+/** Decodes the rest of a reader as a message. Payloads are copies. @throws {MalformedBytesError} */
 export function readMessage(reader: ByteReader, version: number): Message {
   const kind = kinds[reader.u8()];
   if (kind === undefined) throw new MalformedBytesError("Invalid message: unknown kind");

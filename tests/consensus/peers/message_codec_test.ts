@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import { decodeMessage, encodeMessage } from "../../../consensus/peers/message_codec.ts";
+import { encodeMessage, readMessage } from "../../../consensus/peers/message_codec.ts";
 import type { Message } from "../../../consensus/raft/message.ts";
 import type { Entry, EntryKind } from "../../../consensus/raft/types.ts";
-import { ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import * as fc from "../../fast_check.ts";
 
 const number = fc.oneof(fc.nat(300), fc.maxSafeNat());
@@ -95,7 +95,7 @@ function withoutNotes(message: Message): Message {
 }
 
 for (const [kind, arbitrary] of Object.entries(messages)) {
-  Deno.test(`decodeMessage() reads every ${kind} as it was written`, () => {
+  Deno.test(`readMessage() reads every ${kind} as it was written`, () => {
     fc.assert(fc.property(arbitrary, (message) => {
       deepEqual(decodeMessage(encoded(message, 4), 4), { ...message });
       deepEqual(decodeMessage(encoded(message, 3), 3), { ...withoutNotes(message) });
@@ -103,7 +103,7 @@ for (const [kind, arbitrary] of Object.entries(messages)) {
   });
 }
 
-Deno.test("decodeMessage() of any other bytes throws, and nothing worse", () => {
+Deno.test("readMessage() of any other bytes throws, and nothing worse", () => {
   let refusedCount = 0;
   fc.assert(
     fc.property(anyMessage, fc.infiniteStream(fc.nat()), (message, chances) => {
@@ -123,7 +123,7 @@ Deno.test("decodeMessage() of any other bytes throws, and nothing worse", () => 
   ok(refusedCount > 1_000, `${refusedCount}`);
 });
 
-Deno.test("decodeMessage() refuses every message that was cut short", () => {
+Deno.test("readMessage() refuses every message that was cut short", () => {
   fc.assert(
     fc.property(anyMessage, (message) => {
       const bytes = encoded(message, 4);
@@ -135,7 +135,7 @@ Deno.test("decodeMessage() refuses every message that was cut short", () => {
   );
 });
 
-Deno.test("decodeMessage() copies payloads", () => {
+Deno.test("readMessage() copies payloads", () => {
   const message: Message = {
     kind: "append",
     from: 1,
@@ -164,4 +164,8 @@ function mutate(bytes: Uint8Array, chance: () => number): Uint8Array {
     target[chance() % target.length] = chance();
   }
   return target.subarray(0, chance() % 4 === 0 ? chance() % (target.length + 1) : target.length);
+}
+
+function decodeMessage(bytes: Uint8Array, version: number) {
+  return readMessage(new ByteReader(bytes), version);
 }

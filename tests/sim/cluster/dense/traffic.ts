@@ -7,7 +7,7 @@
 import type { NodeId } from "../../../../consensus/mod.ts";
 import { type FrameItem, itemKinds, readFrame } from "../../../../consensus/peers/frames.ts";
 import { decodeMany, encodeMany } from "../../../../consensus/peers/many.ts";
-import { decodeMessage } from "../../../../consensus/peers/message_codec.ts";
+import { readMessage } from "../../../../consensus/peers/message_codec.ts";
 import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
 import type { Tap } from "../sim_network.ts";
@@ -92,7 +92,7 @@ export class Traffic {
     }
     if (kind === itemKinds.raft) {
       const groupId = reader.varint();
-      const { kind: name } = decodeMessage(reader.bytes(reader.remaining), version);
+      const { kind: name } = readMessage(reader, version);
       return { source, target, form: "raft", name, groupId };
     }
     const call = `${reader.u64()} ${reader.varint()}`;
