@@ -41,6 +41,7 @@ import {
   type MembershipGrant,
 } from "../../../sharding/cluster/introduction.ts";
 import { ClusterJournal, whyLeaderless } from "../../../sharding/cluster/journal.ts";
+import { ElectionEventLimit } from "./election_events.ts";
 import { ClusterKeeper } from "./keeper.ts";
 import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/machines.ts";
 import type {
@@ -108,6 +109,7 @@ export class ClusterControl implements ClusterAdmin {
   damage: string | undefined;
   /** Resolves once this node, if it leads a new cluster, has written the members table or failed to. */
   created: Promise<void> = Promise.resolve();
+  readonly #elections = new ElectionEventLimit();
   readonly #parts: ClusterParts;
   readonly #keeper: ClusterKeeper;
   readonly #peers: PeerBook;
@@ -651,6 +653,9 @@ export class ClusterControl implements ClusterAdmin {
       /(?<=^transfer from )\d+$/,
       (id) => memberOfId(machine.state, Number(id))?.name ?? `node ${id}`,
     );
+    if (group !== this.#parts.metaGroup && !this.#elections.take(clock.monotonicMs())) {
+      return this.#parts.logger.log("debug", "shard_led", { groupId, term, reason });
+    }
     const event: EventText = { kind, node: identity.nodeName, groupId, term, reason };
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;
     this.#inBackground(this.#post({ kind: "event", event }, deadlineMs));
