@@ -163,17 +163,20 @@ export class PlacedShard implements KnownGroup {
     return () => this.#observers.delete(observer);
   }
 
-  /** Takes its newest record, and its replica on this node. @param onRole Called when that one's leader changes. */
+  /** Takes its newest record, and its replica on this node. @param onRole Called when that one gains or loses leadership. */
   use(record: ShardRecord, local: RoutedShard | undefined, onRole: () => void): void {
     this.#record = record;
     if (local === this.#local) return;
     this.#stopObserving();
     this.#closedVersion = this.closedVersion;
     this.#local = local;
+    let wasLeader = this.isLeader;
     this.#stopObserving = local?.group.observe({
       roleChanged: () => {
         this.#tellObservers();
-        onRole();
+        // Reports go to every node and list only led shards, so a follower has nothing to announce.
+        if (wasLeader || this.isLeader) onRole();
+        wasLeader = this.isLeader;
       },
     }) ?? (() => {});
   }
