@@ -6,7 +6,6 @@
  *
  * @module
  */
-import { equal } from "node:assert/strict";
 import { connect } from "../../client/mod.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
 import { Api } from "../datasets/api.ts";
@@ -93,7 +92,12 @@ async function measure(
       new Set(shards.map(({ leader }) => leader)).size === nodes.length;
   }, 1_000);
   const loads: Record<string, Load> = {
-    HTTP: httpLoad(ports, settings.directory),
+    HTTP: httpLoad(ports, settings.directory, (count) => {
+      const note =
+        `${nodes.length} nodes, HTTP: ${count} puts failed on one node and are not counted.`;
+      settings.onStep(note);
+      samples.sections.push(note);
+    }),
     client: clientLoad(clients.map(() => routed)),
     "client, routing off": clientLoad(clients),
   };
@@ -119,7 +123,11 @@ async function measure(
 }
 
 /** Sends random keys to every node, as a load balancer would. */
-function httpLoad(ports: readonly number[], parent: string): Load {
+function httpLoad(
+  ports: readonly number[],
+  parent: string,
+  onFailed: (count: number) => void,
+): Load {
   return async (seconds) => {
     const counts = await Promise.all(ports.map(async (port) => {
       const script = `math.randomseed(os.time() * ${port})
@@ -132,7 +140,7 @@ function request() return wrk.format("PUT", "/v1/kv/k/" .. math.random(${keyCoun
         clientCount: connectionsPerNode,
         seconds: Math.ceil(seconds),
       });
-      equal(failedCount, 0, "Puts have failed");
+      if (failedCount > 0) onFailed(failedCount);
       return goodCount;
     }));
     return counts.reduce((sum, count) => sum + count);

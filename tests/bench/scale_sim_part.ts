@@ -1,5 +1,6 @@
 /**
- * Peer messages of 10 and 100 simulated nodes, with the same shards and load per node.
+ * Peer messages of 10 and 40 simulated nodes, with the same shards and load per node.
+ * `ANKYLO_BENCH_NODES=100` selects 100 nodes and 1,024 shards, which takes much longer.
  *
  * The simulator charges no time for computation. It shows which traffic grows with the cluster and
  * where it converges, not which rate real machines reach. Real nodes batch more when they are busy.
@@ -10,7 +11,7 @@ import { LargeCluster, type MessageCounts } from "../sim/cluster/large_cluster.t
 import type { RunSettings, Samples } from "./samples.ts";
 import { figure, median } from "./statistics.ts";
 
-const sizes = [{ nodeCount: 10, shardCount: 102 }, { nodeCount: 100, shardCount: 1_024 }];
+const shardsPerNode = 10.24;
 const putsPerNodeSecond = 1_000;
 const loadSeconds = 0.25;
 /** Long enough for idle groups to stop their heartbeats. */
@@ -19,7 +20,12 @@ const quiesceMs = 12_000;
 /** Runs the part. Its counts are deterministic, so it ignores `--repetitions`. */
 export async function runScaleSimPart(settings: RunSettings, samples: Samples): Promise<void> {
   const notes: string[] = [];
-  for (const { nodeCount, shardCount } of sizes) {
+  const largest = Number(Deno.env.get("ANKYLO_BENCH_NODES") ?? 40);
+  if (!Number.isInteger(largest) || largest < 10 || largest > 100) {
+    throw new Error("Cannot use ANKYLO_BENCH_NODES: expected an integer from 10 to 100");
+  }
+  for (const nodeCount of new Set([10, largest])) {
+    const shardCount = Math.round(nodeCount * shardsPerNode);
     const system = `simulated: ${nodeCount} nodes, ${shardCount} shards`;
     const add = (metric: string, value: number, unit = "1/s") =>
       samples.add({ metric, system, value, unit });

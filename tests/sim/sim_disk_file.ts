@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { DiskError, invariant } from "../../storage/env/mod.ts";
 import type { DiskFile, OpenMode } from "../../storage/env/mod.ts";
 import { failure } from "./disk_faults.ts";
@@ -103,7 +104,7 @@ export class SimDiskFile implements DiskFile {
         await this.#disk.pass(begun.operation);
       }
     });
-    const isSame = source.every((byte, index) => byte === bytes[index]);
+    const isSame = Buffer.compare(source, bytes) === 0;
     invariant(isSame, () => `What is written to ${this.path} does not change meanwhile`);
   }
 

@@ -57,6 +57,7 @@ export class LargeCluster {
       addressOf: (name) => `${name}:4513`,
       common: { retentionMs: 0, isNarrow: false },
       options: { log: smallLog },
+      isHeadless: true,
       latencyMs: 0.2,
       shardCount,
       isUpgraded: true,

@@ -32,6 +32,8 @@ export interface MemberWorld {
   readonly common: CommonOptions;
   /** Replaces the randomly drawn options. */
   readonly options?: Partial<NodeOptions>;
+  /** Set to start no HTTP application. */
+  readonly isHeadless?: boolean;
   /** Latency of a sound disk. */
   readonly latencyMs: number;
   readonly shardCount: number;
@@ -303,6 +305,8 @@ export class SimMember {
       },
       onFatal,
     });
+    this.#isWiped = false;
+    if (this.world.isHeadless === true) return;
     const { node } = process;
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
     const { over: closing } = this.world;
@@ -317,7 +321,6 @@ export class SimMember {
       if (this.#process !== process) throw new Error("The connection is gone");
       return response;
     };
-    this.#isWiped = false;
   }
 
   pause(): void {
