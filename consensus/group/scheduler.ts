@@ -164,9 +164,9 @@ export class WriteScheduler {
     if (this.#wave.size >= waveCountMin || (this.#wave.size > 0 && buggify("wave_small"))) {
       this.#waveTimer ??= clock.setTimer(1 + Math.floor(this.paceMs), () => this.#endWave());
     }
+    this.#isScheduled = false;
     channel?.flush();
     log.uncork();
-    this.#isScheduled = false;
     if (this.#proposing.size > 0) this.#schedule();
   };
 }

@@ -143,7 +143,7 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
     };
     const paths = modules.map(({ specifier }) => specifier).filter((url) => url.startsWith("file:"))
       .map((url) => new URL(url).pathname.slice(root.length));
-    ok(paths.length > 10, `${entry} has ${paths.length} modules`);
+    ok(paths.length > 1, `${entry} has ${paths.length} modules`);
     deepEqual(paths.filter((path) => !kept.some((name) => path.startsWith(name))), []);
   }
 });

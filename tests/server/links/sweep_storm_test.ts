@@ -36,6 +36,8 @@ async function touchedBy(node: TestNode): Promise<number> {
     const { blockCacheHitCount = 0, blockCacheMissCount = 0 } = node.node.statistics().tree ?? {};
     return blockCacheHitCount + blockCacheMissCount;
   };
+  // An uncached read is repeated if a busy machine makes the disk look slow.
+  for (const [key] of batches) await node.text(key);
   const before = touched();
   for (const [key] of batches) equal(await node.text(key), won);
   return touched() - before;

@@ -86,6 +86,8 @@ Deno.test("A watch goes on over a split and a merge, and one that begins before 
   await using cluster = await ArchivedCluster.open(["a", "b", "c"]);
   const from = await setAll(cluster, "0");
   const request = { range: {}, withPrevious: false, owner: "test", from };
+  // As the route does, wait until this node has the version.
+  await cluster.member("b").text(keys[0]);
   const live = cluster.member("b").node.database.watch(request);
   await run(cluster, { kind: "put", key: "brief", value: text("x", 20_000_000) });
   await setAll(cluster, "1");

@@ -128,6 +128,8 @@ Deno.test("PlacedReads gives no part of an answer while a shard has no holder, a
   await using cluster = await placedCluster();
   const { node: { database }, clock, scheduler } = cluster.member();
   const at = await setAll(cluster, "0");
+  // The transaction is answered before it releases its locks.
+  await scheduler.run(100);
   const image = cluster.kill("c");
   const counting = database.count({}, { at, deadlineMs: clock.monotonicMs() + 500 });
   await rejects(scheduler.until(counting), { code: "no_leader" });
