@@ -200,7 +200,11 @@ Deno.test("Live watches and the backlog metric read the expiry index without blo
   for (const [shardCount, retentionMs] of [[1, 86_400_000], [3, 86_400_000], [1, 0]]) {
     await using cold = await coldNode(shardCount, retentionMs);
     const { test } = cold;
+    // Reads that end without a timer let the count finish before the keys expire. It may share a background read.
+    cold.counts.delay = () => Promise.resolve();
     await new LinkedData(test).set(keys, "value", 60_000_000);
+    // A transaction is answered before all of its shards have written.
+    await test.database.count(range, test.soon);
     await test.node.flush();
     const events = await cold.slowly(async () => {
       const watching = eventsOf(
@@ -209,8 +213,6 @@ Deno.test("Live watches and the backlog metric read the expiry index without blo
       );
       test.clock.pass(61_000_000);
       const backlog = () => test.node.statistics().time.expiryBacklogCount;
-      // Reads that end without a timer let the count finish before the keys expire.
-      cold.counts.delay = () => Promise.resolve();
       for (let count = 0; backlog() < keys.length; await Promise.resolve()) ok(count++ < 1_000);
       equal(backlog(), keys.length);
       await test.commit(putJson("last", 1));
