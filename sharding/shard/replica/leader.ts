@@ -457,6 +457,8 @@ export class Leader {
     }
     const { term } = this.#config.group;
     return throttle.run(offer, deadlineMs, () => {
+      // It will be retried. Its successor may be released in this same call, and must see that.
+      if (offer.own !== undefined && this.#config.group.term !== term) offer.own.isElsewhere = true;
       this.#checkTerm(term);
       // The previous command on its key may have been delayed or retried during the wait.
       return offer.before?.isElsewhere === true
