@@ -42,6 +42,7 @@ interface Target {
 /** Time by which a deadline may be missed. */
 const checkMs = 20;
 const checkMsMax = 500;
+const noResponse = Promise.resolve(new Uint8Array(0));
 
 /**
  * Calls that this process has made. One timer checks all deadlines: a timer each costs more than
@@ -62,15 +63,17 @@ export class SentCalls {
 
   /** Adds a call and returns its number. */
   add(target: NodeId, deadlineMs: number): { number: number; promise: Promise<Uint8Array> } {
-    let calls = this.#targets.get(target);
-    if (calls === undefined) {
-      this.#targets.set(target, calls = { lastNumber: 0, open: new Map() });
-    }
+    const calls = this.#callsOf(target);
     const number = ++calls.lastNumber;
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     calls.open.set(number, { deadlineMs, resolve, reject });
     this.#arm(deadlineMs);
     return { number, promise };
+  }
+
+  /** Returns the number of a call that expects no response, and is settled already. */
+  addNotification(target: NodeId): { number: number; promise: Promise<Uint8Array> } {
+    return { number: ++this.#callsOf(target).lastNumber, promise: noResponse };
   }
 
   /** Removes an answered call; `undefined` if it has settled, or another process made it. */
@@ -99,6 +102,14 @@ export class SentCalls {
     this.#isClosed = true;
     this.#timer?.cancel();
     for (const target of this.#targets.keys()) this.lost(target, "the channel was closed");
+  }
+
+  #callsOf(target: NodeId): Target {
+    let calls = this.#targets.get(target);
+    if (calls === undefined) {
+      this.#targets.set(target, calls = { lastNumber: 0, open: new Map() });
+    }
+    return calls;
   }
 
   #arm(dueMs: number): void {

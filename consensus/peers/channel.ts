@@ -79,6 +79,8 @@ export interface CallOptions {
   readonly isGathered?: boolean;
   /** Set if it may wait briefly for the next frame, while there is other traffic to its target. */
   readonly isBackground?: boolean;
+  /** Set if no response is wanted. The call then resolves at once with an empty body, although it may be lost. */
+  readonly isNotification?: boolean;
 }
 
 /**
@@ -133,6 +135,8 @@ const callMsMax = 86_400_000;
 // On the wire since version 3: never renumber.
 const askFailed = 0;
 const askAnswered = 1;
+/** On the wire, as the time left of a notification. Nodes before version 14 respond anyway, which is ignored. */
+const noResponseMs = 0;
 
 /** The channel of one node to all others. */
 export class PeerChannel {
@@ -151,7 +155,6 @@ export class PeerChannel {
   readonly #heardAtMs = new Map<NodeId, number>();
   /** Time of the last gathered call to each node. */
   readonly #gatheredAtMs = new Map<NodeId, number>();
-  readonly #notificationKinds = new Set<string>();
   readonly #connected = new Set<NodeId>();
   #onRaft: (source: NodeId, groupId: number, message: Message) => void = () => {};
   #onCall: (nowMs: number) => void = () => {};
@@ -290,14 +293,8 @@ export class PeerChannel {
    * Registers the handler of a kind of call, in place of an earlier one.
    *
    * @param kind A short latin1 name. It is on the wire: never rename.
-   * @param options.isNotification Set if no caller waits for the response, so that it is background traffic.
    */
-  handle(
-    kind: string,
-    handler: CallHandler,
-    options?: { readonly isNotification?: boolean },
-  ): void {
-    if (options?.isNotification === true) this.#notificationKinds.add(kind);
+  handle(kind: string, handler: CallHandler): void {
     this.#callHandlers.set(kind, handler);
   }
 
@@ -332,8 +329,12 @@ export class PeerChannel {
     this.#onCall(nowMs);
     const lane = options.lane ??
       (options.isUrgent ? laneOf(body.length) : this.#lanes.forPayload(target, body.length));
-    const { number, promise } = this.#sentCalls.add(target, options.deadlineMs);
-    const leftMs = Math.min(Math.ceil(options.deadlineMs - nowMs), callMsMax);
+    const { number, promise } = options.isNotification === true
+      ? this.#sentCalls.addNotification(target)
+      : this.#sentCalls.add(target, options.deadlineMs);
+    const leftMs = options.isNotification === true
+      ? noResponseMs
+      : Math.min(Math.ceil(options.deadlineMs - nowMs), callMsMax);
     const head = { incarnation: this.#sentCalls.incarnation, kind };
     const part = { number, tag: leftMs, body };
     const isGathered = options.isGathered === true && lane === "control" &&
@@ -526,13 +527,8 @@ export class PeerChannel {
     });
   }
 
-  #addAnswer(
-    target: NodeId,
-    { incarnation }: ManyHead,
-    { number, tag, body }: Part,
-    isPiggybacked = false,
-  ): void {
-    this.#gatherer.add({ target, lane: laneOf(body.length), kind: tag, isPiggybacked }, (out) => {
+  #addAnswer(target: NodeId, { incarnation }: ManyHead, { number, tag, body }: Part): void {
+    this.#gatherer.add({ target, lane: laneOf(body.length), kind: tag }, (out) => {
       out.u64(incarnation);
       out.varint(number);
       out.bytes(body);
@@ -551,15 +547,15 @@ export class PeerChannel {
     const nowMs = this.#clock.monotonicMs();
     const head = { incarnation, kind: "" };
     const isMany = parts.length > 1;
-    const isPiggybacked = this.#notificationKinds.has(kind) && this.#hasTraffic(source, nowMs);
-    const answer = (part: Part) => {
+    const respond = (part: Part) => {
       if (this.#isClosed || !this.#connected.has(source)) return;
       if (isMany && laneOf(part.body.length) === "control") this.#gather(source, head, part);
-      else this.#addAnswer(source, head, part, isPiggybacked);
+      else this.#addAnswer(source, head, part);
     };
     for (const { number, tag: leftMs, body } of parts) {
       if (!this.#receivedCalls.isNew(source, incarnation, number)) continue;
       const options = { deadlineMs: nowMs + leftMs };
+      const answer = leftMs === noResponseMs ? () => {} : respond;
       attempt(() => this.#handlerOf(this.#callHandlers, kind)(source, body, options)).then(
         (answerBody) => answer({ number, tag: itemKinds.answer, body: answerBody }),
         (error) => {

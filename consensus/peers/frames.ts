@@ -5,7 +5,7 @@
  * frame   u8 version of the protocol | items
  * item    u8 kind | u32 length | body
  * 1 raft    varint group | message (message_codec.ts)
- * 2 call    identity | varint length, kind of call | varint milliseconds left | body
+ * 2 call    identity | varint length, kind of call | varint milliseconds left, 0 for no response | body
  * 3 answer  identity of the call | body
  * 4 failure identity of the call | code, text, details (calls.ts)
  * 5 ping    u64 microseconds of the sender's monotonic clock; nothing from older nodes

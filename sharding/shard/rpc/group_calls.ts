@@ -58,7 +58,7 @@ export interface CallKind<Question, Answer> {
   readonly isForMembers?: boolean;
   /** Set if the calls of a turn travel to their node as one. The bytes of an answer must never change. */
   readonly isGathered?: boolean;
-  /** Set if no caller waits for the response. */
+  /** Set if other nodes send no response. `Answer` must be `void`. */
   readonly isNotification?: boolean;
 }
 
@@ -141,7 +141,6 @@ export class GroupCalls {
       this.#config.channel.handle(
         kind.name,
         (_source, body, options) => this.#answer(kind, body, options),
-        { isNotification: kind.isNotification },
       );
     }
     handlers.set(group.groupId, { group, handler: handler as Registered["handler"] });
@@ -205,8 +204,10 @@ export class GroupCalls {
       });
     }
     const { channel } = this.#config;
-    const options = { deadlineMs, isGathered: kind.isGathered, isUrgent, isBackground };
-    return kind.answer.decode(await channel.call(nodeId, kind.name, body, options));
+    const { isGathered, isNotification } = kind;
+    const options = { deadlineMs, isGathered, isNotification, isUrgent, isBackground };
+    const answer = await channel.call(nodeId, kind.name, body, options);
+    return isNotification === true ? undefined as Answer : kind.answer.decode(answer);
   }
 
   /** Repeats a call to other nodes; see `retry.ts`. */

@@ -128,6 +128,24 @@ Deno.test("PeerChannel.call() returns the answer of the handler there", async ()
   equal(far.length, 100_002);
 });
 
+Deno.test("PeerChannel.call() delivers a notification once, and without a response", async () => {
+  const pair = await new Pair().start();
+  const received: number[] = [];
+  pair.b.handle("note", (_source, body) => {
+    received.push(body[0]);
+    return Promise.resolve(body);
+  });
+  const send = pair.transports[0].send.bind(pair.transports[0]);
+  pair.transports[0].send = (...frame) => send(...frame) && send(...frame);
+  const options = { ...pair.deadline(), isNotification: true };
+  for (const number of [1, 2]) await pair.a.call(2, "note", Uint8Array.of(number), options);
+  await pair.a.call(2, "unknown", Uint8Array.of(9), options);
+  await pair.pass(5);
+  deepEqual([received, pair.b.statistics().sentFrameCount], [[1, 2], 0]);
+  const response = pair.a.call(2, "note", Uint8Array.of(3), pair.deadline());
+  deepEqual(await pair.scheduler.until(response), Uint8Array.of(3));
+});
+
 Deno.test("PeerChannel.call() carries code, text and details of a refusal", async () => {
   const pair = await new Pair().start();
   pair.b.handle("meta", () => {
