@@ -72,4 +72,8 @@ export const protocolSince = {
   exactJson: 14,
   /** The handshake uses the decoded text of the secret file, whatever its encoding and line endings. */
   decodedSecret: 14,
+  /** A node reports the end of its log when it has grown, so its peers do not poll. */
+  pushedLogEnds: 14,
+  /** A node's periodic report of its shards may be replaced by a note that it has not changed. */
+  unchangedReports: 14,
 } as const;

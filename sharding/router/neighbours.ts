@@ -8,13 +8,15 @@
  * | the newest version that it has applied    | watches and archives know that there is something    |
  *
  * A new leader tells at once. So does one that has applied an entry, to the nodes on which somebody watches.
+ * A report that has stayed the same for a second is mostly replaced by a short note, at the same rate.
  *
  * Invariant: after a start nothing is vacuumed until each node has told what it holds, or has had a minute for it.
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import type { Membership, NodeId, PeerChannel } from "../../consensus/mod.ts";
-import { ConsensusError } from "../../consensus/mod.ts";
+import { ConsensusError, protocolSince } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
@@ -54,7 +56,7 @@ export interface NodeReport {
 export interface NeighboursConfig {
   readonly nodeId: NodeId;
   readonly calls: Pick<GroupCalls, "handle" | "atNode">;
-  readonly channel: Pick<PeerChannel, "isConnected" | "heardAtMs">;
+  readonly channel: Pick<PeerChannel, "isConnected" | "heardAtMs" | "protocolOf" | "onPeer">;
   readonly metaGroup: GroupView;
   readonly clock: Clock;
   /** Returns the members with data, with this node. */
@@ -70,8 +72,15 @@ export interface NeighboursConfig {
 interface Tell {
   readonly nodeId: NodeId;
   readonly newestVersion: number;
-  /** Absent if there is only a newer version. */
+  /** Absent if there is only a newer version, or if it is unchanged. */
   readonly report?: NodeReport;
+  /** Set if the previous report still applies. */
+  readonly isUnchanged?: true;
+}
+
+interface EncodedTell {
+  readonly question: Tell;
+  readonly body: Uint8Array;
 }
 
 interface Heard {
@@ -83,6 +92,10 @@ interface Heard {
 
 const tellKind = jsonKind<Tell, void>("tell", { isForMembers: true, isNotification: true });
 const tellMs = 250;
+/** Ticks that repeat a changed report in full, because messages may be lost. */
+const repeatCount = 4;
+/** After those, one tick in this many sends the full report. */
+const refreshTickCount = 8;
 /** Least time between two tells of a newer version. */
 const newsMs = 5;
 /** Time after which a node that is not heard leads nothing, and is waited for no longer. */
@@ -104,6 +117,9 @@ export class Neighbours {
   #newestVersion = 0;
   #toldVersion = 0;
   #isTellDue = false;
+  /** The last message with a full report, and the ticks since it changed or a connection opened. */
+  #lastReport: Uint8Array = new Uint8Array(0);
+  #unchangedTickCount = 0;
   readonly #task: PeriodicTask;
   #newsTimer: Timer | undefined;
 
@@ -116,6 +132,7 @@ export class Neighbours {
       run: () => this.#tick(),
     });
     config.calls.handle(tellKind, config.metaGroup, (tell) => Promise.resolve(this.#hear(tell)));
+    config.channel.onPeer({ up: () => this.#unchangedTickCount = 0 });
   }
 
   /** The oldest version that another node holds; `Infinity` if none does. */
@@ -175,7 +192,7 @@ export class Neighbours {
   /** Tells all nodes the state of this one, now. */
   tell(): void {
     if (this.#startedMs === undefined || this.#task.isStopped) return;
-    this.#send(this.#config.dataNodes(), this.#config.report());
+    this.#send(this.#config.dataNodes(), this.#encodeReport());
   }
 
   /** Does so at the end of this turn, in which many shards may change their leaders. */
@@ -201,20 +218,33 @@ export class Neighbours {
     const watched = [...this.#heard].filter(([, { report }]) => report.isWatched);
     if (watched.length === 0) return;
     this.#toldVersion = this.#ownVersion;
-    this.#send(watched.map(([nodeId]) => nodeId), undefined);
+    this.#send(watched.map(([nodeId]) => nodeId), this.#encode({}));
     this.#newsTimer = this.#config.clock.setTimer(newsMs, () => {
       this.#newsTimer = undefined;
       this.#tellNews();
     });
   }
 
-  #send(nodeIds: readonly NodeId[], report: NodeReport | undefined, isBackground = false): void {
-    const { nodeId, calls, channel, metaGroup: group, clock } = this.#config;
-    const question = { nodeId, newestVersion: this.#ownVersion, report };
-    const options = { deadlineMs: clock.monotonicMs() + silentMs };
-    const { body } = encodeQuestion(group.groupId, {
+  #encode(content: Pick<Tell, "report" | "isUnchanged">): EncodedTell {
+    const { nodeId, metaGroup } = this.#config;
+    const question = { nodeId, newestVersion: this.#ownVersion, ...content };
+    const { body } = encodeQuestion(metaGroup.groupId, {
       encode: (out) => out.bytes(tellKind.question.encode(question)),
     });
+    return { question, body };
+  }
+
+  /** Encodes the current report, and notes whether it has changed. */
+  #encodeReport(): EncodedTell {
+    const tell = this.#encode({ report: this.#config.report() });
+    if (Buffer.compare(tell.body, this.#lastReport) !== 0) this.#unchangedTickCount = 0;
+    this.#lastReport = tell.body;
+    return tell;
+  }
+
+  #send(nodeIds: readonly NodeId[], { question, body }: EncodedTell, isBackground = false): void {
+    const { nodeId, calls, channel, metaGroup: group, clock } = this.#config;
+    const options = { deadlineMs: clock.monotonicMs() + silentMs };
     for (const other of nodeIds) {
       if (other === nodeId || !channel.isConnected(other)) continue;
       // The next one tells it again.
@@ -224,11 +254,12 @@ export class Neighbours {
     }
   }
 
-  #hear({ nodeId, newestVersion, report }: Tell): void {
+  #hear({ nodeId, newestVersion, report: sent, isUnchanged }: Tell): void {
     const { clock, onLed } = this.#config;
     if (this.#task.isStopped) return;
+    const before = this.#heard.get(nodeId);
+    const report = isUnchanged === true ? before?.report : sent;
     if (report !== undefined) {
-      const before = this.#heard.get(nodeId);
       const more = report.writtenBytes - (before?.report.writtenBytes ?? Infinity);
       const writtenBytes = (before?.writtenBytes ?? 0) + Math.max(0, more);
       this.#heard.set(nodeId, { report, atMs: clock.monotonicMs(), writtenBytes });
@@ -245,7 +276,19 @@ export class Neighbours {
   }
 
   #tick(): void {
-    this.#send(this.#config.dataNodes(), this.#config.report(), true);
+    const { dataNodes, channel } = this.#config;
+    const full = this.#encodeReport();
+    const count = ++this.#unchangedTickCount;
+    const isKnown = count > repeatCount && count % refreshTickCount !== 0;
+    const { brief = [], complete = [] } = Object.groupBy(
+      dataNodes(),
+      (nodeId) =>
+        isKnown && channel.protocolOf(nodeId) >= protocolSince.unchangedReports
+          ? "brief"
+          : "complete",
+    );
+    this.#send(complete, full, true);
+    if (brief.length > 0) this.#send(brief, this.#encode({ isUnchanged: true }), true);
     this.#reviewHolds();
     this.#reviewSilence();
   }

@@ -1,4 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { protocolSince } from "../../../consensus/mod.ts";
+import { LogEnds } from "../../../sharding/cluster/log_ends.ts";
+import { channelOver } from "../../consensus/memory_transport.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import {
   claimingAgain,
@@ -30,6 +33,68 @@ async function withOlderImage() {
   await world.scheduler.run(2_000);
   return { world, members, older };
 }
+
+/** Two connected nodes whose logs end at 10. */
+async function connectedPair(protocolVersion: number = protocolSince.pushedLogEnds) {
+  const { scheduler, hub } = simWorld();
+  const nodes = await Promise.all([1, 2].map(async (nodeId) => {
+    const channel = channelOver(hub.transport(`n${nodeId}`, protocolVersion), hub.clock);
+    const [log, fatal] = [{ end: 10 }, [] as unknown[]];
+    const onFatal = (error: unknown) => fatal.push(error);
+    const ends = new LogEnds({ channel, clock: hub.clock, log, onFatal });
+    await channel.start();
+    channel.identify({ nodeId, clusterId: "c" });
+    channel.setPeers([{ nodeId: 1, address: "n1" }, { nodeId: 2, address: "n2" }]);
+    return { channel, log, fatal, ends };
+  }));
+  const callCount = () =>
+    nodes.reduce((sum, { channel }) => sum + channel.statistics().callCount, 0);
+  /** Returns the number of calls in one round. */
+  const refresh = async () => {
+    const before = callCount();
+    for (const { ends } of nodes) ends.refresh();
+    await scheduler.run(10);
+    return callCount() - before;
+  };
+  await scheduler.run(10);
+  return { scheduler, hub, nodes, refresh };
+}
+
+Deno.test("LogEnds reports a log that has grown, and is silent otherwise", async () => {
+  const { nodes: [one, two], refresh } = await connectedPair();
+  deepEqual([one.ends.of(2), await refresh()], [10, 0]);
+  two.log.end = 20;
+  deepEqual([await refresh(), one.ends.of(2)], [1, 20]);
+  await refresh();
+  equal(await refresh(), 0);
+});
+
+Deno.test("LogEnds repeats a report that was lost", async () => {
+  const { hub, nodes: [one, two], refresh } = await connectedPair();
+  two.log.end = 20;
+  hub.cut("n1", "n2");
+  await refresh();
+  equal(one.ends.of(2), 10);
+  hub.heal();
+  await refresh();
+  equal(one.ends.of(2), 20);
+});
+
+Deno.test("LogEnds stops a connected older copy once the members table reveals it", async () => {
+  const { nodes: [one, two], refresh } = await connectedPair();
+  one.ends.remember(2, 11);
+  await refresh();
+  match(String(two.fatal[0]), /it is an older copy/);
+});
+
+Deno.test("LogEnds polls a peer of protocol 13, and one that sends nothing else", async () => {
+  const older = await connectedPair(13);
+  older.nodes[1].log.end = 20;
+  deepEqual([await older.refresh(), older.nodes[0].ends.of(2), await older.refresh()], [2, 20, 2]);
+  const { scheduler, refresh } = await connectedPair();
+  await scheduler.run(1_000);
+  equal(await refresh(), 2);
+});
 
 Deno.test("A folder put back from an older image comes back as somebody new, with all data", async () => {
   const { world, members: [a, b, c], older } = await withOlderImage();

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import type { PeerObserver } from "../../../consensus/peers/channel.ts";
 import {
   Neighbours,
   type NodeReport,
@@ -13,7 +14,8 @@ function pair() {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const handlers = new Map<number, (question: never) => Promise<unknown>>();
-  const wire = { silentSinceMs: Infinity, callCount: 0 };
+  const wire = { silentSinceMs: Infinity, callCount: 0, reportCount: 0, protocol: 14 };
+  const observers: PeerObserver[] = [];
   const open = (nodeId: number) => {
     const told = { report: {} as Partial<NodeReport>, led: [] as number[], newsCount: 0 };
     const neighbours = new Neighbours({
@@ -23,12 +25,15 @@ function pair() {
           void handlers.set(nodeId, (question) => handler(question, { deadlineMs: Infinity })),
         async atNode(to, { question }) {
           wire.callCount++;
+          if (Object.hasOwn(question as object, "report")) wire.reportCount++;
           if (wire.silentSinceMs < Infinity) throw new Error("It is lost");
           return await handlers.get(to)?.(question as never) as never;
         },
       },
       channel: {
         isConnected: () => true,
+        protocolOf: () => wire.protocol,
+        onPeer: (observer) => void observers.push(observer),
         heardAtMs: () => Math.min(clock.monotonicMs(), wire.silentSinceMs),
       },
       report: () => ({
@@ -44,7 +49,8 @@ function pair() {
     return Object.assign(told, { neighbours });
   };
   const silence = () => wire.silentSinceMs = clock.monotonicMs();
-  return { scheduler, wire, silence, one: open(1), two: open(2) };
+  const reconnect = () => observers.forEach((observer) => observer.up?.(1));
+  return { scheduler, wire, silence, reconnect, one: open(1), two: open(2) };
 }
 
 Deno.test("Neighbours holds everything after a start, until each node has told or has had a minute", async () => {
@@ -89,6 +95,36 @@ Deno.test("Neighbours takes a silent node for no leader, and waits for it no lon
   const last = one.neighbours.whileThere(2, new Promise(() => {}));
   one.neighbours.stop();
   await rejects(last, { code: "stopped" });
+});
+
+Deno.test("Neighbours repeats a changed report for a second, and then mostly sends a short note", async () => {
+  const { scheduler, wire, reconnect, two } = pair();
+  const sentIn = async (durationMs: number) => {
+    Object.assign(wire, { callCount: 0, reportCount: 0 });
+    await scheduler.run(durationMs);
+    return [wire.callCount, wire.reportCount];
+  };
+  two.neighbours.start();
+  deepEqual([await sentIn(1_000), await sentIn(4_000)], [[4, 4], [16, 2]]);
+  two.report = { heldVersion: 50 };
+  deepEqual([await sentIn(1_000), await sentIn(500)], [[4, 4], [2, 0]]);
+  reconnect();
+  deepEqual(await sentIn(1_000), [4, 4]);
+  wire.protocol = 13;
+  deepEqual(await sentIn(4_000), [16, 16]);
+});
+
+Deno.test("Neighbours restores the shards of a silent node from its first short note", async () => {
+  const { scheduler, wire, silence, one, two } = pair();
+  two.report = { shards: [{ groupId: 3 } as ShardReport] };
+  for (const { neighbours } of [one, two]) neighbours.start();
+  await scheduler.run(2_000);
+  silence();
+  await scheduler.run(2_000);
+  deepEqual(one.led, []);
+  Object.assign(wire, { silentSinceMs: Infinity, reportCount: 0 });
+  await scheduler.run(250);
+  deepEqual([one.led, wire.reportCount], [[3], 0]);
 });
 
 Deno.test("Neighbours.applied() tells a node that watches at once, but not of every entry", async () => {
