@@ -86,8 +86,9 @@ export class ClusterJournal {
   #tellEvents(): void {
     const { identity, machine, logger } = this.#parts;
     const { events, members } = machine.state;
-    for (const event of events) {
-      if (event.sequence <= this.#toldSequence || this.#task.isStopped) continue;
+    const toldAt = events.findLastIndex(({ sequence }) => sequence <= this.#toldSequence);
+    for (const event of events.slice(toldAt + 1)) {
+      if (this.#task.isStopped) return;
       this.#toldSequence = event.sequence;
       if (event.atMicros < this.#startMicros - eventAgeMicrosMax) continue;
       const { kind, node, groupId, term, reason } = event;

@@ -66,6 +66,7 @@ import {
   type ClusterParts,
   groupsOf,
   hasLeft,
+  knownMembers,
   proposeMeta,
   shardGroupsOf,
   shardInNeedOf,
@@ -653,7 +654,9 @@ export class ClusterControl implements ClusterAdmin {
       /(?<=^transfer from )\d+$/,
       (id) => memberOfId(machine.state, Number(id))?.name ?? `node ${id}`,
     );
-    if (group !== this.#parts.metaGroup && !this.#elections.take(clock.monotonicMs())) {
+    const isRecorded = group === this.#parts.metaGroup ||
+      this.#elections.take(clock.monotonicMs(), knownMembers(machine, identity).length);
+    if (!isRecorded) {
       return this.#parts.logger.log("debug", "shard_led", { groupId, term, reason });
     }
     const event: EventText = { kind, node: identity.nodeName, groupId, term, reason };
