@@ -21,6 +21,7 @@
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { DiskError, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
+import { pause } from "../shard/model/pause.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import type { WhoAnswer } from "./introduction.ts";
 import type { Member, MemberIntroduction } from "./member.ts";
@@ -38,6 +39,8 @@ import { layoutFrom } from "./shard_layout.ts";
 
 const lookMs = 1_000;
 const askMsMax = 1_000;
+/** A flush writes the whole state, and every member changes the table when a cluster starts. */
+const flushGapMs = 100;
 
 /** Keeps the addresses of the members. */
 export class PeerBook {
@@ -52,6 +55,9 @@ export class PeerBook {
   #leavingIds: readonly NodeId[] = [];
   readonly #task: PeriodicTask;
   #flushing: Promise<void> | undefined;
+  /** Set while a change is in no flush that has started. */
+  #isFlushDue = false;
+  readonly #stopping = new AbortController();
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
@@ -82,6 +88,7 @@ export class PeerBook {
   /** Stops. Resolves once no work is running. */
   async stop(): Promise<void> {
     this.#task.stop();
+    this.#stopping.abort();
     await this.#task.running;
     await this.#flushing;
   }
@@ -142,17 +149,24 @@ export class PeerBook {
     if (!isOther && !isSealed) return;
     [this.#members, this.#seals] = [members, access?.seals];
     if (isOther) this.#tellChannel();
-    this.#flushing ??= this.#flush().finally(() => this.#flushing = undefined);
+    this.#isFlushDue = true;
+    this.#flushing ??= this.#flush();
   }
 
   /** Stores the table. Never rejects: the next cut of the log repeats a failed flush. */
   async #flush(): Promise<void> {
-    const { machine, logger } = this.#parts;
+    const { machine, clock, logger } = this.#parts;
     try {
-      await machine.flush();
+      while (this.#isFlushDue) {
+        this.#isFlushDue = false;
+        await machine.flush();
+        await pause(flushGapMs, { clock, signal: this.#stopping.signal });
+      }
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       logger.log("warn", "members_not_kept", { reason: error.message });
+    } finally {
+      this.#flushing = undefined;
     }
   }
 

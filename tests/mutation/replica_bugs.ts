@@ -175,7 +175,7 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "the members table is not made durable when it changes",
     file: "sharding/cluster/peer_book.ts",
-    find: "this.#flushing ??= this.#flush().finally(() => this.#flushing = undefined);",
+    find: "this.#flushing ??= this.#flush();",
     replace: "",
     tests: ["tests/sharding/cluster/peer_book_test.ts"],
   },

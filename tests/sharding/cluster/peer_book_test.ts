@@ -76,6 +76,24 @@ Deno.test("PeerBook has a changed table made durable at once, and no other chang
   await book.stop();
 });
 
+Deno.test("PeerBook stores a burst of changes together, and the last ones when it stops", async () => {
+  const { cluster, book } = await opened();
+  const join = (number: number) =>
+    cluster.apply({ kind: "join", who: introduction(`n${number}`, { nonce: nonceOf(number) }) });
+  const storedAfter = async (durationMs: number) => {
+    await cluster.scheduler.run(durationMs);
+    return cluster.machine.durableState.members.length;
+  };
+  join(4);
+  join(5);
+  equal(await storedAfter(10), 4);
+  join(6);
+  deepEqual([await storedAfter(10), await storedAfter(100)], [4, 6]);
+  join(7);
+  await book.stop();
+  equal(await storedAfter(0), 7);
+});
+
 Deno.test("PeerBook begins nothing once it has stopped, whatever is applied still", async () => {
   const { cluster, book } = await opened();
   await book.stop();
