@@ -238,8 +238,21 @@ export class ClusterTime {
     const most = Math.min(told.most, known?.most ?? Infinity);
     const time = timeMicros === 0 ? undefined : timeMicros - steady;
     // An answer that contradicts earlier ones replaces them: the other clock was set.
-    this.#offsets.set(nodeId, { ...(least <= most ? { least, most } : told), time });
-    this.#steer();
+    const offset = { ...(least <= most ? { least, most } : told), time };
+    this.#offsets.set(nodeId, offset);
+    // Steering sorts the clocks of all voters. For every response, that would be quadratic work.
+    if (known !== undefined && this.#isConfirmation(offset, known)) {
+      this.#steeredAtMs = this.#monotonicMs;
+    } else this.#steer();
+  }
+
+  /** Returns whether the time is settled, and a response can move neither it nor the agreed time. */
+  #isConfirmation(offset: Offset, known: Offset): boolean {
+    const ahead = this.#ahead;
+    return this.#isSet && ahead !== undefined && ahead === this.#agreed &&
+      offset.time !== undefined && known.time !== undefined &&
+      offset.time - ahead <= this.#boundMicros &&
+      nearest(offset, this.#jumpedMicros) === nearest(known, this.#jumpedMicros);
   }
 
   /** Finds the agreed time, and draws the cluster's time towards it. */

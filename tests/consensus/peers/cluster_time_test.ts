@@ -218,3 +218,28 @@ Deno.test("ClusterTime of a node that was suspended catches up with the others, 
   setting.pass(1_000);
   equal(setting.aheadMs, hourMs);
 });
+
+Deno.test("ClusterTime compares all clocks only after a response that may change the result", () => {
+  const setting = new Setting();
+  for (const nodeId of [2, 3]) setting.others.set(nodeId, { wallMs: 0, timeMs: 0 });
+  let comparisonCount = 0;
+  setting.time.start(() => {
+    comparisonCount++;
+    return [1, 2, 3];
+  });
+  comparisonCount = 0;
+  setting.answer(2);
+  equal(comparisonCount, 0);
+  for (
+    const [other, aheadMs] of [
+      [{ wallMs: 200, timeMs: 0 }, 200],
+      [{ wallMs: 200, timeMs: 5_000 }, 5_000],
+    ] as const
+  ) {
+    for (const nodeId of [2, 3]) {
+      setting.others.set(nodeId, other);
+      setting.answer(nodeId);
+    }
+    equal(setting.aheadMs, aheadMs);
+  }
+});
