@@ -1,6 +1,6 @@
 /**
  * Peer messages of 10 and 40 simulated nodes, with the same shards and load per node.
- * `ANKYLO_BENCH_NODES=100` selects 100 nodes and 1,024 shards, which takes much longer.
+ * `ANKYLO_BENCH_NODES=100` adds 100 nodes and 1,024 shards, which takes several minutes.
  *
  * The simulator charges no time for computation. It shows which traffic grows with the cluster and
  * where it converges, not which rate real machines reach. Real nodes batch more when they are busy.
@@ -24,7 +24,7 @@ export async function runScaleSimPart(settings: RunSettings, samples: Samples): 
   if (!Number.isInteger(largest) || largest < 10 || largest > 100) {
     throw new Error("Cannot use ANKYLO_BENCH_NODES: expected an integer from 10 to 100");
   }
-  for (const nodeCount of new Set([10, largest])) {
+  for (const nodeCount of new Set([10, Math.min(40, largest), largest])) {
     const shardCount = Math.round(nodeCount * shardsPerNode);
     const system = `simulated: ${nodeCount} nodes, ${shardCount} shards`;
     const add = (metric: string, value: number, unit = "1/s") =>
