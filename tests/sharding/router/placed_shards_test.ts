@@ -112,19 +112,20 @@ Deno.test("Nodes tell each other of their shards without the drops", async () =>
   const transport = cluster.world.hub.nodes.get("b");
   ok(transport !== undefined);
   const send = transport.send.bind(transport);
-  const sentInASecond = async () => {
-    await cluster.run(500);
+  // A settled node sends its full report once in two seconds.
+  const sentInTwoSeconds = async () => {
+    await cluster.run(3_000);
     let sizeBytes = 0;
     transport.send = (target, frame, lane) => {
       sizeBytes += frame.length;
       return send(target, frame, lane);
     };
-    await cluster.run(1_000);
+    await cluster.run(2_000);
     return sizeBytes;
   };
-  const before = await sentInASecond();
+  const before = await sentInTwoSeconds();
   await commit(cluster, drop("x".repeat(2_000)));
-  const after = await sentInASecond();
+  const after = await sentInTwoSeconds();
   ok(before > 0 && after < before + 2_000, `${before}, then ${after}`);
 });
 
