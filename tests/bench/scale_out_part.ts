@@ -31,6 +31,8 @@ interface ShardList {
 const nodeCounts = [3, 6, 9];
 const connectionsPerNode = 24;
 const callersPerNode = 128;
+/** Nine nodes that still compile their code on shared cores can miss the default deadline of 5 s. */
+const timeout = "30s";
 const keyCount = 100_000;
 const value = valueText(256);
 const figures = [
@@ -82,8 +84,8 @@ async function measure(
   const ports = nodes.map(({ setting }) => setting.apiPort);
   const urls = ports.map((port) => `http://127.0.0.1:${port}`);
   await using stack = new AsyncDisposableStack();
-  const clients = urls.map((url) => stack.use(connect(url, { timeout: "1m", routing: false })));
-  const routed = stack.use(connect(urls, { timeout: "1m" }));
+  const clients = urls.map((url) => stack.use(connect(url, { timeout, routing: false })));
+  const routed = stack.use(connect(urls, { timeout }));
   // Shards are placed once the cluster has a key.
   await routed.set("first", value);
   await until("three replicas per shard and one leader per node", async () => {
@@ -102,10 +104,13 @@ async function measure(
     "client, routing off": clientLoad(clients),
   };
   for (const [system, load] of Object.entries(loads)) {
-    settings.onStep(`${nodes.length} nodes, ${system}`);
+    settings.onStep(`${nodes.length} nodes, ${system}: warm-up`);
     // Every node compiles its own code on the shared cores. The first load warms up replication too.
     await load(nodes.length * (system === "HTTP" ? 5 : 1.5) * settings.warmUpMs / 1_000);
-    for (let repetition = 0; repetition < settings.repetitionCount; repetition++) {
+  }
+  // The loads alternate, so that none is measured on colder nodes than another.
+  for (let repetition = 0; repetition < settings.repetitionCount; repetition++) {
+    for (const [system, load] of Object.entries(loads)) {
       const before = nodes.map(({ pid }) => cpuSeconds(pid));
       const startMs = performance.now();
       const count = await load(settings.loadMs / 1_000);
@@ -131,7 +136,8 @@ function httpLoad(
   return async (seconds) => {
     const counts = await Promise.all(ports.map(async (port) => {
       const script = `math.randomseed(os.time() * ${port})
-function request() return wrk.format("PUT", "/v1/kv/k/" .. math.random(${keyCount}), {}, "${value}") end`;
+headers = { ["ankylo-timeout"] = "${timeout}" }
+function request() return wrk.format("PUT", "/v1/kv/k/" .. math.random(${keyCount}), headers, "${value}") end`;
       const directory = Deno.makeTempDirSync({ dir: parent });
       const { goodCount, failedCount } = await runWrk({
         port,
