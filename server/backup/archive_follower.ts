@@ -92,7 +92,7 @@ export interface FollowingShard {
     Replica,
     "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
   >;
-  readonly leader: Pick<Leader, "run" | "runStep" | "readIndex">;
+  readonly leader: Pick<Leader, "run" | "runStep" | "reads">;
   readonly group: {
     whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
   };
@@ -614,7 +614,7 @@ export async function catchUp(
 ): Promise<void> {
   await Promise.all(shards.map(({ leader, group }) =>
     calls.retry(async () => {
-      const { index } = await leader.readIndex({ version: 0, keys: noKeys }, options);
+      const { index } = await leader.reads.readIndex({ version: 0, keys: noKeys }, options);
       await group.whenApplied(index, options);
     }, { ...options, effect: "read" })
   ));

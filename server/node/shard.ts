@@ -115,16 +115,16 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   });
   const gate = new ReadGate({
     ...shared,
-    leader,
+    leader: leader.reads,
     oracle,
     batching: oracle && {
       add: (target, deadlineMs) => config.readIndexes.add(group, target, deadlineMs),
-      closeNow: (version) => void leader.readIndexNow(version),
+      closeNow: (version) => void leader.reads.readIndexNow(version),
     },
     successor: () => config.successor()?.gate,
   });
   opened.defer(() => gate.stop());
-  opened.defer(config.readIndexes.serve({ group, leader }));
+  opened.defer(config.readIndexes.serve({ group, leader: leader.reads }));
   const repair = new Repair({
     nodeId,
     clock,

@@ -127,7 +127,7 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
     file: leader,
     find: "if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);",
     replace: `const again = () => this.decide(offer, { term, deadlineMs });
-      if (!this.#queue.isFree(offer.touched)) return this.#whenUnlocked(deadlineMs).then(again);
+      if (!this.#queue.isFree(offer.touched)) return whenUnlocked(this.#config, deadlineMs).then(again);
       if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);`,
     shownBy: "slow messages",
   },
@@ -244,8 +244,8 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   waits_for_move: {
     file: leader,
-    find: "if (this.#hasCeded) return isStep === true ? result : unlessBlocked(result);",
-    replace: "if (this.#hasCeded && isStep !== true) return unlessBlocked(result);",
+    find: "if (hasCeded(replica)) return isStep === true ? result : unlessBlocked(result);",
+    replace: "if (hasCeded(replica) && isStep !== true) return unlessBlocked(result);",
     shownBy: "splits and merges",
   },
 };

@@ -154,8 +154,8 @@ export const reshardBugs: readonly PlantedBug[] = [
   {
     ...set,
     name: "a source answers reads after it has ceded",
-    file: "sharding/shard/replica/leader.ts",
-    find: "return this.#config.replica.tenure.cededAt > 0;",
+    file: "sharding/shard/replica/leadership.ts",
+    find: "return replica.tenure.cededAt > 0;",
     replace: "return false;",
   },
   {

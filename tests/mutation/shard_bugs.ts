@@ -23,6 +23,7 @@ const leader = {
   file: "sharding/shard/replica/leader.ts",
   tests: ["tests/sharding/shard/replica/leader_test.ts"],
 };
+const leaderReads = { ...leader, file: "sharding/shard/replica/leader_reads.ts" };
 
 /** Every one of them. */
 export const shardBugs: readonly PlantedBug[] = [
@@ -59,13 +60,13 @@ export const shardBugs: readonly PlantedBug[] = [
     replace: "return true;",
   },
   {
-    ...leader,
+    ...leaderReads,
     name: "a get does not wait for a write of its key that is on its way",
     find: "replica.isCurrent && !this.#isWritten(key) &&",
     replace: "replica.isCurrent &&",
   },
   {
-    ...leader,
+    ...leaderReads,
     name: "a get does not wait for a transaction that holds its key",
     find: "      !replica.locks.isWritten(key);",
     replace: "      true;",
@@ -78,27 +79,27 @@ export const shardBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/shard/replica/read_gate_test.ts"],
   },
   {
-    ...leader,
+    ...leaderReads,
     name: "a follower shows a value that has expired for its leader, while another key is held",
     find: "mark: replica.newestVersion,",
     replace: "mark: replica.closedVersion,",
   },
   {
-    ...leader,
+    ...leaderReads,
     name: "a list in one shard does not wait for transactions that hold keys there",
     find: "?? replica.closedVersion < newestVersion;",
     replace: "?? false;",
   },
   {
-    ...leader,
+    ...leaderReads,
     name: "a version is closed before all is decided that was on its way",
     find: "await this.#catchUp(undefined, { deadlineMs });",
     replace: "",
   },
   {
-    ...leader,
+    ...leaderReads,
     name: "a leader closes a version though another one has led meanwhile",
-    find: "      this.#checkTerm(term);\n      if (version",
+    find: "      checkTerm(group, term);\n      if (version",
     replace: "      if (version",
   },
   {

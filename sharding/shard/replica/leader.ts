@@ -1,26 +1,19 @@
 /**
- * The leader of the data group, wherever it is: commands to its log, and questions about closed versions.
+ * The leader of the data group, wherever it is: commands to its log. `leader_reads.ts` has its part in reads.
  *
  * ```
  * run         command as the log has it                  answer: command_result.ts
- * read_index  u64 version that has to be closed, or 0    answer: u64 mark | u64 index
- *             | u8 0 all keys, 1 listed keys | varint length, key …
  * ```
  *
  * A command on the leader goes straight into the gathering batch. Elsewhere it is encoded once and
  * sent to the leader, which reads ahead what the command will read and proposes the same bytes.
  * The commands of one turn for one node travel as one `run_many` (`consensus/peers/many.ts`).
  *
- * Among several shards, a reader waits for the writes of its keys that are on their way. Otherwise it
- * could miss a write with a lower version than one that somebody has seen in another shard.
- *
  * Invariants:
  *
  *  1. A command is offered again only if it surely was not and will not be applied, or if the log
  *     remembers its request (`retry.ts`).
- *  2. Among several shards, a version is closed only after all that was on its way when the question came
- *     is decided, by a leader that still leads in the same term.
- *  3. A shard that has ceded answers for nothing after that. Callers try again, until it has reclaimed its keys
+ *  2. A shard that has ceded answers for nothing after that. Callers try again, until it has reclaimed its keys
  *     or other shards have taken its place on their node.
  *
  * @module
@@ -28,20 +21,14 @@
 import { ByteReader, ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { ShardError } from "../model/errors.ts";
-import { decodeCommand, encodeCommand, footprint, freesRoom } from "../commands/command.ts";
+import { decodeCommand, footprint, freesRoom } from "../commands/command.ts";
 import {
   type AppliedResult,
   type CommandResult,
   decodeResult,
   encodeResult,
 } from "../model/command_result.ts";
-import {
-  answerMsMax,
-  checkDeadline,
-  isUncertain,
-  repairing,
-  resharding,
-} from "../model/failures.ts";
+import { answerMsMax, repairing, resharding } from "../model/failures.ts";
 import {
   type Footprint,
   hasKeys,
@@ -61,50 +48,12 @@ import { mayClaim } from "../indexes/claims.ts";
 import { type Foreseen, Foresight } from "./foresight.ts";
 import { entryShareOf } from "../commands/load.ts";
 import type { KeyRange } from "../model/key_codec.ts";
+import { LeaderReads } from "./leader_reads.ts";
+import { checkTerm, type DataGroup, hasCeded, whenUnlocked } from "./leadership.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
 import type { Replica } from "./replica.ts";
 import type { WriteThrottle } from "./write_throttle.ts";
-
-/** The data group, as commands and reads use it. */
-export interface DataGroup extends GroupView {
-  /** Appends a command to the log. Resolves with its result once it is applied. */
-  propose(
-    encode: (out: ByteWriter) => void,
-    options: {
-      readonly deadlineMs: number;
-      readonly isUpkeep?: boolean;
-      readonly share?: number;
-      readonly isUrgent?: boolean;
-    },
-  ): Promise<AppliedResult>;
-  /** Resolves once a quorum has confirmed that this member leads. */
-  confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
-  holdsLease(): boolean;
-  /** Sends followers what was deferred, so that their reads need not wait for it. */
-  expedite?(): void;
-  readonly term: number;
-  /** Resolves once all that is on its way to the log by now is decided; undefined if nothing is. */
-  whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
-  /** True if `whenCaughtUp` would not wait. */
-  readonly isCaughtUp?: boolean;
-  /** Resolves once an entry is applied here. */
-  whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
-}
-
-/** A question about closed versions. */
-export interface IndexQuestion {
-  /** It has to be closed; 0 for whatever is. */
-  readonly version: number;
-  /** Keys that will be read; all keys if left out. */
-  readonly keys?: readonly string[];
-}
-
-/** A version, and the entry after which none comes at or below it. It is closed but for the locks of then. */
-export interface ClosedMark {
-  readonly mark: number;
-  readonly index: number;
-}
 
 /** A command among others on its key. */
 export interface OrderedCommand {
@@ -171,15 +120,10 @@ const blocked: AppliedResult = { outcome: "blocked" };
 
 /** Keys that the commands of one entry read at most, unless one goes alone. Replicas pin their blocks. */
 const readCountMax = 4_096;
-/** Longest time between two looks at the locks. */
-const lockLookMs = 1_000;
 /** Time before a command is offered again that was blocked, though nobody holds its keys any more. */
 const blockedPauseMs = 10;
 /** Time between two checks of a command that waits for a reconciliation. */
 const fencedPauseMs = 100;
-/** Time for an entry of a new leader, and before another attempt. */
-const beginMsMax = 1_000;
-const beginPauseMs = 20;
 
 /** Runs commands whose keys are in several shards. */
 export interface AcrossShards {
@@ -216,50 +160,13 @@ const runKind: CallKind<Uint8Array, AppliedResult> = {
   },
 };
 
-const readIndexKind: CallKind<IndexQuestion, ClosedMark> = {
-  name: "read_index",
-  question: {
-    encode({ version, keys }) {
-      const out = new ByteWriter(64);
-      out.u64(version);
-      out.u8(keys === undefined ? 0 : 1);
-      for (const key of keys ?? []) out.latin1Prefixed(key);
-      return out.view();
-    },
-    decode(bytes) {
-      const reader = new ByteReader(bytes);
-      const version = reader.u64();
-      if (reader.u8() === 0) return { version };
-      const keys: string[] = [];
-      while (reader.remaining > 0) keys.push(reader.latin1Prefixed());
-      return { version, keys };
-    },
-  },
-  answer: {
-    encode({ mark, index }) {
-      const out = new ByteWriter(16);
-      out.u64(mark);
-      out.u64(index);
-      return out.view();
-    },
-    decode(bytes) {
-      const reader = new ByteReader(bytes);
-      return { mark: reader.u64(), index: reader.u64() };
-    },
-  },
-};
-
 /** The leader of the data group: this node, or another one by calls. */
 export class Leader {
+  readonly reads: LeaderReads;
   /** Set while the shard is being split or merged. */
   throttle: WriteThrottle | undefined;
   readonly #config: LeaderConfig;
   #counts = { forwardedCount: 0, servedCount: 0, retriedCount: 0 };
-  /** Keys that commands on their way write, and the number of those commands; among several shards. */
-  readonly #written = new Map<string, number>();
-  /** Commands on their way that write a range. */
-  #rangeCount = 0;
-  #beginning: Promise<void> | undefined;
   readonly #queue = new LockQueue();
   #foresight: Foresight | undefined;
 
@@ -267,7 +174,7 @@ export class Leader {
     this.#config = config;
     const { calls, group } = config;
     calls.handle(runKind, group, (command, options) => this.#serve(command, options));
-    calls.handle(readIndexKind, group, (question, options) => this.#close(question, options));
+    this.reads = new LeaderReads({ ...config, isShared: config.across !== undefined });
   }
 
   /** Counts of commands that went to other nodes or came from them. They only rise. */
@@ -305,103 +212,6 @@ export class Leader {
       if (group.isLeader && isNext) return this.#runHere(offer, deadlineMs);
       return this.#runInOrder(offer, { deadlineMs, effect, isFirst });
     }, { deadlineMs, effect });
-  }
-
-  /**
-   * Asks the leader once for its closed version.
-   *
-   * @throws {ConsensusError} @throws {PeerCallError} @throws {ShardError}
-   */
-  readIndex(
-    question: IndexQuestion,
-    { deadlineMs }: { readonly deadlineMs: number },
-  ): Promise<ClosedMark> {
-    const { calls, group } = this.#config;
-    const call = { kind: readIndexKind, group, question };
-    return calls.atLeaderOnce(call, { deadlineMs, effect: "read" });
-  }
-
-  /** Returns whether this node, if it leads, can answer a reader of a key without waiting for writes. */
-  isClear(key: string | undefined): boolean {
-    const { across, replica } = this.#config;
-    if (this.#hasCeded) return false;
-    if (across === undefined) return true;
-    return key !== undefined && replica.isCurrent && !this.#isWritten(key) &&
-      !replica.locks.isWritten(key);
-  }
-
-  /**
-   * Waits until all that is on its way to some keys, or to any, is decided, and transactions that hold them are
-   * settled. This node leads. Then a key can be read at the newest version, and all at the closed one.
-   *
-   * @throws {ConsensusError} `not_leader` if it does not lead any more; `deadline_exceeded`, `stopped`.
-   * @throws {ShardError} `contended`.
-   */
-  async clear(
-    keys: readonly string[] | undefined,
-    options: { readonly deadlineMs: number },
-  ): Promise<void> {
-    const { across, replica, group } = this.#config;
-    this.#checkKept();
-    if (across === undefined) return;
-    const { term } = group;
-    await this.#catchUp(keys, options);
-    const { newestVersion } = replica;
-    const isLocked = () =>
-      keys?.some((key) => replica.locks.isWritten(key)) ?? replica.closedVersion < newestVersion;
-    while (isLocked()) await this.#whenUnlocked(options.deadlineMs);
-    this.#checkTerm(term);
-    this.#checkKept();
-  }
-
-  get #hasCeded(): boolean {
-    return this.#config.replica.tenure.cededAt > 0;
-  }
-
-  /** Checks that the shard has not ceded: others may have newer values. @throws {ConsensusError} `not_leader`. */
-  #checkKept(): void {
-    if (this.#hasCeded) throw resharding();
-  }
-
-  /** Waits until all that is on its way to some keys, or to any, is decided. */
-  async #catchUp(
-    keys: readonly string[] | undefined,
-    options: { readonly deadlineMs: number },
-  ): Promise<void> {
-    const { replica, group } = this.#config;
-    while (!replica.isCurrent && group.isLeader) {
-      this.#begin();
-      await group.whenApplied(replica.appliedIndex + 1, options);
-    }
-    const isWritten = keys === undefined || keys.some((key) => this.#isWritten(key));
-    if (isWritten) await group.whenCaughtUp(options);
-  }
-
-  /** Checks that this node has led all the time. What was on its way may still be committed otherwise. */
-  #checkTerm(term: number): void {
-    const { group } = this.#config;
-    if (group.isLeader && group.term === term) return;
-    throw new ConsensusError("not_leader", "Cannot read: this member has lost the leadership");
-  }
-
-  #isWritten(key: string): boolean {
-    return this.#rangeCount > 0 || (this.#written.size > 0 && this.#written.has(key));
-  }
-
-  /** Has an entry of this leadership applied. */
-  #begin(): void {
-    const { group, replica, clock } = this.#config;
-    const begin = async () => {
-      while (group.isLeader && !replica.isCurrent) {
-        try {
-          await this.#advance(clock.monotonicMs() + beginMsMax);
-        } catch (error) {
-          if (!(error instanceof ConsensusError || error instanceof ShardError)) throw error;
-          await clock.sleep(beginPauseMs);
-        }
-      }
-    };
-    this.#beginning ??= begin().finally(() => this.#beginning = undefined);
   }
 
   /** Proposes a command to the log of this node. If that fails, the next one on its key waits for it. */
@@ -459,7 +269,7 @@ export class Leader {
     return throttle.run(offer, deadlineMs, () => {
       // It will be retried. Its successor may be released in this same call, and must see that.
       if (offer.own !== undefined && this.#config.group.term !== term) offer.own.isElsewhere = true;
-      this.#checkTerm(term);
+      checkTerm(this.#config.group, term);
       // The previous command on its key may have been delayed or retried during the wait.
       return offer.before?.isElsewhere === true
         ? this.#afterReading(Promise.resolve(), offer).then(() => this.#propose(offer, deadlineMs))
@@ -477,7 +287,7 @@ export class Leader {
     if (own !== undefined) own.isElsewhere = true;
     await Promise.allSettled([reading, before?.decided]);
     // This comes before a read error: the tree of a former leader may be closed or replaced.
-    this.#checkTerm(term);
+    checkTerm(this.#config.group, term);
     return await reading;
   }
 
@@ -523,7 +333,7 @@ export class Leader {
       return Promise.reject(new ShardError("standby", message));
     }
     // Only the map of a shard that serves here tells if a command spans others.
-    if (offer.isStep !== true && (this.#hasCeded || !replica.isServing)) {
+    if (offer.isStep !== true && (hasCeded(replica) || !replica.isServing)) {
       return Promise.reject(resharding());
     }
     if (this.#whyFenced(offer) !== undefined) {
@@ -591,7 +401,8 @@ export class Leader {
   /** Proposes a command once no transaction holds one of its keys, and nobody waits for them any longer. */
   async #offerUnlocked(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
     const { touched, isImpatient, isStep } = offer;
-    const { across, replica: { locks } } = this.#config;
+    const { across, replica } = this.#config;
+    const { locks } = replica;
     const queue = this.#queue;
     let place: QueuePlace | undefined;
     const isFree = () => queue.isFree(touched, place) && !locks.isBlocked(touched);
@@ -600,7 +411,7 @@ export class Leader {
         if (isImpatient === true && !isFree()) return blocked;
         while (!isFree()) {
           place ??= queue.enter(touched);
-          await this.#whenUnlocked(deadlineMs);
+          await whenUnlocked(this.#config, deadlineMs);
         }
         const offered = this.#offer(offer, deadlineMs);
         // It will hold nothing: who stands behind it can follow at once.
@@ -611,9 +422,9 @@ export class Leader {
         }
         if (result.outcome !== "blocked" || isImpatient === true) return result;
         // A transaction must not wait here: the locks that it has elsewhere keep other shards from ceding.
-        if (this.#hasCeded) return isStep === true ? result : unlessBlocked(result);
+        if (hasCeded(replica)) return isStep === true ? result : unlessBlocked(result);
         // Perhaps there is no room for more locks.
-        if (!locks.isBlocked(touched)) await this.#whenUnlocked(deadlineMs, blockedPauseMs);
+        if (!locks.isBlocked(touched)) await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
       }
     } finally {
       this.#leave(place);
@@ -653,26 +464,6 @@ export class Leader {
     );
   }
 
-  /** Waits until a transaction lets keys go, or for a while. @throws {ShardError} `contended`. */
-  async #whenUnlocked(deadlineMs: number, waitMsMax = lockLookMs): Promise<void> {
-    const { replica, clock, group } = this.#config;
-    const leftMs = deadlineMs - answerMsMax - clock.monotonicMs();
-    if (leftMs <= 0) {
-      throw new ShardError(
-        "contended",
-        "Cannot run: other transactions have locked one of the keys",
-      );
-    }
-    if (!group.isLeader) {
-      throw new ConsensusError("not_leader", "Cannot run: another node is the leader");
-    }
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = clock.setTimer(Math.min(leftMs, waitMsMax), resolve);
-    replica.locks.whenChanged().then(resolve, resolve);
-    await promise;
-    timer.cancel();
-  }
-
   /** Proposes a command to the log of this node. On a full disk, one that frees room passes as upkeep does. */
   #offer(
     { encode, touched, freesRoom, isUrgent }: Proposal,
@@ -684,110 +475,16 @@ export class Leader {
       touched.reads.length / readCountMax,
     );
     const result = group.propose(encode, { deadlineMs, share, isUrgent });
-    if (across !== undefined) this.#noteWrites(touched, result);
+    if (across !== undefined) this.reads.noteWrites(touched, result);
     if (freesRoom !== true) return result;
     return result.catch(async (error) => {
       if (!(error instanceof ConsensusError) || error.code !== "disk_full") throw error;
       // The log keeps some room for it. The tree must have some as well.
       await replica.admission({ freesRoom: true });
       const again = group.propose(encode, { deadlineMs, isUpkeep: true });
-      if (across !== undefined) this.#noteWrites(touched, again);
+      if (across !== undefined) this.reads.noteWrites(touched, again);
       return await again;
     });
-  }
-
-  /** Notes what a command writes until it is decided. */
-  #noteWrites({ writes, range }: Footprint, result: Promise<unknown>): void {
-    if (writes.length === 0 && range === undefined) return;
-    if (range !== undefined) this.#rangeCount++;
-    for (const key of writes) this.#written.set(key, (this.#written.get(key) ?? 0) + 1);
-    const forget = () => {
-      if (range !== undefined) this.#rangeCount--;
-      for (const key of writes) {
-        const count = this.#written.get(key) ?? 1;
-        if (count > 1) this.#written.set(key, count - 1);
-        else this.#written.delete(key);
-      }
-    };
-    result.then(forget, (error) => {
-      // Its caller has not waited for the end, but its entry may still come.
-      const caughtUp = isUncertain(error)
-        ? this.#config.group.whenCaughtUp({ deadlineMs: Infinity })
-        : undefined;
-      if (caughtUp === undefined) forget();
-      else caughtUp.then(forget, forget);
-    });
-  }
-
-  /** Moves the version on, without a change. */
-  #advance(deadlineMs: number): Promise<AppliedResult> {
-    return this.#config.group.propose(
-      (out) => encodeCommand(out, { kind: "advance", horizons: [] }, { valueSizeBytesMax: 0 }),
-      { deadlineMs, isUpkeep: true },
-    );
-  }
-
-  /** Answers a reader of a key, or closes a version, like `#close`; undefined if that would wait or fail. */
-  readIndexNow(target: string | number): ClosedMark | undefined {
-    const { replica, group, across } = this.#config;
-    if (!group.isLeader || replica.isFollowing || !group.holdsLease()) return undefined;
-    if (typeof target === "string") {
-      return this.isClear(target) ? this.#newestMark() : undefined;
-    }
-    const isIdle = across !== undefined && replica.isCurrent && group.isCaughtUp === true;
-    if (isIdle && target > replica.newestVersion) replica.promise(target);
-    const mark = replica.closedVersion;
-    return mark >= target ? { mark, index: replica.appliedIndex } : undefined;
-  }
-
-  /** Gets read at it here. At the closed version, which locks hold back, a value that has expired may be back. */
-  #newestMark(): ClosedMark {
-    const { replica } = this.#config;
-    return { mark: replica.newestVersion, index: replica.appliedIndex };
-  }
-
-  /** Closes a version, if this node leads. */
-  async #close(
-    { version, keys }: IndexQuestion,
-    { deadlineMs }: { readonly deadlineMs: number },
-  ): Promise<ClosedMark> {
-    const { replica, group, clock, across } = this.#config;
-    group.expedite?.();
-    if (!group.holdsLease()) await group.confirmRead({ deadlineMs });
-    if (replica.isFollowing) {
-      const { closedVersion: mark, appliedIndex: index } = replica;
-      if (version <= mark) return { mark, index };
-      throw new ShardError(
-        "version_to_come",
-        `Cannot read at version ${version}: the shard is a standby, and is at ${mark}`,
-      );
-    }
-    if (version === 0) {
-      await this.clear(keys, { deadlineMs });
-      return this.#newestMark();
-    }
-    if (across !== undefined && version > replica.closedVersion) {
-      const { term } = group;
-      await this.#catchUp(undefined, { deadlineMs });
-      this.#checkTerm(term);
-      if (version > replica.newestVersion) replica.promise(version);
-      // Transactions that may commit at or below it have to be settled first.
-      while (version > replica.closedVersion && !this.#hasCeded) {
-        await this.#whenUnlocked(deadlineMs);
-      }
-    }
-    while (version > replica.closedVersion) {
-      this.#checkKept();
-      if (version > replica.versionNow) {
-        throw new ShardError(
-          "version_to_come",
-          `Cannot read at version ${version}: the current version is ${replica.versionNow}`,
-        );
-      }
-      checkDeadline(clock.monotonicMs(), deadlineMs);
-      await this.#advance(deadlineMs);
-    }
-    return { mark: replica.closedVersion, index: replica.appliedIndex };
   }
 }
 

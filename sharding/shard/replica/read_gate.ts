@@ -15,7 +15,7 @@
  * (`freshness_keeper.ts`).
  *
  * Among several shards, a linearizable read also waits for the writes of its key that are on their way
- * (`leader.ts`), and a version can only be reached once the oracle has given it.
+ * (`leader_reads.ts`), and a version can only be reached once the oracle has given it.
  *
  * A session is the highest version that a client has met. A read always reaches it: as a
  * linearizable read does, and if that is not enough by extending the leader's log.
@@ -41,7 +41,7 @@ import { FreshnessKeeper } from "./freshness_keeper.ts";
 import type { VersionGiver } from "./given_versions.ts";
 import type { GroupCalls } from "../rpc/group_calls.ts";
 import { noKeys } from "../commands/footprint.ts";
-import type { IndexQuestion, Leader } from "./leader.ts";
+import type { IndexQuestion, LeaderReads } from "./leader_reads.ts";
 import type { Locks } from "../commands/locks.ts";
 import type { BatchResponse, ReadBatch, ReadTarget } from "./read_index_batcher.ts";
 import type { Replica } from "./replica.ts";
@@ -62,7 +62,7 @@ export interface ReadGateConfig {
     & Pick<Replica, "closedVersion" | "newestVersion" | "appliedIndex" | "marked" | "versionLimit">
     & { readonly locks: Pick<Locks, "isWritten" | "writtenAbove"> };
   readonly group: GateGroup;
-  readonly leader: Pick<Leader, "readIndex" | "isClear" | "clear">;
+  readonly leader: Pick<LeaderReads, "readIndex" | "isClear" | "clear">;
   readonly calls: Pick<GroupCalls, "retry">;
   readonly clock: Clock;
   /** The source of versions if there are other shards. */

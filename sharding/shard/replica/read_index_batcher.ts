@@ -15,7 +15,8 @@
  */
 import { type NodeId, type PeerChannel, protocolSince } from "../../../consensus/mod.ts";
 import { ByteReader, ByteWriter, type Clock, InvariantError } from "../../../storage/env/mod.ts";
-import type { ClosedMark, DataGroup, IndexQuestion, Leader } from "./leader.ts";
+import type { ClosedMark, IndexQuestion, LeaderReads } from "./leader_reads.ts";
+import type { DataGroup } from "./leadership.ts";
 
 /** A key to read, or a version to close. */
 export type ReadTarget = string | number;
@@ -43,7 +44,7 @@ interface OpenBatch extends ReadBatch {
 /** A shard for which this node answers while it leads. */
 export interface BatchedShard {
   readonly group: Pick<DataGroup, "groupId" | "isLeader" | "holdsLease" | "expedite">;
-  readonly leader: Pick<Leader, "readIndex" | "readIndexNow">;
+  readonly leader: Pick<LeaderReads, "readIndex" | "readIndexNow">;
 }
 
 /** Dependencies of a {@linkcode ReadIndexBatcher}. */

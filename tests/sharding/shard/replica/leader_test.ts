@@ -322,36 +322,36 @@ Deno.test("Leader refuses to revert to what lies ahead, once it is sure to lead"
   equal(first.confirmCount, 1);
 });
 
-Deno.test("Leader.readIndex() tells what is closed, and what has to be applied for it", async () => {
+Deno.test("LeaderReads.readIndex() tells what is closed, and what has to be applied for it", async () => {
   await using given = await open();
   const { members: [first, second, third], fixture } = given;
   const { driven } = first;
   driven.run(putText("a", "1"));
   const closed = { mark: driven.replica.closedVersion, index: 1 };
-  deepEqual(await first.leader.readIndex({ version: 0 }, fixture.deadline()), closed);
-  deepEqual(await second.leader.readIndex({ version: 0 }, fixture.deadline()), closed);
+  deepEqual(await first.leader.reads.readIndex({ version: 0 }, fixture.deadline()), closed);
+  deepEqual(await second.leader.reads.readIndex({ version: 0 }, fixture.deadline()), closed);
   equal(first.confirmCount, 0);
   first.hasLease = false;
-  await third.leader.readIndex({ version: 0 }, fixture.deadline());
+  await third.leader.reads.readIndex({ version: 0 }, fixture.deadline());
   equal(first.confirmCount, 1);
   fixture.lead(undefined);
-  await rejects(second.leader.readIndex({ version: 0 }, fixture.deadline()), {
+  await rejects(second.leader.reads.readIndex({ version: 0 }, fixture.deadline()), {
     code: "not_leader",
   });
 });
 
-Deno.test("Leader.readIndex() has the log reach a version, but none ahead of the clock", async () => {
+Deno.test("LeaderReads.readIndex() has the log reach a version, but none ahead of the clock", async () => {
   await using given = await open();
   const { members: [first, second], fixture } = given;
   const { driven } = first;
   driven.run(putText("a", "1"));
   driven.clock.micros += 5_000_000;
   const version = driven.clock.micros - 10;
-  const { mark, index } = await second.leader.readIndex({ version }, fixture.deadline());
+  const { mark, index } = await second.leader.reads.readIndex({ version }, fixture.deadline());
   equal(mark >= version, true);
   equal(index, 2);
   const ahead = driven.clock.micros + 9_000_000;
-  await rejects(second.leader.readIndex({ version: ahead }, fixture.deadline()), {
+  await rejects(second.leader.reads.readIndex({ version: ahead }, fixture.deadline()), {
     code: "version_to_come",
   });
 });
@@ -387,7 +387,7 @@ async function openAmongOthers() {
     ask(version: number) {
       const asked = {
         isAnswered: false,
-        answer: leader.readIndex({ version }, fixture.deadline()),
+        answer: leader.reads.readIndex({ version }, fixture.deadline()),
       };
       asked.answer.then(() => asked.isAnswered = true, () => asked.isAnswered = true);
       return asked;
@@ -407,7 +407,7 @@ Deno.test("Leader.run() tells on every node that a transaction held the key unti
 
 const turn = () => new Promise((resolve) => setTimeout(resolve));
 
-Deno.test("Leader.readIndex() waits for transactions that hold keys, and tells what is closed then", async () => {
+Deno.test("LeaderReads.readIndex() waits for transactions that hold keys, and tells what is closed then", async () => {
   await using given = await openAmongOthers();
   given.hold("a");
   given.driven.run(putText("b", "answered"));
@@ -420,7 +420,7 @@ Deno.test("Leader.readIndex() waits for transactions that hold keys, and tells w
   equal((await asked.answer).mark >= version, true);
 });
 
-Deno.test("Leader.readIndex() tells the version at which it reads a key, though another one is held", async () => {
+Deno.test("LeaderReads.readIndex() tells the version at which it reads a key, though another one is held", async () => {
   await using given = await openAmongOthers();
   const { driven, leader, fixture } = given;
   given.hold("a");
@@ -429,13 +429,13 @@ Deno.test("Leader.readIndex() tells the version at which it reads a key, though 
   const listed = given.ask(version);
   await turn();
   equal(driven.replica.newestVersion, version);
-  const { mark } = await leader.readIndex({ version: 0, keys: ["b"] }, fixture.deadline());
+  const { mark } = await leader.reads.readIndex({ version: 0, keys: ["b"] }, fixture.deadline());
   given.settle(0);
   await listed.answer;
   equal(mark, version);
 });
 
-Deno.test("Leader.readIndex() closes a version once all is decided that was on its way", async () => {
+Deno.test("LeaderReads.readIndex() closes a version once all is decided that was on its way", async () => {
   await using given = await openAmongOthers();
   const { promise, resolve } = Promise.withResolvers<void>();
   given.member.caughtUp = promise;
@@ -448,7 +448,7 @@ Deno.test("Leader.readIndex() closes a version once all is decided that was on i
   equal((await asked.answer).mark, version);
 });
 
-Deno.test("Leader.readIndex() closes nothing if another one has led meanwhile", async () => {
+Deno.test("LeaderReads.readIndex() closes nothing if another one has led meanwhile", async () => {
   await using given = await openAmongOthers();
   const { promise, resolve } = Promise.withResolvers<void>();
   given.member.caughtUp = promise;
@@ -460,7 +460,7 @@ Deno.test("Leader.readIndex() closes nothing if another one has led meanwhile", 
   await refused;
 });
 
-Deno.test("Leader.readIndex() closes no version above that of a transaction that holds keys", async () => {
+Deno.test("LeaderReads.readIndex() closes no version above that of a transaction that holds keys", async () => {
   await using given = await openAmongOthers();
   given.hold("a");
   const version = ++given.driven.clock.micros;
@@ -471,10 +471,10 @@ Deno.test("Leader.readIndex() closes no version above that of a transaction that
   equal((await asked.answer).mark >= version, true);
 });
 
-Deno.test("Leader.isClear() is false while a key is written, or held by a transaction", async () => {
+Deno.test("LeaderReads.isClear() is false while a key is written, or held by a transaction", async () => {
   await using given = await openAmongOthers();
   const { leader, member } = given;
-  const isClear = () => ["a", "b", undefined].map((key) => leader.isClear(key));
+  const isClear = () => ["a", "b", undefined].map((key) => leader.reads.isClear(key));
   deepEqual(isClear(), [true, true, false]);
   const { promise, resolve } = Promise.withResolvers<void>();
   member.before = () => promise;

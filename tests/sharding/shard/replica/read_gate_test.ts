@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../../consensus/mod.ts";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
-import type { ClosedMark, IndexQuestion } from "../../../../sharding/shard/replica/leader.ts";
+import type { ClosedMark, IndexQuestion } from "../../../../sharding/shard/replica/leader_reads.ts";
 import { ReadGate } from "../../../../sharding/shard/replica/read_gate.ts";
 import { retry } from "../../../../sharding/shard/rpc/retry.ts";
 import { ManualClock } from "../../../server/manual_clock.ts";

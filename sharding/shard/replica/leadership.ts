@@ -1,0 +1,79 @@
+/**
+ * What the writes and the reads of a shard's leader both need: its Raft group, and checks that it may still act.
+ *
+ * @module
+ */
+import type { ByteWriter, Clock } from "../../../storage/env/mod.ts";
+import { ConsensusError } from "../../../consensus/mod.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import { ShardError } from "../model/errors.ts";
+import { answerMsMax } from "../model/failures.ts";
+import type { GroupView } from "../rpc/group_calls.ts";
+import type { Replica } from "./replica.ts";
+
+/** The data group, as commands and reads use it. */
+export interface DataGroup extends GroupView {
+  /** Appends a command to the log. Resolves with its result once it is applied. */
+  propose(
+    encode: (out: ByteWriter) => void,
+    options: {
+      readonly deadlineMs: number;
+      readonly isUpkeep?: boolean;
+      readonly share?: number;
+      readonly isUrgent?: boolean;
+    },
+  ): Promise<AppliedResult>;
+  /** Resolves once a quorum has confirmed that this member leads. */
+  confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
+  holdsLease(): boolean;
+  /** Sends followers what was deferred, so that their reads need not wait for it. */
+  expedite?(): void;
+  readonly term: number;
+  /** Resolves once all that is on its way to the log by now is decided; undefined if nothing is. */
+  whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
+  /** True if `whenCaughtUp` would not wait. */
+  readonly isCaughtUp?: boolean;
+  /** Resolves once an entry is applied here. */
+  whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
+}
+
+/** Longest time between two checks of the locks. */
+const lockLookMs = 1_000;
+
+/** Returns whether the shard has given its keys to the targets of a split or merge. */
+export function hasCeded(replica: Replica): boolean {
+  return replica.tenure.cededAt > 0;
+}
+
+/** Checks that this node has led ever since a term began. Otherwise its entries in flight may still commit. */
+export function checkTerm(group: DataGroup, term: number): void {
+  if (group.isLeader && group.term === term) return;
+  throw new ConsensusError("not_leader", "Cannot read: this member has lost the leadership");
+}
+
+/** Waits until a transaction releases keys, or for a while. @throws {ShardError} `contended`. */
+export async function whenUnlocked(
+  { replica, clock, group }: {
+    readonly replica: Replica;
+    readonly clock: Clock;
+    readonly group: DataGroup;
+  },
+  deadlineMs: number,
+  waitMsMax: number = lockLookMs,
+): Promise<void> {
+  const leftMs = deadlineMs - answerMsMax - clock.monotonicMs();
+  if (leftMs <= 0) {
+    throw new ShardError(
+      "contended",
+      "Cannot run: other transactions have locked one of the keys",
+    );
+  }
+  if (!group.isLeader) {
+    throw new ConsensusError("not_leader", "Cannot run: another node is the leader");
+  }
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const timer = clock.setTimer(Math.min(leftMs, waitMsMax), resolve);
+  replica.locks.whenChanged().then(resolve, resolve);
+  await promise;
+  timer.cancel();
+}
