@@ -43,6 +43,29 @@ export class KeyTree {
   /** The largest key. */
   #lastKey: string | undefined;
 
+  /** The place that the last `findInSeries` found. */
+  #seriesLeaf: KeyLeaf = this.firstLeaf;
+  #seriesSlot = 0;
+
+  /** As `find`, but needs no search if the key directly follows the one of the last call. */
+  findInSeries(key: string): boolean {
+    const leaf = this.#seriesLeaf;
+    const { keys, next } = leaf;
+    const slot = this.#seriesSlot + 1;
+    // The first key of a leaf is its separator.
+    const after = slot < keys.length ? keys[slot] : next?.keys[0];
+    const isNext = slot <= keys.length && keys[slot - 1] < key && after !== undefined &&
+      key < after;
+    if (isNext) {
+      this.foundLeaf = leaf;
+      this.foundSlot = slot;
+    }
+    const isThere = !isNext && this.find(key);
+    this.#seriesLeaf = this.foundLeaf;
+    this.#seriesSlot = this.foundSlot;
+    return isThere;
+  }
+
   /** Searches a key. Returns false if it is missing. */
   find(key: string): boolean {
     if (this.#lastKey === undefined || key > this.#lastKey) {

@@ -30,6 +30,7 @@
 import { type Cursor, EntryKind, type FoundEntry } from "../cursor.ts";
 import { invariant } from "../env/mod.ts";
 import type { Drop } from "../catalog.ts";
+import { changeSpace } from "../key_space.ts";
 import type { KeySpan } from "../mvcc/drops.ts";
 import { EntryColumns, none } from "./entry_columns.ts";
 import { type KeyLeaf, KeyTree } from "./key_tree.ts";
@@ -81,7 +82,8 @@ export class Memtable {
   ): void {
     const tree = this.#tree;
     const rows = this.#rows;
-    const isNew = !tree.find(key);
+    // Every log entry adds a change record, right after the previous one.
+    const isNew = !(key[0] === changeSpace ? tree.findInSeries(key) : tree.find(key));
     if (isNew) tree.insertFound(key, rows.add(version, kind, source, start, end));
     const leaf = tree.foundLeaf;
     if (version > leaf.newestVersion) leaf.newestVersion = version;

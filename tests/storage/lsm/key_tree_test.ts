@@ -31,3 +31,21 @@ Deno.test("KeyTree finds exactly the added keys, and links its leaves in order",
     { numRuns: 30 },
   );
 });
+
+Deno.test("KeyTree.findInSeries() agrees with find(), whatever is added around the series", () => {
+  const step = fc.tuple(fc.constantFrom("a", "c", "c", "c", "k"), fc.integer({ min: -2, max: 9 }));
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 2_000, size: "max" }), (steps) => {
+      const tree = new KeyTree();
+      let last = 10_000;
+      for (const [index, [space, distance]] of steps.entries()) {
+        const key = space + (space === "c" ? last += distance : index * 7_919 % 1_000);
+        const place = (isThere: boolean) => [isThere, tree.foundLeaf.keys[0], tree.foundSlot];
+        const wanted = place(tree.find(key));
+        if (space === "c") deepEqual(place(tree.findInSeries(key)), wanted);
+        if (!wanted[0]) tree.insertFound(key, index);
+      }
+    }),
+    { numRuns: 30 },
+  );
+});
