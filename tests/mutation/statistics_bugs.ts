@@ -84,7 +84,7 @@ export const statisticsBugs: readonly PlantedBug[] = [
   {
     name: "samples are drawn without a rest",
     file: "sharding/shard/maintenance/sampler.ts",
-    find: "sample === undefined || isRested",
+    find: "sample === undefined || mayRenew",
     replace: "true",
     tests: sampler,
   },

@@ -63,6 +63,8 @@ const threadShare = 0.25;
 /** The rest after such draws, as a multiple of their time: while clients write, and when they have stopped. */
 const restFactors = { busy: 24, quiet: 2 };
 const restMsMax = 600_000;
+/** While clients write, the rest begins after this time, so that many shards do not slow them for seconds. */
+const busyRoundMsMax = 100;
 /** The sample of a shorter prefix is enough for a longer one if this part of its entries is under it. */
 const enoughPart = 1 / 8;
 
@@ -81,6 +83,8 @@ export class Sampler {
   /** A lower bound of the memory that kept samples leave. */
   #spareBytes = 0;
   #rest = { fromMs: 0, workedMs: 0 };
+  /** The shard with which the next round begins. */
+  #firstPlace = 0;
 
   constructor(config: SamplerConfig) {
     this.#config = config;
@@ -187,12 +191,23 @@ export class Sampler {
     const isRested = startMs >= this.#rest.fromMs + Math.min(restMs, restMsMax);
     const drawCount = this.#drawCount;
     let isWaiting = false;
-    for (const shard of this.#whole()) {
+    const shards = this.#whole();
+    const first = this.#firstPlace;
+    let mayRenew = isRested;
+    for (let step = 0; step < shards.length; step++) {
+      const place = (first + step) % shards.length;
+      const shard = shards[place];
+      const isBusy = mayRenew && this.#isWritten && this.#drawCount > drawCount;
+      if (isBusy && clock.monotonicMs() - startMs > busyRoundMsMax) {
+        mayRenew = false;
+        this.#firstPlace = place;
+      }
       for (const prefix of this.#prefixesOf(shard)) {
         const sample = shard.replica.samples.get(prefix);
         if (sample !== undefined && sample.changed < changedMax) continue;
-        if (sample === undefined || isRested) await this.#renew(shard, prefix, threadShare);
-        else isWaiting = true;
+        if (sample === undefined || mayRenew) {
+          await this.#renew(shard, prefix, threadShare);
+        } else isWaiting = true;
       }
       this.#forgetUnwanted(shard);
     }

@@ -29,7 +29,7 @@ async function open(given: Partial<SamplerConfig> = {}, workMs = 0) {
     return found;
   };
   return {
-    ...{ scheduler, tree, sampler, sample },
+    ...{ scheduler, clock, tree, sampler, sample },
     /** Tells of an applied entry, and lets the time of a look pass. */
     look: () => (sampler.applied(), scheduler.run(1_000)),
     async [Symbol.asyncDispose]() {
@@ -148,6 +148,37 @@ Deno.test("Sampler lets others run while it draws, and rests while clients write
   }
   drawn.delete(undefined);
   ok(drawn.size >= 2 && drawn.size <= 7, `${drawn.size}`);
+});
+
+Deno.test("Sampler rests between shards while clients write, and renews each in turn", async () => {
+  await using test = await open({}, 30);
+  const { scheduler, sampler, clock } = test;
+  const trees = [test.tree];
+  while (trees.length < 4) {
+    const tree = await scheduler.until(SampledTree.open(clock));
+    tree.put("a/", 100);
+    sampler.add(tree);
+    trees.push(tree);
+  }
+  await scheduler.run(60_000);
+  const samples = () => trees.map(({ replica }) => replica.samples.get(""));
+  const renewals: { place: number; second: number }[] = [];
+  for (let tick = 0; tick < 3_000 && renewals.length < 8; tick++) {
+    const before = samples();
+    if (tick % 50 === 0) { for (const tree of trees) tree.put("a/", 120); }
+    sampler.applied();
+    await scheduler.run(200);
+    for (const [place, sample] of samples().entries()) {
+      if (sample !== before[place]) renewals.push({ place, second: tick / 5 });
+    }
+  }
+  const message = JSON.stringify(renewals);
+  equal(new Set(renewals.slice(0, 4).map(({ place }) => place)).size, 4, message);
+  ok(renewals.slice(1).every(({ second }, at) => second - renewals[at].second > 5), message);
+  for (const tree of trees.slice(1)) {
+    await scheduler.until(sampler.remove(tree));
+    await scheduler.until(tree.engine.close());
+  }
 });
 
 Deno.test("Sampler leaves a shard alone while it is being filled, and once it has left", async () => {
