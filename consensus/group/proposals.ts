@@ -66,7 +66,6 @@ export class GroupProposals<Result> {
   #isAdmitted = false;
   /** Time of the last entry, on the monotonic clock. */
   #startedAtMs = -Infinity;
-  #paceTimer: Timer | undefined;
   #stop: ConsensusError | undefined;
   #onDecided: (() => void) | undefined;
   readonly #entryWait = new DurationHistogram();
@@ -245,6 +244,7 @@ export class GroupProposals<Result> {
 
   /** Rejects proposals whose deadline has passed. Returns whether others wait. */
   expire(nowMs: number): boolean {
+    if (this.#inFlight.length + this.#queue.length === 0) return false;
     for (const batch of [...this.#inFlight, ...this.#queue]) expireReaders(batch, nowMs);
     for (const batch of [...this.#inFlight]) {
       batch.expireHanded(nowMs, () => outcomeUnknown("its deadline has passed"));
@@ -272,7 +272,6 @@ export class GroupProposals<Result> {
   stop(error: ConsensusError): void {
     this.#stop ??= error;
     this.#header = undefined;
-    this.#paceTimer?.cancel();
     this.#throttleTimer?.cancel();
     for (const batch of this.#queue.splice(0)) this.#reject(batch, error);
   }
@@ -355,12 +354,9 @@ export class GroupProposals<Result> {
     if (isAlone || uncommittedCount >= options.inFlightEntryCountMax) return false;
     if (this.#header !== undefined) return true;
     const paceMs = options.entryPaceMs + (this.#mayGrow() ? this.#group.scheduler.paceMs : 0);
-    const leftMs = this.#startedAtMs + paceMs - clock.monotonicMs();
-    if (leftMs <= 0) return true;
-    this.#paceTimer ??= clock.setTimer(Math.ceil(leftMs), () => {
-      this.#paceTimer = undefined;
-      this.#group.run();
-    });
+    const dueMs = this.#startedAtMs + paceMs;
+    if (dueMs <= clock.monotonicMs()) return true;
+    this.#group.scheduler.pace(this.#group, dueMs);
     return false;
   }
 
@@ -491,6 +487,7 @@ export class GroupProposals<Result> {
     batch.startedAtMs = nowMs;
     this.#inFlight.push(batch);
     this.#startedAtMs = nowMs;
+    this.#group.scheduler.started(this.#group);
     this.#hasWaited = false;
     this.entryCount++;
     this.entryBytes += payload.length;

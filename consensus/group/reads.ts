@@ -122,6 +122,7 @@ export class GroupReads {
 
   /** Rejects the callers whose deadline has passed. Returns whether others wait. */
   expire(nowMs: number): boolean {
+    if (!this.#hasWaiters) return false;
     const isLeft = (waiter: Waiter): boolean => {
       if (nowMs <= waiter.deadlineMs) return true;
       waiter.reject(
@@ -136,6 +137,10 @@ export class GroupReads {
       if (left.length === 0) this.#asked.delete(context);
       else this.#asked.set(context, left);
     }
+    return this.#hasWaiters;
+  }
+
+  get #hasWaiters(): boolean {
     return this.#waiting.length + this.#gathering.length + this.#asked.size > 0;
   }
 

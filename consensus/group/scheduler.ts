@@ -50,6 +50,10 @@ export class WriteScheduler {
   /** Groups of the current wave that have uncommitted entries. */
   readonly #wave = new Set<ScheduledGroup>();
   readonly #deferring = new Set<ScheduledGroup>();
+  /** Groups that pipeline an entry at these times, unless a commit lets them start sooner. Most do. */
+  readonly #paced = new Map<ScheduledGroup, number>();
+  #paceTimer: Timer | undefined;
+  #paceAtMs = Infinity;
   /** Set while the wave holds back the next one. */
   #waveTimer: Timer | undefined;
   #deferTimer: Timer | undefined;
@@ -87,6 +91,18 @@ export class WriteScheduler {
   /** Records that a group has no uncommitted entry. */
   leave(group: ScheduledGroup): void {
     if (this.#wave.delete(group) && this.#wave.size === 0) this.#endWave();
+  }
+
+  /** Runs a group at a time on the monotonic clock, unless it starts an entry before. */
+  pace(group: ScheduledGroup, atMs: number): void {
+    this.#paced.set(group, atMs);
+    // Timers have a resolution of a millisecond.
+    if (atMs + 1 <= this.#paceAtMs) this.#armPace(atMs);
+  }
+
+  /** Records that a group has started an entry. */
+  started(group: ScheduledGroup): void {
+    this.#paced.delete(group);
   }
 
   /** Records the latency of an entry. */
@@ -134,10 +150,36 @@ export class WriteScheduler {
     this.#held.delete(group);
     this.#deferring.delete(group);
     this.leave(group);
+    this.#paced.delete(group);
+    if (this.#paced.size === 0) this.#armPace(Infinity);
     if (this.#deferring.size > 0) return;
     this.#deferTimer?.cancel();
     this.#deferTimer = undefined;
   }
+
+  #armPace(atMs: number): void {
+    const { clock } = this.#config;
+    this.#paceTimer?.cancel();
+    this.#paceAtMs = atMs;
+    this.#paceTimer = atMs === Infinity
+      ? undefined
+      : clock.setTimer(Math.max(1, Math.ceil(atMs - clock.monotonicMs())), this.#runPaced);
+  }
+
+  readonly #runPaced = (): void => {
+    const nowMs = this.#config.clock.monotonicMs();
+    const due: ScheduledGroup[] = [];
+    let nextMs = Infinity;
+    for (const [group, atMs] of this.#paced) {
+      if (atMs <= nowMs) due.push(group);
+      else nextMs = Math.min(nextMs, atMs);
+    }
+    this.#armPace(nextMs);
+    for (const group of due) {
+      this.#paced.delete(group);
+      group.run();
+    }
+  };
 
   #endWave(): void {
     this.#waveTimer?.cancel();

@@ -92,12 +92,14 @@ export function isWitness(membership: Membership, nodeId: NodeId): boolean {
 }
 
 /** Returns all members, in rising order. */
-export function membersOf({ voters, votersOutgoing, learners }: Membership): NodeId[] {
+export function membersOf({ voters, votersOutgoing, learners }: Membership): readonly NodeId[] {
+  if (votersOutgoing.length + learners.length === 0) return voters;
   return sortedSet([...voters, ...votersOutgoing, ...learners]);
 }
 
 /** Returns the voters of both halves that keep data. */
-export function dataVotersOf({ voters, votersOutgoing, witnesses }: Membership): NodeId[] {
+export function dataVotersOf({ voters, votersOutgoing, witnesses }: Membership): readonly NodeId[] {
+  if (votersOutgoing.length + witnesses.length === 0) return voters;
   return sortedSet([...voters, ...votersOutgoing]).filter((id) => !witnesses.includes(id));
 }
 

@@ -43,6 +43,8 @@ const waitingSizeBytesMax = 16_777_216;
 /** Memory of a change beside its key and value, roughly. */
 const changeSizeBytes = 128;
 
+const noEntry: HubEntry = { changes: [], earliestDue: Infinity };
+
 /** Puts the changes of several shards in order. */
 export class ChangeFeed {
   readonly #config: ChangeFeedConfig;
@@ -152,6 +154,7 @@ export class ChangeFeed {
     const after = this.#position;
     this.#position = closedVersion;
     if (after < this.#missedVersion) this.#hub?.missed(after + 1);
+    if (this.#waiting.length === 0) return this.#hub?.applied(noEntry);
     const isTold = ({ version }: AppliedChange) => version <= closedVersion;
     const changes = this.#waiting.filter(isTold);
     this.#waiting = this.#waiting.filter((change) => !isTold(change));

@@ -81,25 +81,50 @@ Deno.test("a fast witness does not make the other data node spare", () =>
     }
   }));
 
+/** Opens more groups, all led by the first node. */
+async function openGroups(cluster: TestCluster, count: number) {
+  const groups = [];
+  for (let groupId = 10; groupId < 10 + count; groupId++) {
+    const [first] = await Promise.all(
+      cluster.running.map(({ running }) =>
+        running?.host.openGroup({
+          groupId,
+          machine: new TextMachine(),
+          initialMembership: votersOf(1, 2, 3),
+        })
+      ),
+    );
+    ok(first !== undefined);
+    groups.push(first);
+  }
+  await cluster.pass(2_000);
+  for (const group of groups) group.campaign({ isForced: true });
+  await cluster.pass(1_000);
+  return groups;
+}
+
+Deno.test("each group pipelines its next entry at its own time while commits are slow", () =>
+  TestCluster.run({ ...near, options: { entryPaceMs: 8 } }, async (cluster) => {
+    const groups = await openGroups(cluster, 2);
+    for (const node of cluster.running) node.syncMs = 40;
+    const proposed = [];
+    // The group that is due first asks last.
+    for (const place of [0, 1, 1, 0]) {
+      proposed.push(groups[place].propose((out) => out.latin1("a"), { deadlineMs: Infinity }));
+      await cluster.pass(proposed.length === 1 ? 4 : 0.25);
+    }
+    const inFlight = [];
+    for (const passMs of [2.5, 2.5, 4]) {
+      await cluster.pass(passMs);
+      inFlight.push(groups.map((group) => group.statistics().inFlightCount));
+    }
+    deepEqual(inFlight, [[1, 1], [2, 1], [2, 2]]);
+    await Promise.all(proposed);
+  }));
+
 Deno.test("entries of many groups share one sync on every node", () =>
   TestCluster.run(near, async (cluster) => {
-    const groups = [];
-    for (let groupId = 10; groupId < 30; groupId++) {
-      const [first] = await Promise.all(
-        cluster.running.map(({ running }) =>
-          running?.host.openGroup({
-            groupId,
-            machine: new TextMachine(),
-            initialMembership: votersOf(1, 2, 3),
-          })
-        ),
-      );
-      ok(first !== undefined);
-      groups.push(first);
-    }
-    await cluster.pass(2_000);
-    for (const group of groups) group.campaign({ isForced: true });
-    await cluster.pass(1_000);
+    const groups = await openGroups(cluster, 20);
     const before = cluster.running.map(syncsOf);
     const proposed = [];
     // The second half arrives one by one while the first is uncommitted.
