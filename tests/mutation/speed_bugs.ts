@@ -11,8 +11,64 @@ const step = {
   tests: ["tests/sharding/shard/query/path_test.ts", "tests/server/routes/query_random_test.ts"],
 };
 
+const scheduler = {
+  file: "consensus/group/scheduler.ts",
+  tests: ["tests/consensus/group/scheduler_test.ts"],
+};
+
 /** The table. */
 export const speedBugs: readonly PlantedBug[] = [
+  {
+    name: "scheduling: a group waits for the later timer of another",
+    ...scheduler,
+    find: "atMs + 1 <= this.#paceAtMs",
+    replace: "this.#paceAtMs === Infinity",
+  },
+  {
+    name: "scheduling: the pace timer forgets groups that are not due",
+    ...scheduler,
+    find: "this.#armPace(nextMs);",
+    replace: "this.#armPace(Infinity);",
+  },
+  {
+    name: "scheduling: a wave does not hold back the next one",
+    ...scheduler,
+    find: "const isOpen = this.#waveTimer === undefined;",
+    replace: "const isOpen = true;",
+  },
+  {
+    name: "scheduling: a node stays busy after a pause",
+    ...scheduler,
+    find: "if (nowMs - this.#committedAtMs > pauseMsMax) this.#streakCount = 0;",
+    replace: "",
+  },
+  {
+    name: "scheduling: deferred messages are never sent",
+    ...scheduler,
+    find: "for (const one of groups) one.sendDeferred();",
+    replace: "",
+  },
+  {
+    name: "scheduling: the groups of a single shard elect their leaders independently",
+    file: "server/node/admin/leader_affinity.ts",
+    find: "other.campaign({ isForced: false });",
+    replace: "",
+    tests: ["tests/server/node/admin/leader_affinity_test.ts"],
+  },
+  {
+    name: "scheduling: every round of samples begins with the first shard",
+    file: "sharding/shard/maintenance/sampler.ts",
+    find: "this.#firstPlace = place;",
+    replace: "",
+    tests: ["tests/sharding/shard/maintenance/sampler_test.ts"],
+  },
+  {
+    name: "a short cut: a change record skips the key after the previous one",
+    file: "storage/lsm/key_tree.ts",
+    find: "key < after;",
+    replace: "true;",
+    tests: ["tests/storage/lsm/key_tree_test.ts"],
+  },
   {
     name: "a cold get keeps its version while it waits for the disk",
     file: "sharding/shard/database_local.ts",
