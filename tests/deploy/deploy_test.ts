@@ -143,7 +143,8 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
     };
     const paths = modules.map(({ specifier }) => specifier).filter((url) => url.startsWith("file:"))
       .map((url) => new URL(url).pathname.slice(root.length));
-    ok(paths.length > 1, `${entry} has ${paths.length} modules`);
+    const countMin = entry === "storage/env/reader_worker.ts" ? 1 : 10;
+    ok(paths.length > countMin, `${entry} has ${paths.length} modules`);
     deepEqual(paths.filter((path) => !kept.some((name) => path.startsWith(name))), []);
   }
 });
