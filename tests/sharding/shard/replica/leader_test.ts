@@ -562,3 +562,24 @@ Deno.test("A command is retried if the term changes while its probe waits for th
   equal((await opened.put(1, "a", { probe })).outcome, "committed");
   deepEqual([member.term, member.applied], [2, ["a"]]);
 });
+
+Deno.test("A key keeps its order if the term changes while its first write is throttled", async () => {
+  await using opened = await open();
+  const [member] = opened.members;
+  const held: (() => void)[] = [];
+  member.leader.throttle = {
+    run(_write, _deadlineMs, propose) {
+      const { promise, resolve } = Promise.withResolvers<AppliedResult>();
+      held.push(() => resolve(Promise.try(propose)));
+      return promise;
+    },
+  };
+  const own: OrderedCommand = { decided: Promise.resolve(), isElsewhere: false };
+  own.decided = opened.put(1, "a", { own });
+  member.term++;
+  const second = opened.put(1, "a", { before: own });
+  equal(held.length, 2);
+  member.leader.throttle = undefined;
+  for (const release of held) release();
+  deepEqual(await Promise.all([own.decided, second]), [committed(1), committed(2)]);
+});
