@@ -518,8 +518,10 @@ export class ClusterControl implements ClusterAdmin {
         "numbers in this cluster's counters or indexes: upgrade it first";
       throw new PeerCallError("refused", message);
     }
+    const job = machine.state.shards?.job;
+    const addedCount = job === undefined ? 0 : Math.max(0, job.ranges.length - job.sources.length);
     if (
-      this.shardMap.count > olderShardCountMax &&
+      this.shardMap.count + addedCount > olderShardCountMax &&
       (asked.protocolVersion ?? 0) < protocolSince.manyShards
     ) {
       const message = `${who.name} runs an older version, which supports ${olderShardCountMax} ` +

@@ -497,6 +497,17 @@ Deno.test("ClusterKeeper has a placed shard led by one of its nodes that leads l
   await keeper.stop();
 });
 
+Deno.test("ClusterKeeper spreads leaders by the older rule while a voter speaks protocol 13", async () => {
+  for (const [protocol, expected] of [[13, []], [14, ["0: transfer to 2"]]] as const) {
+    const cluster = await placedCluster([[1, 2], [2, 3], [1]]);
+    cluster.shards[1].ledBy(2);
+    cluster.channel.protocols.set(2, protocol);
+    const keeper = await kept(cluster, 10_000);
+    deepEqual(moves(cluster), expected);
+    await keeper.stop();
+  }
+});
+
 Deno.test("ClusterKeeper has the balancer look on the leader of the meta group only", async () => {
   const cluster = await FakeCluster.open();
   cluster.channel.connected.delete(3);
