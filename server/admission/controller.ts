@@ -18,11 +18,13 @@
  * @module
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
+import type { ClusterAdmin } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
 import { FairQueue, type Lane } from "./fair_queue.ts";
 import { LoopBudget } from "./loop_budget.ts";
 import type { MemoryGuard, MemoryStatus } from "./memory_guard.ts";
+import { type GraceApplicant, ReshardingGrace } from "./resharding_grace.ts";
 import { AdmissionWindow, windowMin } from "./window.ts";
 
 /** Cost of a request without its body, by workload. */
@@ -60,11 +62,9 @@ const sweepMs = 50;
 const reviewMsMax = 2_000;
 
 /** A request, as the controller sees it. */
-export interface Applicant {
+export interface Applicant extends GraceApplicant {
   readonly request: { readonly signal: Pick<AbortSignal, "aborted"> };
   readonly caller: { readonly tenant: string };
-  readonly startedAtMs: number;
-  readonly deadlineMs: number;
   /** Set if its response has begun, so that it cannot be shed any more. */
   readonly isUnsheddable: boolean;
   /** Time spent in queues. This and the slot are set by the controller alone. */
@@ -103,6 +103,13 @@ export interface AdmissionStatus extends Readonly<AdmissionCounts>, MemoryStatus
   readonly queueDelayMs: number;
 }
 
+/** Options of an {@linkcode AdmissionController}. */
+export interface AdmissionOptions {
+  /** Aborted when the server begins to stop. Queued requests are refused then. */
+  readonly closing?: AbortSignal;
+  readonly cluster?: Pick<ClusterAdmin, "resharding">;
+}
+
 /** The small or the large requests of a workload. */
 class Flow {
   readonly baseCost: number;
@@ -130,14 +137,15 @@ export class AdmissionController {
   readonly #clock: Clock;
   readonly #closing: AbortSignal | undefined;
   readonly #loop: LoopBudget;
+  readonly #grace: ReshardingGrace;
   readonly #flows = new Map<string, { readonly small: Flow; readonly large: Flow }>();
   /** Queues with waiters, served round-robin. */
   readonly #waiting = new Set<FairQueue<Slot>>();
   #timer: Timer | undefined;
 
-  /** @param closing Aborted when the server begins to stop. Queued requests are refused then. */
-  constructor(clock: Clock, memory: MemoryGuard, closing?: AbortSignal) {
-    this.#closing = closing;
+  constructor(clock: Clock, memory: MemoryGuard, options: AdmissionOptions = {}) {
+    this.#closing = options.closing;
+    this.#grace = new ReshardingGrace(options.cluster ?? { resharding: undefined });
     this.#clock = clock;
     this.memory = memory;
     this.#loop = new LoopBudget(clock, () => this.#startNext());
@@ -310,6 +318,7 @@ export class AdmissionController {
 
   #grant(slot: Slot, nowMs: number): void {
     const { flow, lane, applicant, sizeBytes } = slot;
+    this.#grace.extend(applicant, nowMs - slot.sinceMs, nowMs);
     applicant.slot = slot;
     slot.sinceMs = nowMs;
     lane.activeCount++;
@@ -325,7 +334,7 @@ export class AdmissionController {
   #startNext(): boolean {
     const nowMs = this.#clock.monotonicMs();
     for (const queue of this.#waiting) {
-      const slot = nextOf(queue);
+      const slot = this.#nextOf(queue, nowMs);
       if (slot === undefined || !this.#fits(slot, nowMs)) continue;
       // A wait shorter than a sweep is pacing, not overload.
       if (nowMs - slot.sinceMs >= sweepMs && this.#evict(slot, nowMs)) return true;
@@ -335,6 +344,23 @@ export class AdmissionController {
       return true;
     }
     return false;
+  }
+
+  /**
+   * Returns the request to start next: the oldest, unless the queue is too long for all to start in time. Some are
+   * shed in either order then, and the newest still has its whole timeout and a client that waits (adaptive LIFO).
+   */
+  #nextOf(queue: FairQueue<Slot>, nowMs: number): Slot | undefined {
+    const oldest = queue.peek();
+    if (oldest === undefined) return undefined;
+    const waitMsMax = this.#shedAtMs(oldest, nowMs) - oldest.applicant.startedAtMs;
+    const isTooLong = oldest.flow.window.drainMs(oldest.lane.items.size) > waitMsMax;
+    return isTooLong ? queue.newestBeside(oldest) : oldest;
+  }
+
+  /** Returns the time after which a waiter is shed. */
+  #shedAtMs(slot: Slot, nowMs: number): number {
+    return latestStartMs(slot) + this.#grace.leftMs(slot.applicant, nowMs);
   }
 
   #leave(slot: Slot, nowMs: number): void {
@@ -355,7 +381,7 @@ export class AdmissionController {
   #evict(slot: Slot, nowMs: number): boolean {
     // The runtime begins to watch a connection when its signal is first read, which costs as much as a get.
     const isGone = nowMs - slot.sinceMs >= sweepMs && slot.applicant.request.signal.aborted;
-    const shedAtMs = latestStartMs(slot);
+    const shedAtMs = this.#shedAtMs(slot, nowMs);
     // Ever more rarely: thousands may wait, and each is checked again before it starts.
     slot.reviewAtMs = Math.min(shedAtMs, nowMs + Math.min(nowMs - slot.sinceMs, reviewMsMax));
     const isStopping = this.#closing?.aborted === true && !slot.applicant.isUnsheddable;
@@ -413,18 +439,6 @@ function newCounts(): AdmissionCounts {
   return { waitCount: 0, waitMs: 0, shedCount: 0, abandonedCount: 0 };
 }
 
-/**
- * Returns the request to start next: the oldest, unless the queue is too long for all to start in time. Some are
- * shed in either order then, and the newest still has its whole timeout and a client that waits (adaptive LIFO).
- */
-function nextOf(queue: FairQueue<Slot>): Slot | undefined {
-  const oldest = queue.peek();
-  if (oldest === undefined) return undefined;
-  const waitMsMax = latestStartMs(oldest) - oldest.applicant.startedAtMs;
-  const isTooLong = oldest.flow.window.drainMs(oldest.lane.items.size) > waitMsMax;
-  return isTooLong ? queue.newestBeside(oldest) : oldest;
-}
-
 function queueOf({ flow, isUpload }: Slot): FairQueue<Slot> {
   return isUpload ? flow.uploads : flow.work;
 }
@@ -444,11 +458,12 @@ function endUpload(slot: Slot): void {
   if (slot.flow.receiving.delete(slot)) slot.flow.bufferedBytes -= slot.sizeBytes;
 }
 
-/** Returns the time after which a waiter is shed. */
+/** Returns the last time at which a waiter can start and meet its current deadline. */
 function latestStartMs({ flow, applicant, isUpload }: Slot): number {
   const { startedAtMs, deadlineMs, isUnsheddable } = applicant;
   if (isUnsheddable) return Infinity;
-  const timeoutMs = deadlineMs - startedAtMs;
+  // An extended deadline is for waiting, and must not raise the time reserved for the work.
+  const timeoutMs = applicant.hasDefaultTimeout ? timeoutMsDefault : deadlineMs - startedAtMs;
   const workMs = Math.min(Math.max(flow.workMsMin, 3 * flow.window.latencyMs), 0.6 * timeoutMs);
   // An upload still has the work queue ahead.
   return deadlineMs - workMs - (isUpload ? 0.1 * timeoutMs : 0);

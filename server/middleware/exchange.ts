@@ -142,6 +142,8 @@ export class Exchange {
   readonly startedAtMs: number;
   /** End of the request's time, on the monotonic clock. */
   deadlineMs: number;
+  /** False if the client has sent `Ankylo-Timeout`. */
+  hasDefaultTimeout = true;
   /** Set once the request is let in. */
   caller: Caller = stranger;
   /** Form of the answer. */
@@ -263,6 +265,7 @@ export class Exchange {
     this.#hasSession = true;
     const timeout = this.header("ankylo-timeout");
     if (timeout !== null) {
+      this.hasDefaultTimeout = false;
       this.deadlineMs = this.startedAtMs + readHeader("Ankylo-Timeout", timeoutHeader, timeout);
     }
   }

@@ -111,7 +111,7 @@ export class RequestServer implements ExchangeHost {
     this.admission = new AdmissionController(
       clock,
       new MemoryGuard(config.memoryLimitBytes),
-      closing,
+      { closing, cluster: context.cluster },
     );
     const isShared = () => this.authenticator.isShared;
     const share = (max: number) => new Shares(max, isShared, commons?.supply());

@@ -72,6 +72,7 @@ export class Front {
     removal: undefined as string | undefined,
     shardMap: new ShardMap(1, { kind: "tag" }),
     isDataLeader: false,
+    resharding: undefined as ClusterAdmin["resharding"],
   };
   #state: Partial<NodeState & StateNote> = {};
   #told = Promise.withResolvers<void>();
@@ -197,6 +198,7 @@ export class Front {
     if (map !== undefined) cluster.shardMap = new ShardMap(map.shards, map.rule);
     cluster.isAccessBehind = state.isAccessBehind === true;
     cluster.removal = state.removal;
+    cluster.resharding = state.resharding;
     cluster.isDataLeader = state.isSole === true;
     if (uses !== undefined) this.server.quotas.take(uses);
     if (given !== undefined) this.server.authenticator.renew(given);

@@ -8,7 +8,13 @@
  * @module
  */
 import type { Hono } from "npm:hono@4.13.19";
-import { type AccessState, type AdminCommand, ratesOf, type Standings } from "../node/mod.ts";
+import {
+  type AccessState,
+  type AdminCommand,
+  type ClusterAdmin,
+  ratesOf,
+  type Standings,
+} from "../node/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import type { Audit } from "../access/audit.ts";
 import type { QuotaUse } from "../access/quotas.ts";
@@ -45,6 +51,7 @@ export interface NodeState {
   readonly removal: string | undefined;
   /** True if the node leads all data, and has no other member. */
   readonly isSole: boolean;
+  readonly resharding: ClusterAdmin["resharding"];
   readonly isClosing: boolean;
 }
 
@@ -173,6 +180,7 @@ export class FrontHost implements FrontsView {
       isAccessBehind: cluster.isAccessBehind,
       removal: cluster.removal,
       isSole: cluster.isDataLeader && cluster.members().length <= 1,
+      resharding: cluster.resharding,
       isClosing: closing.aborted,
     };
     const news = Object.entries(state)

@@ -321,6 +321,8 @@ export interface ClusterAdmin {
   readonly identity: { readonly clusterId: string; readonly nodeId: NodeId };
   /** Tells the shard of each key. */
   readonly shardMap: ShardMap;
+  /** The change of shards that is in progress. A split or merge hides concurrent moves. */
+  readonly resharding: "split_or_merge" | "move" | undefined;
   /**
    * The leader of the only shard. On a router that of the meta group, which follows it. With several shards no
    * node leads the data: any one that holds it answers as well as the others.

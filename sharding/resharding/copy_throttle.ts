@@ -45,7 +45,8 @@ export const stalledRatio = 0.75;
 const stalledCountMax = 4;
 const expiryMs = 5_000;
 const pollMs = 4;
-const waitMsMax = 2_000;
+/** Overdue writes add to the backlog, so a write that has the time waits long. */
+const waitMsMax = 10_000;
 /** The limit for a part of a transaction, whose locks in other shards delay readers. Stalled rounds raise it. */
 const stepWaitMsMax = 250;
 /** Number of recent keys from which the cost of a write is estimated. */

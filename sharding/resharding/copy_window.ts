@@ -30,13 +30,18 @@ export class CopyWindow {
     return this.#baseMs ?? 0;
   }
 
+  /** True if commit latency, rather than bandwidth, decides how long a few pieces take. */
+  get isSlow(): boolean {
+    return this.baseMs >= slowMs;
+  }
+
   /** Adjusts the window to the latency of a committed piece. @param writeShare Bytes written per byte copied. */
   observe(latencyMs: number, writeShare: number): void {
     // The copy speeds up before the throttle slows clients down.
     const isBehind = writeShare > 0.9 * writeRatio;
     const delayMs = writeShare === 0 ? idleDelayTargetMs : delayTargetMs;
     const baseMs = this.#baseMs = Math.min(this.#baseMs ?? Infinity, latencyMs);
-    const targetMs = baseMs >= slowMs ? slowFactor * baseMs : baseMs + delayMs;
+    const targetMs = this.isSlow ? slowFactor * baseMs : baseMs + delayMs;
     const grows = latencyMs <= targetMs || (isBehind && this.pieceCount < behindPieceCountMax);
     this.pieceCount = Math.max(
       1,

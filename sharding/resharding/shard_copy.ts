@@ -228,7 +228,11 @@ class ShardCopy implements Disposable {
       await this.#round(through);
       const [sizeBytes, backlogBytes] = [this.#roundBytes, this.#backlogBytes];
       const tookMs = Math.max(1, clock.monotonicMs() - startMs);
-      const pieceCount = Math.min(backlogPieceCountMax, smallPieceCount * 2 ** stalledCount);
+      // On slow disks a smaller backlog hardly shortens the pause, and each round throttles clients further.
+      const isSlow = this.#feeds.some(({ window }) => window.isSlow);
+      const pieceCount = isSlow
+        ? backlogPieceCountMax
+        : Math.min(backlogPieceCountMax, smallPieceCount * 2 ** stalledCount);
       const isShort =
         backlogBytes <= Math.max(pieceCount * pieceSizeBytes, sizeBytes * quickMs / tookMs);
       // During the first round, compaction can spread even a small backlog over many tables.

@@ -146,6 +146,12 @@ export const reshardBugs: readonly PlantedBug[] = [
     replace: "this.#creditBytes -= 0;",
   },
   {
+    ...twinOf("server/admission/resharding_grace"),
+    name: "a split extends a timeout that the client has chosen",
+    find: "nowMs >= this.#untilMs || hasDefaultTimeout !== true",
+    replace: "nowMs >= this.#untilMs",
+  },
+  {
     ...worker,
     name: "a source stays ceded after a cancel",
     find: "if (!isLeft || !group.isLeader) continue;",

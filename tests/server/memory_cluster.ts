@@ -46,6 +46,7 @@ export class MemoryCluster implements ClusterAdmin {
   nowMicros = (): number => 0;
   isAccessBehind = false;
   readonly #accessObservers: (() => void)[] = [];
+  resharding: ClusterAdmin["resharding"];
   isMetaLeader = true;
   isDataLeader = true;
   holdsData = true;

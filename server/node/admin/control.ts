@@ -122,6 +122,7 @@ export class ClusterControl implements ClusterAdmin {
   readonly #lags = new Map<AdminGroup, LagMeter>();
   /** Each ends the observation of a group. */
   readonly #stops = new Map<AdminGroup, () => void>();
+  #moves: { readonly of: ShardsState; readonly isMoving: boolean } | undefined;
   #map: { readonly of: ShardsState | undefined; readonly map: ShardMap } | undefined;
   readonly #background = new Set<Promise<void>>();
   #isStopped = false;
@@ -205,6 +206,17 @@ export class ClusterControl implements ClusterAdmin {
       this.#map = { of: shards, map: mapOf(shardsOf(this.#parts).current, identity) };
     }
     return this.#map.map;
+  }
+
+  get resharding(): ClusterAdmin["resharding"] {
+    const { shards } = this.#parts.machine.state;
+    if (shards === undefined) return undefined;
+    if (shards.job !== undefined) return "split_or_merge";
+    if (this.#moves?.of !== shards) {
+      const isMoving = shards.current.some(({ placement }) => placement?.before !== undefined);
+      this.#moves = { of: shards, isMoving };
+    }
+    return this.#moves.isMoving ? "move" : undefined;
   }
 
   /** Returns the part of this node in each shard. It asks nobody. */

@@ -145,6 +145,26 @@ Deno.test(
   }),
 );
 
+Deno.test(
+  "a front extends the default timeout during a split, but not the client's own",
+  withFronts(1, async () => {
+    const h = harness();
+    const { run } = h.database;
+    const secondsLeft: number[] = [];
+    h.database.run = (command, options) => {
+      secondsLeft.push(Math.round((options.deadlineMs - h.clock.monotonicMs()) / 1_000));
+      return run.call(h.database, command, options);
+    };
+    await put(h, "k", "1");
+    h.cluster.resharding = "split_or_merge";
+    // The main thread sends its state after each request that it handles.
+    await h.send("GET", "/v1/status");
+    await put(h, "k", "2");
+    await h.send("PUT", "/v1/kv/k", { body: "3", headers: { "ankylo-timeout": "5s" } });
+    deepEqual(secondsLeft, [5, 25, 5]);
+  }),
+);
+
 /** Runs test files with fronts. A failure shows the command, and all output but the tests that have passed. */
 async function passWithFronts(count: number, paths: readonly string[]): Promise<void> {
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {

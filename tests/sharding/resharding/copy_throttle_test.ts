@@ -51,6 +51,16 @@ Deno.test("CopyThrottle admits overdue writes, but none before its predecessor",
   deepEqual(seen, ["hurried", "prepare", "one", "two"]);
 });
 
+Deno.test("CopyThrottle holds a write with a long timeout until it has credit", async () => {
+  const { scheduler, progress, seen, write } = await exhausted();
+  write("patient", {}, 25_000);
+  await scheduler.run(4_000);
+  deepEqual(seen, []);
+  progress.copiedBytes += 8 * 1_024;
+  await scheduler.run(10);
+  deepEqual(seen, ["patient"]);
+});
+
 Deno.test("CopyThrottle ends when the copier stops or a source cedes", async () => {
   for (const hasCeded of [false, true]) {
     const { scheduler, progress, seen, write } = await exhausted();

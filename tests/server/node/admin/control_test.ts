@@ -12,6 +12,7 @@ import {
   SimMember,
   simWorld,
 } from "../../../sharding/cluster/sim_members.ts";
+import { arrive, move, placedCluster } from "../../../sharding/placement/placement_fixture.ts";
 
 /** Begins to administer a cluster. */
 async function begun(cluster: FakeCluster): Promise<ClusterControl> {
@@ -344,4 +345,14 @@ Deno.test("A cluster that loses power as a whole is there again, with its table 
   equal((await members[4].states()).length, 5);
   for (const member of members) await world.scheduler.until(member.node.close());
   deepEqual(members.flatMap(({ fatal }) => fatal), []);
+});
+
+Deno.test("ClusterControl.resharding reports a move until it ends", async () => {
+  const cluster = await placedCluster([[1, 2], [1, 3]]);
+  const control = new ClusterControl(cluster.parts);
+  equal(control.resharding, undefined);
+  move(cluster, 2, [1, 4]);
+  equal(control.resharding, "move");
+  arrive(cluster);
+  equal(control.resharding, undefined);
 });
