@@ -27,6 +27,7 @@ import { type RouteFigures, RouteMeter } from "../telemetry/route_meter.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
 import { readQuery } from "../wire/fields.ts";
+import { timeoutMsPerShard } from "../wire/limits.ts";
 import { negotiate } from "../wire/forms.ts";
 import { checkWriteHeaders } from "./write_headers.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
@@ -179,6 +180,9 @@ export class RequestServer implements ExchangeHost {
       exchange.hasPlace = this.#admit(route, exchange);
       exchange.readCommonHeaders();
       if (route.method !== "GET") checkWriteHeaders(route, exchange);
+      if (route.traits.locksAllShards && exchange.hasDefaultTimeout) {
+        exchange.deadlineMs += timeoutMsPerShard * (this.context.cluster.shardMap.count - 1);
+      }
       const { workload, body } = route;
       exchange.workload = typeof workload === "function" ? workload(exchange.query) : workload;
       const waiting = body === undefined ? exchange.admit(0, exchange.startedAtMs) : undefined;

@@ -243,7 +243,7 @@ export const conflictRoutes: readonly Route[] = [
     ...changeOfPolicy,
     method: "PUT",
     operation: "setPolicy",
-    traits: traits.dataAdmin,
+    traits: traits.declaration,
     tag: "Replication",
     summary: "Set the conflict policy of a prefix on all linked clusters",
     body: { title: "PolicyWish", ...schemaOf(policyFields) },
@@ -270,7 +270,7 @@ export const conflictRoutes: readonly Route[] = [
     ...changeOfPolicy,
     method: "DELETE",
     operation: "removePolicy",
-    traits: traits.dataAdmin,
+    traits: traits.declaration,
     tag: "Replication",
     summary: "Remove the conflict policy of a prefix on all linked clusters",
     handle: (exchange, { prefix = "", force: isForced }) =>

@@ -26,7 +26,9 @@ function CreateIndex({ index, rerun, say }) {
   }, [job?.state, problem]);
   const create = async () => {
     try {
-      const created = await ask(`/v1/admin/indexes?${queryOf(index)}`, { method: "PUT" });
+      // The declaration commits on every shard.
+      const options = { method: "PUT", timeoutMs: 60_000 };
+      const created = await ask(`/v1/admin/indexes?${queryOf(index)}`, options);
       if (created.id) setId(created.id);
       else finish();
     } catch (failure) {
