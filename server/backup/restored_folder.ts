@@ -115,7 +115,10 @@ const marginMicros = 1_000_000;
 /** Versions that run ahead of the clock go on doing so: the log that was not shipped any more has later ones. */
 const marginAheadMicros = 60_000_000;
 /** The folder's first log holds a few records; the node goes on with segments of its own size. */
-const logOptions = { segmentSizeBytes: 65_536, logSizeBytesMax: 1_048_576 };
+const segmentSizeBytesMin = 65_536;
+/** Room for the two records of a group. Those of all groups are one append, which must fit a segment. */
+const groupSizeBytesMax = 256;
+const segmentCountMax = 16;
 
 /**
  * Fills a new data folder.
@@ -277,12 +280,14 @@ async function beginLog(
     lastSegment = number;
     return Promise.resolve();
   };
+  const segmentSizeBytes = segmentSizeBytesMin *
+    Math.ceil(groupIds.length * groupSizeBytesMax / segmentSizeBytesMin);
   const log = await NodeLog.open({
     disk,
     clock,
     logger,
     directory: logDirectory(dataDirectory),
-    options: logOptions,
+    options: { segmentSizeBytes, logSizeBytesMax: segmentCountMax * segmentSizeBytes },
     newest: { number: 0, keep },
     // The append rejects with the same error.
     onFatal: () => {},

@@ -2,6 +2,7 @@ import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { firstVersionAfter, restoreFolder } from "../../../server/backup/restored_folder.ts";
 import type { RestoreReport, RestoreRequest } from "../../../server/backup/restored_folder.ts";
 import { identityName, readIdentity, restoreMarkName } from "../../../sharding/cluster/identity.ts";
+import { shardCountMax } from "../../../sharding/cluster/shards_state.ts";
 import type { StoredEntry } from "../../../sharding/shard/api/database.ts";
 import { type Disk, SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import type { PieceWrite, RetentionRule } from "../../../storage/mod.ts";
@@ -424,3 +425,14 @@ for (const shardCount of [1, 3]) {
     await scheduler.until(first.node.close());
   });
 }
+
+// Guarantee: BAK-2
+Deno.test("restoreFolder() restores into the largest number of shards", async () => {
+  const writes = [write("a", start + 1, "1"), write("b", start + 2, "2")];
+  const to = start + second;
+  const archive = new HandArchive();
+  await archive.full(writes, to);
+  const { node } = await restored(archive, to, { layout: { shardCount: shardCountMax } });
+  await using _ = node;
+  deepEqual(await content(node), truthAt(writes, to));
+});
