@@ -27,8 +27,8 @@ export interface RouteTraits {
   readonly hasKeyInPath: boolean;
   /** `wait=` extends the deadline of a forwarded request. */
   readonly isLongPoll: boolean;
-  /** It commits on every shard, so its default timeout grows with their number. */
-  readonly locksAllShards: boolean;
+  /** It works on every shard, so its default timeout grows with their number. */
+  readonly spansAllShards: boolean;
   /** Its cost is uniform enough to compare the response times of replicas. */
   readonly isLatencyProbe: boolean;
   /**
@@ -48,7 +48,7 @@ const dataRead: RouteTraits = {
   servedBy: "leader",
   hasKeyInPath: false,
   isLongPoll: false,
-  locksAllShards: false,
+  spansAllShards: false,
   isLatencyProbe: false,
   retry: "always",
   auditLevel: "all",
@@ -62,7 +62,7 @@ export const traits = {
   dataRead,
   dataWrite: { ...dataRead, retry: "with_key", auditLevel: "writes" },
   dataAdmin: { ...dataRead, retry: "with_key", auditLevel: "admin" },
-  declaration: { ...dataRead, retry: "with_key", auditLevel: "admin", locksAllShards: true },
+  declaration: { ...dataRead, retry: "with_key", auditLevel: "admin", spansAllShards: true },
   localRead: { ...dataRead, servedBy: "receiver" },
   localAdmin: { ...dataRead, servedBy: "receiver", retry: "with_key", auditLevel: "admin" },
   localUnaudited: { ...dataRead, servedBy: "receiver", auditLevel: "never" },

@@ -180,7 +180,7 @@ export class RequestServer implements ExchangeHost {
       exchange.hasPlace = this.#admit(route, exchange);
       exchange.readCommonHeaders();
       if (route.method !== "GET") checkWriteHeaders(route, exchange);
-      if (route.traits.locksAllShards && exchange.hasDefaultTimeout) {
+      if (route.traits.spansAllShards && exchange.hasDefaultTimeout) {
         exchange.deadlineMs += timeoutMsPerShard * (this.context.cluster.shardMap.count - 1);
       }
       const { workload, body } = route;

@@ -248,7 +248,8 @@ export const clusterRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/admin/cluster/{verb}",
     operation: "runClusterVerb",
-    traits: traits.localAdmin,
+    // A rebalance plans and records a move for every shard.
+    traits: { ...traits.localAdmin, spansAllShards: true },
     tag: "Cluster",
     summary: "Change membership, leadership, shards or cluster settings",
     parameters: { verb: `One of ${Object.keys(orders).join(", ")}` },

@@ -83,7 +83,7 @@ export const vacuumIoBytesMax = 1e12;
 
 /** Time that a request has by default. */
 export const timeoutMsDefault = 5_000;
-/** Added to the default for each further shard, if a request commits on all of them. */
+/** Added to the default for each further shard, if a request works on all of them. */
 export const timeoutMsPerShard = 25;
 /** Longest time that a request may have. */
 export const timeoutMsMax = 600_000;

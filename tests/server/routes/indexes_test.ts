@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { appConfig } from "../../../server/http/context.ts";
-import { ShardMap } from "../../../server/node/mod.ts";
+import { type ClusterAdmin, ShardMap } from "../../../server/node/mod.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { IndexBuilder } from "../../../sharding/shard/maintenance/builder.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
@@ -125,13 +125,18 @@ Deno.test("no index is declared while a member runs an older version", async () 
   equal((await clientOf(cluster)("PUT", `${path}?prefix=&fields=a`)).body.code, "upgrading");
 });
 
-Deno.test("a declaration's default timeout grows with the number of shards", async () => {
+Deno.test("the default timeout of a declaration or rebalance grows with the number of shards", async () => {
   const h = harness();
   const secondsLeft: number[] = [];
   h.database.run = (_command, { deadlineMs }) => {
     secondsLeft.push(Math.round((deadlineMs - h.clock.monotonicMs()) / 1_000));
     return Promise.resolve({ outcome: "committed", version: 1, deletedCount: 0, reads: [] });
   };
+  const run: ClusterAdmin["run"] = (_command, { deadlineMs }) => {
+    secondsLeft.push(Math.round((deadlineMs - h.clock.monotonicMs()) / 1_000));
+    return Promise.resolve({ isDone: true, moves: [] });
+  };
+  Object.assign(h.cluster, { run });
   const index = `${path}?prefix=p&fields=a`;
   await h.send("DELETE", index);
   h.cluster.shardMap = new ShardMap(1_024, { kind: "tag" });
@@ -139,7 +144,8 @@ Deno.test("a declaration's default timeout grows with the number of shards", asy
   await h.send("DELETE", "/v1/admin/retention?prefix=p");
   await h.send("DELETE", index, { headers: { "ankylo-timeout": "2s" } });
   await h.send("DELETE", "/v1/kv/k");
-  deepEqual(secondsLeft, [5, 31, 31, 2, 5]);
+  await h.post("/v1/admin/cluster/rebalance", { replicas: 3 });
+  deepEqual(secondsLeft, [5, 31, 31, 2, 5, 31]);
 });
 
 Deno.test("a name that cannot be read is refused with its parameter", async () => {
