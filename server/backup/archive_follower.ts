@@ -92,7 +92,9 @@ export interface FollowingShard {
     Replica,
     "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
   >;
-  readonly leader: Pick<Leader, "run" | "runStep" | "reads">;
+  readonly leader: Pick<Leader, "run" | "runStep"> & {
+    readonly reads: Pick<Leader["reads"], "readIndex">;
+  };
   readonly group: {
     whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
   };

@@ -287,7 +287,7 @@ function bareFollower(
       group: { whenApplied: () => Promise.resolve() },
       leader: {
         run: () => Promise.reject(new Error("It sets no rules")),
-        readIndex: () => Promise.resolve({ mark: 0, index: 0 }),
+        reads: { readIndex: () => Promise.resolve({ mark: 0, index: 0 }) },
         runStep: ({ encode }) => {
           const out = new ByteWriter();
           encode(out);
