@@ -21,7 +21,7 @@ const environment = {
 /** False in `deno task test`, which leaves out tests of a minute that have a single case. */
 export const isLongRun = environment.seconds > 0 || environment.caseNumber > 0;
 
-/** True only in `deno task long` without a limit, which also runs tests that need gigabytes of disk. */
+/** True only in `deno task long` without a limit, which also runs the slowest and largest tests. */
 export const isWholeRun = environment.seconds === Infinity;
 
 const startMs = performance.now();

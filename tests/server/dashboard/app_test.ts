@@ -35,7 +35,7 @@ interface Visit {
 
 Deno.test({
   name: `dashboard: a browser shows a node, and changes its keys${reason}`,
-  ignore: !hasChromium,
+  ignore: !hasChromium || !isLongRun,
   // The driver of the browser keeps some open for the next one.
   sanitizeOps: false,
   sanitizeResources: false,
@@ -52,11 +52,10 @@ Deno.test({
       await test.step("a key that ends with a slash is shown", () => showFolderKey(visit));
       await test.step("the keys . and .. are shown", () => showDotKeys(visit));
       await test.step("bytes can be downloaded", () => downloadBytes(visit));
-      await test.step({
-        name: "a token with few rights meets no refusal, until it is revoked",
-        ignore: !isLongRun,
-        fn: () => visitWithRights(visit),
-      });
+      await test.step(
+        "a token with few rights meets no refusal, until it is revoked",
+        () => visitWithRights(visit),
+      );
     }),
 });
 

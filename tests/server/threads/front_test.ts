@@ -185,17 +185,17 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
   ok(success, `Again: ${command}\n${errors}\n${left}`);
 }
 
-for (const count of [1, 3]) {
-  Deno.test(
-    `the tests of the routes pass with fronts: ${count}`,
-    { ignore: !isLongRun },
-    () => passWithFronts(count, ["tests/server/threads/route_tests.ts"]),
-  );
-}
+Deno.test(
+  "the tests of the routes pass with one front and with three",
+  withShare(isLongRun ? 1 : 0, async (share) => {
+    const paths = ["tests/server/threads/route_tests.ts"];
+    for (const count of share.of([1, 3])) await passWithFronts(count, paths);
+  }),
+);
 
 Deno.test(
   "the tests of the process and its listener pass with fronts",
-  withShare(isLongRun ? 2 : 0, async (share) => {
+  withShare(isLongRun ? 1 : 0, async (share) => {
     const paths = ["tests/server/main_test.ts", "tests/server/http/api_listener_test.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
