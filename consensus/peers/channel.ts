@@ -235,6 +235,12 @@ export class PeerChannel {
     this.#observers.push(observer);
   }
 
+  /** Removes all observers and call handlers, so that the channel can serve another identity. */
+  detach(): void {
+    this.#observers.length = 0;
+    this.#callHandlers.clear();
+  }
+
   /** Tells whether there is a connection with a node. */
   isConnected(nodeId: NodeId): boolean {
     return this.#connected.has(nodeId);

@@ -612,6 +612,8 @@ async function openSound(given: NodeConfig, setting: Setting): Promise<Held> {
   } catch (error) {
     if (!isDamage(error)) throw error;
     if (cluster === undefined) throw withAdvice(error);
+    // The closed parts would otherwise speak for the new member, for example about the old log.
+    channel.detach();
     const { closing } = cluster;
     const addresses = configuredAddresses(cluster);
     const { peerAddress, machine } = cluster.introduction();

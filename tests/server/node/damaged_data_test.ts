@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { crashed, type Damage, damageName, damages } from "../../sim/disk_damage.ts";
+import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { numbersTo, withShare } from "../../share.ts";
@@ -216,4 +217,23 @@ Deno.test("A member whose last entry rotted unnoticed hears of it from its leade
   equal(await back.text("last"), "one");
   ok((await back.states()).includes(`4 ${victim.name} voter`));
   for (const { node } of [leader, other, back]) await scheduler.until(node.close());
+});
+
+// Guarantee: DUR-6
+Deno.test("A member that is replaced at startup reports nothing about its former log", async () => {
+  const world = simWorld();
+  const { scheduler } = world;
+  const members = await openMembers(world);
+  // The log is truncated, so the loss of the tables is found only when the groups open.
+  for (let count = 0; count < 200; count++) await members[0].put(`k${count}`, "v".repeat(1_000));
+  await scheduler.run(2_000);
+  const [robbed] = members.splice(1, 1);
+  const image = robbed.kill();
+  new SimDisk(image).removeDirectory(`${dataDirectory}/groups`);
+  const back = await reopen(world, robbed.name, image);
+  await scheduler.run(10_000);
+  deepEqual(back.fatal, []);
+  ok((await back.states()).includes(`4 ${robbed.name} voter`));
+  equal(await back.text("k199"), "v".repeat(1_000));
+  for (const { node } of [back, ...members]) await scheduler.until(node.close());
 });
