@@ -196,7 +196,7 @@ export async function runInSlices(
 /** Cuts a long job into slices, and lets requests in between. */
 export class Slices {
   readonly #clock: Clock;
-  readonly #threadShare: number;
+  #threadShare: number;
   readonly #signal: AbortSignal | undefined;
   #startMs: number;
 
@@ -215,6 +215,11 @@ export class Slices {
     this.#threadShare = threadShare;
     this.#signal = signal;
     this.#startMs = clock.monotonicMs();
+  }
+
+  /** Lifts the limit on the job's share of the thread. */
+  makeHaste(): void {
+    this.#threadShare = 1;
   }
 
   /** Waits for the disk, which does not count as work. */

@@ -69,7 +69,7 @@ import {
   type RangeSize,
   rangeSize,
 } from "./range_size.ts";
-import { bordersIn, type SampleRequest, sampleTree } from "./sampling.ts";
+import { bordersIn, Draws, type SampleRequest } from "./sampling.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./tree.ts";
@@ -94,6 +94,7 @@ export class Engine {
   readonly #memtables: Memtables;
   readonly #snapshots = new SnapshotRegistry();
   readonly #compactor: Compactor;
+  readonly #draws: Draws;
   readonly #flushLane: WorkLane;
   readonly #compactionLane: WorkLane;
   readonly #lanes: readonly WorkLane[];
@@ -110,6 +111,7 @@ export class Engine {
     this.#memtables = memtables;
     this.#lifecycle = lifecycle;
     this.#compactor = new Compactor(tree);
+    this.#draws = new Draws(tree);
     const lane = (name: string, step: () => Promise<boolean>) => new WorkLane({ name, step }, tree);
     this.#flushLane = lane("flush", () => this.#flushOnce());
     this.#compactionLane = lane("compaction", () => this.#compactor.step());
@@ -427,7 +429,7 @@ export class Engine {
    */
   async sample(request: SampleRequest): Promise<number> {
     this.#lifecycle.check();
-    return await sampleTree(this.#tree, request);
+    return await this.#draws.run(request);
   }
 
   /** Returns keys that cut a range into small parts: the ends of up to so many blocks. */
@@ -627,13 +629,17 @@ export class Engine {
 
   /**
    * Gives back the space of all entries of a range that VACUUM may drop as of the last flush. Earlier
-   * requests run first. Merged tables stay merged, however it ends.
+   * requests run first. Merged tables stay merged, however it ends. On success the replaced files
+   * are gone, except those that a cursor, a snapshot, a check or a scrub still reads.
    *
    * @throws {StorageError} `disk_full`, `io`, `corruption`, `closed`.
    */
   async vacuum(request: VacuumRequest = {}): Promise<VacuumOutcome> {
     this.#lifecycle.check();
-    return await this.#compactor.vacuum.run(request, this.#compactionLane);
+    const outcome = await this.#compactor.vacuum.run(request, this.#compactionLane);
+    await this.#draws.finishOutdated();
+    await this.#files.awaitRemovals();
+    return outcome;
   }
 
   /** Walks a range and reports what VACUUM would find. @throws {StorageError} As a cursor. */

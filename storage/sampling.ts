@@ -26,6 +26,7 @@ import { readWithoutBlocking } from "./lsm/read_ahead.ts";
 import { findTable } from "./lsm/sstable_cursor.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { BlockSpan } from "./lsm/table_index.ts";
+import type { TableSet } from "./lsm/version_set.ts";
 import { hiddenThrough, hidesAll } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
 import type { Bounds } from "./range_size.ts";
@@ -65,12 +66,70 @@ const sizeBytesPerLook = 16_384;
 /** About as many entries as a block of an index has. */
 const entriesPerBorder = 128;
 
-/** Draws a sample of the tree as it is now. Returns the number of blocks that could not be read. */
-export async function sampleTree(tree: Tree, request: SampleRequest): Promise<number> {
+/** The running draws of a tree. Each keeps the files of the tables with which it began. */
+export class Draws {
+  readonly #tree: Tree;
+  readonly #running = new Set<{ set: TableSet; slices: Slices; done: Promise<number> }>();
+
+  constructor(tree: Tree) {
+    this.#tree = tree;
+  }
+
+  /** Draws a sample of the tree as it is now. Returns the number of blocks that could not be read. */
+  async run(request: SampleRequest): Promise<number> {
+    const tree = this.#tree;
+    const slices = new Slices(tree.clock, request);
+    const draw = { set: tree.files.current, slices, done: sampleTree(tree, request, slices) };
+    this.#running.add(draw);
+    try {
+      return await draw.done;
+    } finally {
+      this.#running.delete(draw);
+    }
+  }
+
+  /** Runs the draws that began with older tables at full speed, and waits for them. Never rejects. */
+  async finishOutdated(): Promise<void> {
+    const outdated = [...this.#running].filter(({ set }) => set !== this.#tree.files.current);
+    for (const { slices } of outdated) slices.makeHaste();
+    await Promise.allSettled(outdated.map(({ done }) => done));
+  }
+}
+
+/**
+ * Returns keys that cut a range into parts of a block or less, in no order. Above `countMax` blocks the parts are
+ * larger. Reads no data block.
+ */
+export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Promise<string[]> {
+  const memtables = tree.memtables.all;
+  const set = tree.files.current.hold();
+  using _held = { [Symbol.dispose]: () => set.release() };
+  const spans = await readWithoutBlocking(() => spansOf(runsInside(set, range), range));
+  const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
+  const slices = new Slices(tree.clock);
+  const borders: string[] = [];
+  for (const memtable of memtables) {
+    const cursor = memtable.cursor();
+    cursor.seek(range.start, versionMax);
+    for (let count = 1; cursor.isValid && cursor.key < range.end; count++, cursor.next()) {
+      if (count % entriesPerBorder !== 0) continue;
+      borders.push(cursor.key);
+      await slices.next();
+    }
+  }
+  for (const { table, block } of evenlyOf(spans, share, 0)) {
+    if (!table.hasMetadata) await slices.next();
+    const border = await readWithoutBlocking(() => table.index.rangeOf(block, "").end);
+    if (border > range.start && border < range.end) borders.push(border);
+    if (borders.length % entriesPerLook === 0) await slices.next();
+  }
+  return borders;
+}
+
+async function sampleTree(tree: Tree, request: SampleRequest, slices: Slices): Promise<number> {
   const { start, end, random, sink } = request;
   const { drops, newestVersion } = tree.memtables;
   const memtables = tree.memtables.all;
-  const slices = new Slices(tree.clock, request);
   const set = tree.files.current.hold();
   try {
     const runs = runsInside(set, request).map(({ tables }) => new RunReader(tables));
@@ -141,36 +200,6 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
   } finally {
     set.release();
   }
-}
-
-/**
- * Returns keys that cut a range into parts of a block or less, in no order. Above `countMax` blocks the parts are
- * larger. Reads no data block.
- */
-export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Promise<string[]> {
-  const memtables = tree.memtables.all;
-  const set = tree.files.current.hold();
-  using _held = { [Symbol.dispose]: () => set.release() };
-  const spans = await readWithoutBlocking(() => spansOf(runsInside(set, range), range));
-  const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
-  const slices = new Slices(tree.clock);
-  const borders: string[] = [];
-  for (const memtable of memtables) {
-    const cursor = memtable.cursor();
-    cursor.seek(range.start, versionMax);
-    for (let count = 1; cursor.isValid && cursor.key < range.end; count++, cursor.next()) {
-      if (count % entriesPerBorder !== 0) continue;
-      borders.push(cursor.key);
-      await slices.next();
-    }
-  }
-  for (const { table, block } of evenlyOf(spans, share, 0)) {
-    if (!table.hasMetadata) await slices.next();
-    const border = await readWithoutBlocking(() => table.index.rangeOf(block, "").end);
-    if (border > range.start && border < range.end) borders.push(border);
-    if (borders.length % entriesPerLook === 0) await slices.next();
-  }
-  return borders;
 }
 
 /** Reads the blocks of tables that share no key. Keeps the last one: keys are mostly asked for in order. */

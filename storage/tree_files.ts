@@ -211,11 +211,16 @@ export class TreeFiles {
     for (let number = first; number < first + count; number++) this.#remove(number);
   }
 
+  /** Waits for the removal of the tables that are obsolete by now. Never rejects. */
+  async awaitRemovals(): Promise<void> {
+    await Promise.all(this.#draining.values());
+    await this.#removing;
+  }
+
   /** Waits for a running install and for removals, then closes all files. */
   async finish(): Promise<void> {
     await this.#installing;
-    await Promise.all(this.#draining.values());
-    await this.#removing;
+    await this.awaitRemovals();
     this.close();
     await Promise.all(this.#draining.values());
     this.#checkRemovals();

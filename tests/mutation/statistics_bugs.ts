@@ -54,6 +54,27 @@ export const statisticsBugs: readonly PlantedBug[] = [
     tests: sampling,
   },
   {
+    name: "VACUUM ends while a draw keeps the tables that it replaced",
+    file: "storage/engine.ts",
+    find: "await this.#draws.finishOutdated();",
+    replace: "",
+    tests: sampling,
+  },
+  {
+    name: "VACUUM waits for a draw at its slow pace",
+    file: "storage/sampling.ts",
+    find: "slices.makeHaste()",
+    replace: "void slices",
+    tests: sampling,
+  },
+  {
+    name: "VACUUM ends before the replaced tables are removed",
+    file: "storage/engine.ts",
+    find: "await this.#files.awaitRemovals();",
+    replace: "",
+    tests: sampling,
+  },
+  {
     name: "a sample marks its node as damaged",
     file: "storage/lsm/sstable_reader.ts",
     find: "return this.#readDataBlock(handle)",

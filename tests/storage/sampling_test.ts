@@ -1,9 +1,11 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Engine } from "../../storage/engine.ts";
-import { SeededRandom } from "../../storage/env/mod.ts";
+import { type Disk, SeededRandom } from "../../storage/env/mod.ts";
 import { emptyCatalog } from "../../storage/mod.ts";
 import { treeOptions } from "../../storage/options.ts";
 import type { SampleRequest } from "../../storage/sampling.ts";
+import { Scheduler } from "../sim/scheduler.ts";
+import { SimClock } from "../sim/sim_clock.ts";
 import {
   applyEntry,
   directory,
@@ -166,6 +168,39 @@ Deno.test("Engine.sample() ends with its signal, and lets go of its files", asyn
   await rejects(draw(engine, { signal: AbortSignal.abort(new Error("enough")) }), /enough/);
   await engine.close();
   equal(disk.openFileCount, 0);
+});
+
+Deno.test("Engine.vacuum() hastens a draw that keeps replaced tables, and ends once they are removed", async () => {
+  const scheduler = new Scheduler();
+  const clock = new SimClock(scheduler);
+  const monotonicMs = clock.monotonicMs.bind(clock);
+  let workedMs = 0;
+  clock.monotonicMs = () => monotonicMs() + workedMs;
+  const disk = memoryDisk();
+  const engine = await scheduler.until(
+    openEngine({ disk, clock, options: { ...options, isAutovacuumOn: false } }),
+  );
+  for (const value of ["old", "new"]) {
+    await scheduler.until(flushed(engine, writesOf(600, () => value.repeat(20))));
+  }
+  applyEntry(engine, [], engine.applied.lastVersion);
+  await scheduler.until(engine.flush());
+  (disk as Disk).removeAsync = (path) => clock.sleep(100).then(() => disk.remove(path));
+  // At its own pace the draw takes 10 minutes.
+  let foundCount = 0;
+  const sink = { limit: 1, add: () => void (foundCount++, workedMs++) };
+  const drawing = draw(engine, { sink, threadShare: 0.001 });
+  const startMs = monotonicMs();
+  const { files, tookMs } = await scheduler.until(
+    engine.vacuum().then(() => ({ files: disk.list(directory), tookMs: monotonicMs() - startMs })),
+  );
+  const liveCount = engine.statistics().levels.reduce((sum, { tableCount }) => sum + tableCount, 0);
+  equal(engine.statistics().droppedCount, 600);
+  equal(files.filter(({ name }) => name.endsWith(".sst")).length, liveCount);
+  ok(tookMs < 60_000, `${tookMs} ms of virtual time`);
+  await scheduler.until(drawing);
+  equal(foundCount, 600);
+  await scheduler.until(engine.close());
 });
 
 Deno.test("Engine.borders() cuts tables and memtables into small parts", async () => {
