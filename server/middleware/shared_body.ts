@@ -9,21 +9,32 @@
  */
 import { GzipPieces, plainSizeBytesMax } from "./compression.ts";
 
-/** The response whose bytes an answer shares. */
-export const originals: WeakMap<Response, Response> = new WeakMap();
+/** One encoding of a {@linkcode SharedBody}. */
+export interface Original {
+  /** That of the body, with the encoding. */
+  readonly name: string;
+  /** Must not be changed or transferred. */
+  readonly bytes: Uint8Array<ArrayBuffer>;
+  /** Is only cloned. */
+  readonly response: Response;
+}
+
+/** The original whose bytes an answer shares. */
+export const originals: WeakMap<Response, Original> = new WeakMap();
 
 /** A text for many answers with status 200. */
 export class SharedBody {
   readonly #contentType: string;
-  readonly #plain: Response;
-  readonly #gzip: Response | undefined;
+  readonly #plain: Original;
+  readonly #gzip: Original | undefined;
 
-  constructor(contentType: string, text: string) {
+  /** @param name One of a fixed few: each front keeps the newest body of every name. */
+  constructor(name: string, { contentType, text }: { contentType: string; text: string }) {
     const bytes = new TextEncoder().encode(text);
     this.#contentType = contentType;
-    this.#plain = new Response(bytes);
+    this.#plain = originalOf(`plain ${name}`, bytes);
     if (bytes.length <= plainSizeBytesMax) return;
-    this.#gzip = new Response(new GzipPieces().next(bytes, true));
+    this.#gzip = originalOf(`gzip ${name}`, new GzipPieces().next(bytes, true));
   }
 
   /** Returns another answer. It may be given more headers. */
@@ -31,8 +42,9 @@ export class SharedBody {
     { isHead, takesGzip }: { readonly isHead: boolean; readonly takesGzip: boolean },
   ): Response {
     const gzip = takesGzip && !isHead ? this.#gzip : undefined;
-    const response = isHead ? new Response(null) : (gzip ?? this.#plain).clone();
-    if (!isHead) originals.set(response, gzip ?? this.#plain);
+    const original = gzip ?? this.#plain;
+    const response = isHead ? new Response(null) : original.response.clone();
+    if (!isHead) originals.set(response, original);
     // Only now: the runtime's clone may lose a content type.
     response.headers.append("content-type", this.#contentType);
     if (gzip === undefined) return response;
@@ -40,4 +52,8 @@ export class SharedBody {
     response.headers.append("vary", "accept-encoding");
     return response;
   }
+}
+
+function originalOf(name: string, bytes: Uint8Array<ArrayBuffer>): Original {
+  return { name, bytes, response: new Response(bytes) };
 }

@@ -99,6 +99,9 @@ function answerFile(exchange: Exchange, file: DashboardFile, status: 200 | 401):
 
 function bodyOf(file: DashboardFile): SharedBody {
   let body = bodies.get(file);
-  if (body === undefined) bodies.set(file, body = new SharedBody(file.type, file.text));
+  if (body === undefined) {
+    body = new SharedBody(file.etag, { contentType: file.type, text: file.text });
+    bodies.set(file, body);
+  }
   return body;
 }

@@ -174,7 +174,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
         const nowMs = clock.monotonicMs();
         if (shared === undefined || nowMs - shared.madeAtMs >= sharedMs) {
           const body = readMetrics(server, sampler)
-            .then((text) => new SharedBody(metricsContentType, text));
+            .then((text) => new SharedBody("metrics", { contentType: metricsContentType, text }));
           shared = { madeAtMs: nowMs, body };
         }
         return exchange.answerShared(await shared.body);

@@ -12,7 +12,7 @@
 import { isWholeAnswer } from "../forwarding/passed_requests.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import { originals } from "../middleware/shared_body.ts";
+import { type Original, originals } from "../middleware/shared_body.ts";
 import { asUrgent, type Port } from "../wire/port.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
@@ -75,7 +75,7 @@ export function passRequests(
 /** Answers the requests that a front passes on. They end with the port, as if their clients had left. */
 export function answerRequests(port: Port, handle: Handler): void {
   const bodies = new PortBodies(port);
-  const sent = new Map<string, Response>();
+  const sent = new Map<string, Original>();
   const inWork = new Map<number, AbortController>();
   port.handle("request_left", (id: number) => inWork.get(id)?.abort());
   port.onClose(() => inWork.forEach((left) => left.abort()));
@@ -95,12 +95,11 @@ export function answerRequests(port: Port, handle: Handler): void {
       const head = { status: response.status, headers: [...response.headers] };
       const original = originals.get(response);
       if (original !== undefined) {
-        const { headers } = response;
-        const sharedAs = `${headers.get("content-type")} ${headers.get("content-encoding")}`;
+        // No await from here on: all requests that waited for a new body would each send a copy of it.
+        const { name: sharedAs, bytes } = original;
         if (sent.get(sharedAs) === original) return { ...head, sharedAs };
-        const body = await response.bytes();
         sent.set(sharedAs, original);
-        return { ...head, sharedAs, body };
+        return { ...head, sharedAs, body: bytes };
       }
       // An answer in gzip may be large though it names no length.
       const isWhole = isWholeAnswer(response) && !response.headers.has("content-encoding");

@@ -44,4 +44,11 @@ export const frontBugs: readonly PlantedBug[] = [
     replace: "inWork.get(id)",
     tests,
   },
+  {
+    name: "requests that come at once each send a new shared body to their front",
+    file: "server/threads/front_requests.ts",
+    find: "sent.set(sharedAs, original);",
+    replace: "await response.bytes(); sent.set(sharedAs, original);",
+    tests: ["tests/server/middleware/shared_body_test.ts"],
+  },
 ];

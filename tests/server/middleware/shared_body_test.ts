@@ -1,5 +1,7 @@
-import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
+import { deepEqual, equal, fail, notEqual, ok } from "node:assert/strict";
 import { SharedBody } from "../../../server/middleware/shared_body.ts";
+import { answerRequests, passRequests } from "../../../server/threads/front_requests.ts";
+import { Port, portEnds } from "../../../server/wire/port.ts";
 import { ways } from "../application.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
 import { harness, idleNode } from "../harness.ts";
@@ -70,14 +72,18 @@ Deno.test("SharedBody keeps the answers that strangers do not read out of the me
       serve.child.kill("SIGKILL");
       await serve.finish();
     });
-    for (const [path, connectionCount] of [["/dashboard/app.js", 5], ["/metrics", 10]] as const) {
+    for (const [path, connectionCount] of [["/dashboard/app.js", 5], ["/metrics", 31]] as const) {
       const { length } = await (await fetch(serve.url + path)).bytes();
       ended.use(await askAndReadNothing(serve.url, path));
-      const before = residentBytes();
+      const growths: number[] = [];
       for (let count = 0; count < connectionCount; count++) {
+        const before = residentBytes();
         ended.use(await askAndReadNothing(serve.url, path));
+        growths.push((residentBytes() - before) / streamCount);
       }
-      const eachBytes = (residentBytes() - before) / connectionCount / streamCount;
+      // The median: copies grow with every connection, while the compiler and the heaps of a new node grow by
+      // tens of MiB in a few steps.
+      const eachBytes = growths.sort((left, right) => left - right)[connectionCount >> 1];
       ok(eachBytes < length / 2, `${path} has ${length} bytes, and an answer holds ${eachBytes}`);
     }
   });
@@ -85,7 +91,7 @@ Deno.test("SharedBody keeps the answers that strangers do not read out of the me
 
 Deno.test("SharedBody.answer() gives each answer the whole text, and headers of its own", async () => {
   const text = "ä".repeat(1_000);
-  const body = new SharedBody("text/plain", text);
+  const body = new SharedBody("text", { contentType: "text/plain", text });
   const first = body.answer({ isHead: false, takesGzip: false });
   first.headers.append("etag", '"1"');
   equal(await first.text(), text);
@@ -96,6 +102,44 @@ Deno.test("SharedBody.answer() gives each answer the whole text, and headers of 
   equal(packed.headers.get("content-encoding"), "gzip");
   equal(await new Response(packed.body?.pipeThrough(new DecompressionStream("gzip"))).text(), text);
   equal(body.answer({ isHead: true, takesGzip: true }).body, null);
+});
+
+/** Connects a front to a main thread that answers with shared bodies, and notes those that the front receives. */
+function frontOf(bodyAt: (path: string) => SharedBody) {
+  const [front, main] = portEnds().map((end) => new Port(end, (error) => fail(String(error))));
+  answerRequests(main, ({ url }) => {
+    const body = bodyAt(new URL(url).pathname);
+    return Promise.resolve(body.answer({ isHead: false, takesGzip: false }));
+  });
+  const received: string[] = [];
+  const call = front.call.bind(front);
+  front.call = async <Answer>(name: string, data?: unknown) => {
+    const answer = await call<Answer & { body?: Uint8Array }>(name, data);
+    if (answer.body !== undefined) received.push(new TextDecoder().decode(answer.body));
+    return answer;
+  };
+  const pass = passRequests(front);
+  const read = async (path: string) => await (await pass(new Request(`http://node${path}`))).text();
+  return { read, received, [Symbol.dispose]: () => front.close() };
+}
+
+Deno.test("a front receives a new SharedBody once, however many requests ask for it at once", async () => {
+  let body: SharedBody;
+  using front = frontOf(() => body);
+  for (const text of ["first", "second"]) {
+    body = new SharedBody("metrics", { contentType: "text/plain", text });
+    deepEqual(await Promise.all(["/", "/", "/"].map(front.read)), [text, text, text]);
+  }
+  deepEqual(front.received, ["first", "second"]);
+});
+
+Deno.test("a front receives each SharedBody once when requests alternate between two of one type", async () => {
+  const [a, b] = ["/a", "/b"].map((text) =>
+    new SharedBody(text, { contentType: "text/css", text })
+  );
+  using front = frontOf((path) => path === "/a" ? a : b);
+  for (const path of ["/a", "/b", "/a", "/b"]) equal(await front.read(path), path);
+  deepEqual(front.received, ["/a", "/b"]);
 });
 
 Deno.test("metrics that are open on a node with tokens are made once a second at most", async () => {
