@@ -29,6 +29,7 @@ import { GroupTicker } from "./ticker.ts";
 /** Plain numbers for metrics and status. The counts only rise. */
 export interface GroupHostStatistics extends SnapshotStatistics {
   readonly groupCount: number;
+  /** Groups that send heartbeats or wait for them. */
   readonly awakeCount: number;
   /** Messages for groups that are not here, or for other nodes. */
   readonly strayCount: number;
@@ -128,9 +129,12 @@ export class GroupHost {
 
   /** Returns plain numbers for metrics and status. */
   statistics(): GroupHostStatistics {
+    // The ticker's count includes the timers that quiet groups share.
+    let awakeCount = 0;
+    for (const { nextTickMs } of this.#groups.values()) if (nextTickMs < Infinity) awakeCount++;
     return {
       groupCount: this.#groups.size,
-      awakeCount: this.#ticker.awakeCount,
+      awakeCount,
       strayCount: this.#strayCount,
       servedCount: 0,
       servedBytes: 0,

@@ -274,7 +274,7 @@ Deno.test({
       // Then nobody tells the witness of a flush.
       await until("the shards to sleep", async () => {
         const { statistics } = await (await nodes[2].ask("/v1/status")).json();
-        return statistics.host.awakeCount <= 1;
+        return statistics.host.awakeCount === 0;
       });
       match(await run(nodes[0], "vacuum"), /all data on all nodes uses the key a-present-key/);
       await findsAllUnder("a-present-key");

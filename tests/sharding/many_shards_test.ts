@@ -30,7 +30,7 @@ Deno.test("calls, timers and open files do not grow with the number of idle shar
     const before = callCount(cluster);
     await work();
     const counts = [callCount(cluster) - before, awakeCount(cluster)];
-    ok(counts[0] <= 20 && counts[1] <= 4, `${counts} calls and timers for ${work}`);
+    ok(counts[0] <= 20 && counts[1] <= 2, `${counts} calls and awake groups for ${work}`);
   };
   await Promise.all(keys.map((key) => cluster.put("a", key, key)));
   for (const stopped of [undefined, "c"]) {

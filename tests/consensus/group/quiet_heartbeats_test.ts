@@ -139,3 +139,17 @@ Deno.test("idle groups sleep early while many are awake", () =>
       ok(groupsOf(node).filter(({ isQuiet }) => !isQuiet).length <= 32);
     }
   }));
+
+Deno.test("GroupHost.statistics() counts awake groups, and not the timers of quiet ones", () =>
+  TestCluster.run(config, async (cluster) => {
+    const [leader] = await asleep(cluster);
+    const counts = () =>
+      cluster.running.map(({ running }) => running?.host.statistics().awakeCount);
+    deepEqual(counts(), [0, 0, 0]);
+    await cluster.propose("a");
+    await cluster.settled();
+    deepEqual(counts(), [1, 1, 1]);
+    await cluster.until(() => isAsleep(cluster), "all sleep");
+    ok(leader.group.isLeader);
+    deepEqual(counts(), [0, 0, 0]);
+  }));
