@@ -1,7 +1,7 @@
 import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { BlockCache, blockMiss, BlockPins } from "../../../storage/mod.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
-import { applyEntry, openEngine, textAt, tinyOptions } from "../engine_fixture.ts";
+import { applyEntry, openEngine, settled, textAt, tinyOptions } from "../engine_fixture.ts";
 
 const keys = Array.from({ length: 20 }, (_, at) => `ukey${100 + at}`);
 const valueOf = (key: string) => key.padEnd(300, ".");
@@ -122,12 +122,17 @@ Deno.test("A load keeps its table open through a compaction and Engine.close()",
   const resume = cold.stall(() => pins.attempt(() => cold.get(keys[0])));
   applyEntry(engine, keys.map((key) => ({ key, value: "new" })), 2);
   await engine.flush();
-  await engine.vacuum();
+  let isVacuumed = false;
+  const vacuumed = engine.vacuum().then(() => isVacuumed = true);
+  await settled();
+  equal(engine.statistics().levels.reduce((sum, { tableCount }) => sum + tableCount, 0), 1);
   equal(cold.get(keys[0]), "new");
   const closed = engine.close();
+  await settled();
   ok(disk.exists(`node/tree/${table.name}`));
+  ok(!isVacuumed, "VACUUM ends only once the table is deleted");
   resume();
-  await closed;
+  await Promise.all([closed, vacuumed]);
   ok(!disk.exists(`node/tree/${table.name}`));
 });
 
