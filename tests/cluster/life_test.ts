@@ -1,6 +1,6 @@
 import { equal, ok } from "node:assert/strict";
 import { administer, eventKinds, get, member, put, until, untilState } from "./cluster_life.ts";
-import { withShare } from "../share.ts";
+import { isLongRun, withShare } from "../share.ts";
 import { type ClusterOptions, ClusterProcesses } from "./cluster_processes.ts";
 
 async function withCluster(
@@ -213,7 +213,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
 
 Deno.test(
   "a cluster of processes lives through",
-  withShare(1, async (share, context) => {
+  withShare(isLongRun ? 1 : 0, async (share, context) => {
     for (const [name, live] of share.of(Object.entries(lives))) {
       if (!await context.step(name, live)) throw new Error(`The cluster did not: ${name}`);
     }

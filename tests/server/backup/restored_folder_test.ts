@@ -18,7 +18,7 @@ import { putText, transaction } from "../../sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../../sharding/test_node.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 import { folder, HandArchive, write } from "./hand_archive.ts";
-import { fewOf } from "../../share.ts";
+import { fewOf, isLongRun } from "../../share.ts";
 
 const second = 1_000_000;
 const hour = 3_600 * second;
@@ -427,12 +427,16 @@ for (const shardCount of [1, 3]) {
 }
 
 // Guarantee: BAK-2
-Deno.test("restoreFolder() restores into the largest number of shards", async () => {
-  const writes = [write("a", start + 1, "1"), write("b", start + 2, "2")];
-  const to = start + second;
-  const archive = new HandArchive();
-  await archive.full(writes, to);
-  const { node } = await restored(archive, to, { layout: { shardCount: shardCountMax } });
-  await using _ = node;
-  deepEqual(await content(node), truthAt(writes, to));
-});
+Deno.test(
+  "restoreFolder() restores into the largest number of shards",
+  { ignore: !isLongRun },
+  async () => {
+    const writes = [write("a", start + 1, "1"), write("b", start + 2, "2")];
+    const to = start + second;
+    const archive = new HandArchive();
+    await archive.full(writes, to);
+    const { node } = await restored(archive, to, { layout: { shardCount: shardCountMax } });
+    await using _ = node;
+    deepEqual(await content(node), truthAt(writes, to));
+  },
+);
