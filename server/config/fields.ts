@@ -290,8 +290,8 @@ const clusterFields: readonly ConfigField[] = [
     shape: "N",
     description: "highest peer protocol version to use; pin it to the previous release's during " +
       "a rolling upgrade to keep a downgrade possible",
-    default: 14,
-    bounds: [3, 14],
+    default: 15,
+    bounds: [3, 15],
   },
   {
     name: "handOver",

@@ -5,8 +5,8 @@ import {
   protocolVersionMin,
 } from "../../../consensus/peers/protocol.ts";
 
-/** The newest version of release ca9cb042. */
-const releasedVersion = 13;
+/** The newest version of release bf0fbaca. */
+const releasedVersion = 14;
 
 Deno.test("released protocol versions keep their features and gain none", () => {
   const released = Object.entries(protocolSince).filter(([, since]) => since <= releasedVersion);
@@ -25,6 +25,16 @@ Deno.test("released protocol versions keep their features and gain none", () => 
     access: 13,
     dataThreads: 13,
     batchedCalls: 13,
+    followerLoad: 14,
+    manyShards: 14,
+    evenLeaders: 14,
+    batchedReads: 14,
+    configurationImport: 14,
+    reconciliation: 14,
+    exactJson: 14,
+    decodedSecret: 14,
+    pushedLogEnds: 14,
+    unchangedReports: 14,
   });
   equal(protocolVersionMin, 3);
 });
@@ -35,5 +45,7 @@ Deno.test("the protocol table lists every supported version in order", () => {
     ok(since === previous || since === previous + 1, feature);
     previous = since;
   }
-  equal(previous, protocolVersionMax);
+  // Only the unreleased version may be without features.
+  ok(previous >= releasedVersion && previous <= protocolVersionMax);
+  ok(protocolVersionMax <= releasedVersion + 1);
 });
