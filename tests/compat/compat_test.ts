@@ -204,6 +204,21 @@ Deno.test("Node.open() keeps the tokens of STATE in format 2", async () => {
   deepEqual([id, digest, rights], [token.id, token.digest, token.rights]);
 });
 
+Deno.test("a log of bf0fbaca replays with exact numbers, and keeps its exact index", async () => {
+  await using test = await open(await readKept("../numbers/bf0fbaca.json.gz"));
+  equal(await test.text("counter"), "9007199254740994");
+  equal(await test.text("sum"), "0.3");
+  equal(await test.text("u/neighbor"), '{"id":1234567890123456788}');
+  equal((await test.database.catalog(test.soon)).indexes[0].isExact, true);
+  for (const id of ["7", "8", "1234567890123456789", "1234567890123456788", "9"]) {
+    const bytes = new TextEncoder().encode(`{"id":${id}}`);
+    const value = { bytes, contentType: "application/json" };
+    const { outcome } = await test.run({ kind: "put", key: "u/new", value });
+    equal(outcome, id === "9" ? "committed" : "not_unique");
+  }
+  deepEqual((await test.node.checkIndexes()).faults, []);
+});
+
 Deno.test("a log of ca9cb042 replays with its rounding, and its index is then upgraded", async () => {
   await using test = await open(await readKept("../numbers/ca9cb042.json.gz"));
   equal(await test.text("counter"), "9007199254740992");

@@ -54,21 +54,23 @@ async function request(url: string, init?: RequestInit): Promise<string> {
   return body;
 }
 
-Deno.test("a command printed by ca9cb042 serves through an HTTP worker", () =>
-  withSavedCommand("ca9cb042_http_worker", async (url) => {
-    await untilHolds(async () =>
-      match(await request(`${url}/metrics`), /^ankylo_thread_requests_total\{.*front.*\} [1-9]/m)
-    );
-  }));
+for (const release of ["ca9cb042", "bf0fbaca"]) {
+  Deno.test(`a command printed by ${release} serves through an HTTP worker`, () =>
+    withSavedCommand(`${release}_http_worker`, async (url) => {
+      await untilHolds(async () =>
+        match(await request(`${url}/metrics`), /^ankylo_thread_requests_total\{.*front.*\} [1-9]/m)
+      );
+    }));
 
-Deno.test({
-  name: "a command printed by ca9cb042 runs data threads and writes a backup",
-  ignore: !isLongRun,
-  fn: () =>
-    withSavedCommand("ca9cb042_data_threads", async (url) => {
-      const output = async (...args: string[]) =>
-        (await cli([...args, "--url", url, "-o", "json"])).stdout;
-      await until("the second thread", async () => /"node1\.2"/.test(await output("members")));
-      await until("a full backup", async () => /"full"/.test(await output("backup", "list")));
-    }),
-});
+  Deno.test({
+    name: `a command printed by ${release} runs data threads and writes a backup`,
+    ignore: !isLongRun,
+    fn: () =>
+      withSavedCommand(`${release}_data_threads`, async (url) => {
+        const output = async (...args: string[]) =>
+          (await cli([...args, "--url", url, "-o", "json"])).stdout;
+        await until("the second thread", async () => /"node1\.2"/.test(await output("members")));
+        await until("a full backup", async () => /"full"/.test(await output("backup", "list")));
+      }),
+  });
+}
