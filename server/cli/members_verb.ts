@@ -41,6 +41,9 @@ export interface MemberRow {
   readonly comingCount?: number;
   readonly peerAddress: string;
   readonly url: string;
+  /** Both are null if the member does not respond, and absent in the response of a release before 0.2.0. */
+  readonly version?: string | null;
+  readonly protocol?: number | null;
   /** Its data threads, if it has several. */
   readonly threads?: readonly MemberRow[];
 }
@@ -113,6 +116,8 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
       "alive",
       "lag",
       "zone",
+      "version",
+      "protocol",
       "peers",
       "API",
     ],
@@ -127,6 +132,8 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
       member.alive ? "yes" : "no",
       member.lagEntries === null ? "" : String(member.lagEntries),
       member.zone,
+      member.version ?? "",
+      String(member.protocol ?? ""),
       member.peerAddress,
       isFurther(member) ? "" : member.url,
     ]),

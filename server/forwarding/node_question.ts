@@ -36,19 +36,28 @@ export class NodeQuestion<Question, Answer> {
 
   /** Returns the answers by the names of the nodes, that of this node first. */
   async ask(question: Question, deadlineMs: number): Promise<ReadonlyMap<string, Answer>> {
-    const { cluster, config, peers } = this.#context;
-    const message = encoder.encode(JSON.stringify(question));
-    const others = cluster.members().filter(({ name, nodeId }) =>
-      name !== config.nodeName && peers.isConnected(nodeId)
-    );
-    const told = await Promise.all(others.map(async ({ name, nodeId }) => {
-      const answer = await peers.call(nodeId, this.#kind, message, { deadlineMs })
-        .catch(() => undefined);
-      return answer && [name, JSON.parse(decoder.decode(answer)) as Answer] as const;
-    }));
-    return new Map([
-      [config.nodeName, await this.#answer(question)],
-      ...told.filter((entry) => entry !== undefined),
-    ]);
+    const context = this.#context;
+    const others = await askMembers<Answer>(context, { kind: this.#kind, question, deadlineMs });
+    return new Map([[context.config.nodeName, await this.#answer(question)], ...others]);
   }
+}
+
+/** Sends the request of a {@linkcode NodeQuestion} to the other members, and returns their responses by name. */
+export async function askMembers<Answer>(
+  { cluster, config, peers }: Pick<AppContext, "cluster" | "config" | "peers">,
+  { kind, question, deadlineMs }: {
+    readonly kind: string;
+    readonly question: unknown;
+    readonly deadlineMs: number;
+  },
+): Promise<ReadonlyMap<string, Answer>> {
+  const message = encoder.encode(JSON.stringify(question));
+  const others = cluster.members().filter(({ name, nodeId }) =>
+    name !== config.nodeName && peers.isConnected(nodeId)
+  );
+  const told = await Promise.all(others.map(async ({ name, nodeId }) => {
+    const answer = await peers.call(nodeId, kind, message, { deadlineMs }).catch(() => undefined);
+    return answer && [name, JSON.parse(decoder.decode(answer)) as Answer] as const;
+  }));
+  return new Map(told.filter((entry) => entry !== undefined));
 }

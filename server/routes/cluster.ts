@@ -35,6 +35,11 @@ import {
   word,
 } from "../wire/fields.ts";
 import { described, listSchema, objectSchema } from "../wire/schemas.ts";
+import {
+  fetchMemberVersions,
+  type MemberVersion,
+  memberVersionProperties,
+} from "./member_versions.ts";
 
 const pathPrefix = "/v1/admin/cluster/";
 const eventCountDefault = 100;
@@ -152,6 +157,7 @@ const memberProperties = {
   comingCount: described("integer", "Replicas being moved to the member"),
   peerAddress: "string",
   url: "string",
+  ...memberVersionProperties,
 } as const;
 const memberSchema = objectSchema("Member", {
   ...memberProperties,
@@ -219,7 +225,11 @@ export const clusterRoutes: readonly Route[] = [
     answer: clusterSchema,
     async handle(exchange) {
       const { deadlineMs, context } = exchange;
-      return exchange.answerObject(clusterObject(await context.cluster.view({ deadlineMs })));
+      const [view, versionOf] = await Promise.all([
+        context.cluster.view({ deadlineMs }),
+        fetchMemberVersions(context, deadlineMs),
+      ]);
+      return exchange.answerObject(clusterObject(view, versionOf));
     },
   }),
   route({
@@ -330,7 +340,11 @@ export const clusterRoutes: readonly Route[] = [
   }),
 ];
 
-function clusterObject(view: ClusterView): object {
+function clusterObject(
+  view: ClusterView,
+  versionOf: (member: MemberView) => MemberVersion,
+): object {
+  const objectOf = (member: MemberView) => ({ ...memberObject(member), ...versionOf(member) });
   return {
     clusterId: view.clusterId,
     node: view.nodeName,
@@ -351,9 +365,9 @@ function clusterObject(view: ClusterView): object {
     replicas: view.replicaCount ?? null,
     members: view.members.filter(({ machine }) => machine === undefined).map((first) => {
       const further = view.members.filter(({ machine }) => machine === first.name);
-      if (further.length === 0) return memberObject(first);
+      if (further.length === 0) return objectOf(first);
       const byName = new Intl.Collator("en", { numeric: true });
-      const threads = [first, ...further].map(memberObject)
+      const threads = [first, ...further].map(objectOf)
         .sort((left, right) => byName.compare(left.name, right.name));
       const { shardCount, comingCount } = sumOf(threads);
       return { ...threads[0], shardCount, comingCount, threads };

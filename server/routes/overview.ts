@@ -19,6 +19,7 @@ import { type Load, loadColumns, LoadSeries } from "../telemetry/load_series.ts"
 import { word } from "../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 import { linksInTime } from "./links.ts";
+import { memberVersion, memberVersionProperties } from "./member_versions.ts";
 import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
 
@@ -52,7 +53,7 @@ const nodeSchema = objectSchema("NodeOverview", {
   zone: "string",
   url: "string",
   peerAddress: "string",
-  version: "string|null",
+  ...memberVersionProperties,
   alive: described("boolean", "True if the responding node is connected to it"),
   seenAt: described("string|null", "Last contact with the responding node"),
   draining: "boolean",
@@ -373,7 +374,7 @@ function nodeObject(
     zone,
     url,
     peerAddress,
-    version: figures?.version ?? null,
+    ...memberVersion({ peers }, { nodeId, reported: figures }),
     alive: isOwn || peers.isConnected(nodeId),
     seenAt: agoMs === Infinity ? null : new Date(clock.wallMicros() / 1_000 - agoMs).toISOString(),
     draining,

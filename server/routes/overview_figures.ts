@@ -40,6 +40,8 @@ export interface ArchiveFigures {
 /** The figures that a node tells the others about itself. */
 export interface NodeFigures {
   readonly version: string;
+  /** Highest peer protocol that the node offers. Absent before 0.2.0. */
+  readonly protocol?: number;
   readonly isMetaLeader: boolean;
   readonly lagMs: number | null;
   readonly load: Load | null;
@@ -57,11 +59,12 @@ export interface NodeFigures {
 
 /** Returns the figures of this node. */
 export function figuresOf(
-  { cluster, config, node }: AppContext,
+  { cluster, config, node, peers }: AppContext,
   { load, disk }: Pick<NodeFigures, "load" | "disk">,
 ): NodeFigures {
   return {
     version: productVersion,
+    protocol: peers.ownProtocol,
     isMetaLeader: cluster.isMetaLeader,
     lagMs: cluster.lagMs === undefined ? null : Math.round(cluster.lagMs),
     load,

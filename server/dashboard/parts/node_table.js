@@ -63,14 +63,20 @@ const columns = [
   { title: "Disk", show: showDisk },
 ];
 
+const versionColumn = {
+  title: "Version",
+  kind: "soft wide",
+  show: ({ version, protocol }) => version ? `${version}${protocol ? `, protocol ${protocol}` : ""}` : unknown,
+};
+
 const urgency = (node) => (node.alive ? (node.lagMs > 1000 ? 1 : 2) : 0);
 
 /** The `most` urgent nodes; the others are counted. */
-export function NodeTable({ nodes, most = Infinity }) {
+export function NodeTable({ nodes, most = Infinity, hasVersions = false }) {
   const shown = nodes.toSorted((a, b) => urgency(a) - urgency(b)).slice(0, most);
   const rest = nodes.length - shown.length;
   return html`
-    <${Table} columns=${columns} rows=${shown} nameOf=${(node) => node.name} />
+    <${Table} columns=${hasVersions ? [...columns, versionColumn] : columns} rows=${shown} nameOf=${(node) => node.name} />
     ${rest > 0 && html`<p class="rest">
       <a href="#/cluster">${many(rest, "more node")}</a>
     </p>`}`;

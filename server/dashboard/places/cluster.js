@@ -99,7 +99,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
     <div class="columns">
       <div>
         ${isSmall
-          ? html`<${NodeTable} nodes=${nodes} />`
+          ? html`<${NodeTable} nodes=${nodes} hasVersions />`
           : html`<${Fleet} nodes=${nodes} chosen=${chosen} />`}
         <br />
         <${Section} title="Shards" end=${isCut && `the ${worst.shards.length} least healthy`}>

@@ -7,7 +7,7 @@ Deno.test("status shows a line for each node, and with --all the figures of the 
     const { stdout } = await run(["status"]);
     match(
       stdout,
-      /\n│ n7 +│ voter +│ data, meta │ 0\.1\.0 +│ [^│]+│ [\d.]+ (?:Ki)?B +│ 0 +│ http:/,
+      /\n│ n7 +│ voter +│ data, meta │ \d+\.\d+\.\d+ +│ \d\d +│ [^│]+│ [\d.]+ (?:Ki)?B +│ 0 +│ http:/,
     );
     equal(stdout.match(/^[┌│├└]/gm)?.length, 5);
     match(
@@ -36,7 +36,7 @@ Deno.test("status shows what the cluster knows of a node that does not answer", 
     Response.json(path === "/v1/status" ? status : cluster);
   await withStub(answer, async (run) => {
     const { stdout } = await run(["status"]);
-    match(stdout, /│ node1 │ voter +│ +│ +│ +│ +│ 3 +│/);
+    match(stdout, /│ node1 │ voter +│ +│ +│ +│ +│ +│ 3 +│/);
     match(stdout, /│ node2 │ voter, unreachable │ +│ +│ +│ +│ +│/);
   });
 });

@@ -32,6 +32,8 @@ Deno.test("GET /v1/cluster shows the members, their state and their lag", async 
     comingCount: 0,
     peerAddress: "127.0.0.1:4513",
     url: "http://127.0.0.1:4512",
+    version: null,
+    protocol: null,
   });
 });
 

@@ -1,4 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { productVersion } from "../../../server/wire/version.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { harness, idleNode, put } from "../harness.ts";
 import { memberView } from "../memory_cluster.ts";
@@ -9,7 +10,7 @@ Deno.test("GET /v1/overview tells of a lone node", async () => {
   equal(overview.metaLeader, "node1");
   deepEqual([overview.canWrite, overview.canLoseCount, overview.problems], [true, 0, []]);
   const [{ name, alive, leadsCount, version }] = overview.nodes;
-  deepEqual([name, alive, leadsCount, version], ["node1", true, 1, "0.1.0"]);
+  deepEqual([name, alive, leadsCount, version], ["node1", true, 1, productVersion]);
 });
 
 Deno.test("GET /v1/overview counts the nodes that may fail by the shard with the fewest to spare", async () => {
