@@ -9,7 +9,7 @@
  * @module
  */
 import { type LinkCaller, LinkError, type LinkPeer, withoutToken } from "./node/mod.ts";
-import type { Clock } from "../storage/env/mod.ts";
+import { type Clock, requestGate } from "../storage/env/mod.ts";
 import { joinBytes } from "./middleware/body.ts";
 import { mediaTypes } from "./wire/forms.ts";
 import { linkMessageSizeBytesMax, orderSizeBytesMax, timeoutMsMax } from "./wire/limits.ts";
@@ -89,13 +89,11 @@ export class HttpLinkCaller implements LinkCaller {
     const timeoutMs = Math.min(Math.max(1, leftMs), timeoutMsMax);
     const ending = new AbortController();
     const end = () => ending.abort();
-    const timer = this.#clock.setTimer(timeoutMs, end);
+    const timer = this.#clock.setTimer(timeoutMs + requestGate.allowanceMs(url), end);
     if (signal.aborted) end();
     signal.addEventListener("abort", end);
     try {
-      // With HTTP/2, a call that ends by its time would leave the dead connection to the next one.
-      way.client ??= trustingFetch(ca || undefined, { isHttp1: true });
-      const response = await way.client.fetch(`${url}/v1/link`, {
+      const init: RequestInit = {
         method: "POST",
         body: message as Uint8Array<ArrayBuffer>,
         redirect: "manual",
@@ -106,6 +104,11 @@ export class HttpLinkCaller implements LinkCaller {
           "ankylo-timeout": `${timeoutMs}ms`,
           ...token ? { authorization: `Bearer ${token}` } : {},
         },
+      };
+      const response = await requestGate.run(url, ending.signal, () => {
+        // With HTTP/2, a call that ends by its time would leave the dead connection to the next one.
+        way.client ??= trustingFetch(ca || undefined, { isHttp1: true });
+        return way.client.fetch(`${url}/v1/link`, init);
       });
       const isMessage = response.status === 200 &&
         response.headers.get("content-type") === mediaTypes.msgpack[0];

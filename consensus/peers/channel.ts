@@ -256,6 +256,11 @@ export class PeerChannel {
     return this.#transport.protocolOf(nodeId);
   }
 
+  /** Returns why a node is not connected, if the transport knows. */
+  whyDisconnected(nodeId: NodeId): string | undefined {
+    return this.#transport.whyDisconnected?.(nodeId);
+  }
+
   /** Returns when the last frame of a node came, on the monotonic clock; -Infinity for never. */
   heardAtMs(nodeId: NodeId): number {
     return this.#heardAtMs.get(nodeId) ?? -Infinity;

@@ -14,13 +14,15 @@ import { askOver } from "./asks_deno.ts";
 import { frameSizeBytesMax, PeerConnection } from "./connection_deno.ts";
 import type { DialPurpose, PeerGreeter } from "./greeter_deno.ts";
 import { type Challenge, HandshakeRefusedError } from "./handshake.ts";
-import { dialStream, type PeerTls } from "./stream_deno.ts";
+import { type PeerResolver, peerResolver } from "./resolver_deno.ts";
+import { dialStream, type PeerTls, splitAddress } from "./stream_deno.ts";
 import type { TransportIdentity } from "./transport.ts";
 
 /** Dependencies of a {@linkcode PeerDialer}. */
 export interface PeerDialerConfig {
   readonly greeter: PeerGreeter;
   readonly tls?: PeerTls;
+  readonly resolver?: PeerResolver;
   readonly queueSizeBytesMax: number;
   /** Called if a node refuses this one, or the other way round. */
   onRefused(error: HandshakeRefusedError, address: string): void;
@@ -58,7 +60,12 @@ export class PeerDialer {
     { identity, timeoutMs, ...purpose }: DialOptions,
   ): Promise<{ connection: PeerConnection; challenge: Challenge }> {
     const connection = await this.#open(address, timeoutMs);
-    const timer = setTimeout(() => connection.close(), Math.min(handshakeMsMax, timeoutMs));
+    const limitMs = Math.min(handshakeMsMax, timeoutMs);
+    let isLate = false;
+    const timer = setTimeout(() => {
+      isLate = true;
+      connection.close();
+    }, limitMs);
     this.#own.add(connection);
     try {
       const challenge = await this.#config.greeter.dial(connection, identity, purpose);
@@ -69,7 +76,7 @@ export class PeerDialer {
       if (error instanceof HandshakeRefusedError) this.#noteRefusal(error, address, purpose);
       const isRefusal = error instanceof HandshakeRefusedError ||
         error instanceof MalformedBytesError || error instanceof RangeError;
-      const why = error instanceof Error ? error.message : String(error);
+      const why = isLate ? `no handshake for ${Math.round(limitMs)} ms` : messageOf(error);
       throw new ConsensusError(
         isRefusal ? "refused" : "unreachable",
         `Cannot connect to ${address}: ${why}`,
@@ -91,7 +98,9 @@ export class PeerDialer {
     const { connection } = await this.dial(address, { ...options, purpose: "ask" });
     this.#own.add(connection);
     try {
-      const timeoutMs = Math.max(1, options.timeoutMs - (performance.now() - startMs));
+      const { resolver = peerResolver } = this.#config;
+      const spentMs = performance.now() - startMs - resolver.allowanceMs(splitAddress(address));
+      const timeoutMs = Math.max(1, options.timeoutMs - Math.max(0, spentMs));
       return await askOver(connection, question, { address, timeoutMs });
     } finally {
       this.#own.delete(connection);
@@ -111,11 +120,12 @@ export class PeerDialer {
   }
 
   async #open(address: string, timeoutMs: number): Promise<PeerConnection> {
-    const { queueSizeBytesMax } = this.#config;
+    const { queueSizeBytesMax, resolver } = this.#config;
     const { tls } = this;
     try {
       const stream = await dialStream(address, {
         tls,
+        resolver,
         timeoutMs: Math.min(handshakeMsMax, timeoutMs),
       });
       const connection = new PeerConnection(stream, { queueSizeBytesMax });
@@ -126,8 +136,14 @@ export class PeerDialer {
       if (isRefusal) this.#config.onRefused(error, address);
       const why = isRefusal
         ? `Cannot connect to ${address}: ${error.message}`
-        : `Cannot reach ${address}: ${String(error)}`;
+        : `Cannot reach ${address}: ${messageOf(error)}`;
       throw new ConsensusError(isRefusal ? "refused" : "unreachable", why, { cause: error });
     }
   }
+}
+
+function messageOf(error: unknown): string {
+  // A socket that has tried several addresses has no message of its own.
+  if (error instanceof AggregateError) return error.errors.map(messageOf).join(", ");
+  return error instanceof Error ? error.message : String(error);
 }

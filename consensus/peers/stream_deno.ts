@@ -9,8 +9,10 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import tls from "node:tls";
 import type { Buffer } from "node:buffer";
+import { isIpAddress, mayConnect } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { HandshakeRefusedError } from "./handshake.ts";
+import { type Endpoint, type PeerResolver, peerResolver } from "./resolver_deno.ts";
 
 /** A byte stream. */
 export interface PeerStream {
@@ -59,24 +61,62 @@ export function splitAddress(address: string): { hostname: string; port: number 
   return { hostname, port: Number(address.slice(colon + 1)) };
 }
 
+/** Options of {@linkcode dialStream}. */
+export interface DialStreamOptions {
+  readonly tls?: PeerTls;
+  /** For the lookup, and again for the connection. */
+  readonly timeoutMs: number;
+  readonly resolver?: PeerResolver;
+}
+
 /**
  * Opens a connection.
  *
  * @throws {HandshakeRefusedError} if one side does not accept the certificate of the other.
  * @throws if nobody accepts it in time.
  */
-export async function dialStream(
-  address: string,
-  options: { readonly tls?: PeerTls; readonly timeoutMs: number },
-): Promise<PeerStream> {
-  const { hostname, port } = splitAddress(address);
-  if (options.tls !== undefined) {
-    return await dialTls({ hostname, port }, options.tls, options.timeoutMs);
+export async function dialStream(address: string, options: DialStreamOptions): Promise<PeerStream> {
+  const { tls, timeoutMs, resolver = peerResolver } = options;
+  const target = splitAddress(address);
+  const { hostname, port } = target;
+  const hosts = isIpAddress(hostname) ? [hostname] : await resolver.addressesOf(target, timeoutMs);
+  if (hosts.length === 0) {
+    // Unlike `Deno.connect`, these sockets report when their lookup has ended.
+    const open = () => tls ? connectTls(hostname, target, tls) : connect(port, hostname);
+    return await established(
+      await resolver.connectByName(target, { timeoutMs, connect: open }),
+      timeoutMs,
+    );
   }
-  const dialing = Deno.connect({ hostname, port });
-  const connection = await within(dialing, options.timeoutMs, (late) => late.close());
-  connection.setNoDelay(true);
-  return new TcpStream(connection);
+  let failure: unknown;
+  for (const host of hosts) {
+    const shareMs = Math.ceil(timeoutMs / hosts.length);
+    try {
+      return tls === undefined
+        ? await dialTcp({ hostname: host, port }, shareMs)
+        : await established(connectTls(host, target, tls), shareMs);
+    } catch (error) {
+      if (!(failure instanceof HandshakeRefusedError)) failure = error;
+    }
+  }
+  const stale = resolver.whyStale(target);
+  if (stale === undefined || failure instanceof HandshakeRefusedError) throw failure;
+  const found = failure instanceof Error ? failure.message : String(failure);
+  throw new Error(`${found}; ${stale}`, { cause: failure });
+}
+
+async function dialTcp(target: Endpoint, timeoutMs: number): Promise<PeerStream> {
+  const abandoned = new AbortController();
+  try {
+    const dialing = Deno.connect({ ...target, signal: abandoned.signal });
+    const connection = await within(dialing, timeoutMs, (late) => late.close());
+    connection.setNoDelay(true);
+    return new TcpStream(connection);
+  } catch (error) {
+    // The system would keep the socket, and retry for two minutes.
+    abandoned.abort();
+    throw error;
+  }
 }
 
 /** Listens. @throws {ConsensusError} `refused` if the port is in use, or not allowed. */
@@ -161,14 +201,14 @@ class TcpStream implements PeerStream {
   }
 }
 
-class TlsStream implements PeerStream {
-  readonly #socket: tls.TLSSocket;
+class SocketStream implements PeerStream {
+  readonly #socket: Socket;
   readonly #chunks: Buffer[] = [];
   #isEnded = false;
   #error: Error | undefined;
   #wake: () => void = () => {};
 
-  constructor(socket: tls.TLSSocket) {
+  constructor(socket: Socket) {
     this.#socket = socket;
     socket.setNoDelay(true);
     socket.on("data", (chunk: Buffer) => {
@@ -214,29 +254,30 @@ class TlsStream implements PeerStream {
   }
 }
 
-async function dialTls(
-  target: { hostname: string; port: number },
-  { cert, key, ca }: PeerTls,
-  timeoutMs: number,
-): Promise<PeerStream> {
-  const { hostname: host, port } = target;
-  const socket = tls.connect({
+/** @param host An address of the target, or its name. */
+function connectTls(host: string, target: Endpoint, { cert, key, ca }: PeerTls): tls.TLSSocket {
+  return tls.connect({
     host,
-    port,
+    port: target.port,
     cert,
     key,
     ca,
-    servername: /^[\d.:]+$/.test(host) ? undefined : host,
+    servername: isIpAddress(target.hostname) ? undefined : target.hostname,
     // The authority and the cluster secret identify a peer. Its address may change.
     checkServerIdentity: () => undefined,
   });
+}
+
+/** Waits until a socket is connected, and has finished its TLS handshake if it uses TLS. */
+async function established(socket: Socket, timeoutMs: number): Promise<PeerStream> {
   let isConnected = false;
   let failure: Error | undefined;
   socket.once("connect", () => isConnected = true);
   socket.once("error", (error: Error) => failure = error);
   try {
-    await within(once(socket, "secureConnect"), timeoutMs, () => {});
-    return new TlsStream(socket);
+    const event = socket instanceof tls.TLSSocket ? "secureConnect" : "connect";
+    await within(once(socket, event), timeoutMs, () => {});
+    return new SocketStream(socket);
   } catch (error) {
     socket.on("error", () => {});
     socket.destroy();
@@ -265,7 +306,7 @@ async function listenTls(
     (socket) => {
       const { remoteAddress = "", remotePort = 0 } = socket;
       young.delete(`${remoteAddress} ${remotePort}`);
-      options.onStream(new TlsStream(socket), joined(remoteAddress, remotePort));
+      options.onStream(new SocketStream(socket), joined(remoteAddress, remotePort));
     },
   );
   const raw = new Set<Socket>();
@@ -296,21 +337,29 @@ async function listenTls(
   server.listen(target.port, target.hostname);
   await once(server, "listening");
   const address = server.address();
-  const port = typeof address === "object" && address !== null ? address.port : target.port;
+  const bound = typeof address === "object" ? address : null;
+  const port = bound?.port ?? target.port;
+  // By its address where that is permitted, so that the check below does not depend on DNS.
+  const host = bound !== null && mayConnect(bound.address, port) ? bound.address : target.hostname;
   // Without a free file descriptor the server stops to accept for ever, and tells nobody. So it is
   // tried with a connection, and listens anew if it does not take it.
   server.on("error", () => {});
   let trial: Socket | undefined;
   let countBefore = 0;
+  let resolvedAtMs = 0;
   const look = setInterval(() => {
+    // A trial that has been waiting for its lookup says nothing yet.
+    if (trial !== undefined && performance.now() - resolvedAtMs < lookMs / 2) return;
     if (trial !== undefined && acceptedCount === countBefore) {
       server.close();
-      server.listen(port, target.hostname);
+      server.listen(port, host);
     }
     isTrialEnding = trial !== undefined;
     trial?.destroy();
     countBefore = acceptedCount;
-    const next = connect(port, target.hostname);
+    const next = connect(port, host);
+    resolvedAtMs = isIpAddress(host) ? -Infinity : Infinity;
+    next.once("lookup", () => resolvedAtMs = performance.now());
     trial = next;
     next.on("error", () => {
       // It says nothing of the server: there may be no descriptor for the trial itself.

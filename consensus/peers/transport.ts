@@ -54,6 +54,8 @@ export interface Transport {
   identify(identity: TransportIdentity): void;
   /** Returns the protocol version agreed on with a node; the oldest before they have met. */
   protocolOf(target: NodeId): number;
+  /** Returns why there is no connection with a node, if that is known. */
+  whyDisconnected?(target: NodeId): string | undefined;
   /**
    * Sets the peers to connect with. Connections with others are closed.
    *

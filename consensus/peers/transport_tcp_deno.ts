@@ -23,6 +23,7 @@ import { frameSizeBytesMax, PeerConnection } from "./connection_deno.ts";
 import { PeerDialer } from "./dialer_deno.ts";
 import { ConnectionEndedError, type Greeted, PeerGreeter } from "./greeter_deno.ts";
 import { HandshakeRefusedError } from "./handshake.ts";
+import type { PeerResolver } from "./resolver_deno.ts";
 import { listenStreams, type PeerListener, type PeerTls, splitAddress } from "./stream_deno.ts";
 import type {
   Lane,
@@ -34,7 +35,10 @@ import type {
 import { protocolVersionMax, protocolVersionMin } from "./protocol.ts";
 
 const handshakeMsMaxDefault = 5_000;
-const dialMsMax = 1_000;
+/** Timeouts of successive dials. Short ones notice soon that a network is back; long ones suffice for a slow one. */
+const dialTimeoutsMs: readonly number[] = [1_000, 1_000, 2_000, 1_000, 5_000];
+/** Dials may fail for this long without a warning, because a member may be restarting. */
+const dialFailureMsMax = 3_000;
 const backoffMsMin = 20;
 const backoffMsMax = 500;
 const keepAliveMs = 500;
@@ -56,6 +60,9 @@ interface Peer {
   version: number;
   readonly connections: Map<Lane, PeerConnection>;
   isRemoved: boolean;
+  /** Why the last dial failed or the last connection was given up. Cleared by a new control connection. */
+  failure?: string;
+  failureLoggedAtMs?: number;
 }
 
 /** The connections of one node to all others. */
@@ -97,6 +104,7 @@ export class TcpTransport implements Transport {
     this.#dialer = new PeerDialer({
       greeter: this.#greeter,
       tls: options.tls,
+      resolver: options.resolver,
       queueSizeBytesMax: this.#queueSizeBytesMax,
       onRefused: (error, address) => this.#refusals.note(error, address, performance.now()),
     });
@@ -151,6 +159,14 @@ export class TcpTransport implements Transport {
 
   protocolOf(target: NodeId): number {
     return this.#peers.get(target)?.version ?? protocolVersionMin;
+  }
+
+  whyDisconnected(target: NodeId): string | undefined {
+    const peer = this.#peers.get(target);
+    if (peer === undefined || peer.connections.has("control")) return undefined;
+    if (this.#identity.nodeId < target) return peer.failure;
+    const found = "it dials this node and has not connected; if it is running, its log says why";
+    return peer.failure === undefined ? found : `${peer.failure}; ${found}`;
   }
 
   setPeers(peers: readonly PeerAddress[], removedIds: readonly NodeId[] = []): void {
@@ -253,12 +269,18 @@ export class TcpTransport implements Transport {
   async #keepDialed(peer: Peer, lane: Lane, identity: TransportIdentity): Promise<void> {
     let backoffMs = backoffMsMin;
     const isWanted = () => !peer.isRemoved && !this.#isClosed && this.#identity === identity;
+    let failureCount = 0;
+    let failingSinceMs = 0;
     while (isWanted()) {
       const startMs = performance.now();
       try {
-        await this.#dialOnce(peer, lane, isWanted);
+        const timeoutMs = dialTimeoutsMs[failureCount % dialTimeoutsMs.length];
+        await this.#dialOnce(peer, { lane, timeoutMs, isWanted });
+        failureCount = 0;
       } catch (error) {
+        if (failureCount++ === 0) failingSinceMs = startMs;
         if (!(error instanceof ConsensusError)) this.#report(error);
+        else if (isWanted()) this.#noteFailure(peer, error, failingSinceMs);
       }
       if (!isWanted()) return;
       if (performance.now() - startMs > stableMs) backoffMs = backoffMsMin;
@@ -267,12 +289,27 @@ export class TcpTransport implements Transport {
     }
   }
 
-  async #dialOnce(peer: Peer, lane: Lane, isWanted: () => boolean): Promise<void> {
+  /** Remembers why a dial failed, and logs it at most once a minute for each peer. */
+  #noteFailure(peer: Peer, { code, message: reason }: ConsensusError, sinceMs: number): void {
+    peer.failure = reason;
+    const nowMs = performance.now();
+    const { nodeId, address, failureLoggedAtMs = -Infinity } = peer;
+    // Refusals have their own log line.
+    if (code === "refused" || nowMs - sinceMs < dialFailureMsMax) return;
+    if (nowMs - failureLoggedAtMs < repeatMs) return;
+    peer.failureLoggedAtMs = nowMs;
+    this.#options.logger.log("warn", "peer_dial_failed", { nodeId, address, reason });
+  }
+
+  async #dialOnce(
+    peer: Peer,
+    { lane, timeoutMs, isWanted }: { lane: Lane; timeoutMs: number; isWanted(): boolean },
+  ): Promise<void> {
     const { connection, challenge } = await this.#dialer.dial(peer.address, {
       purpose: lane,
       wantedId: peer.nodeId,
       identity: this.#identity,
-      timeoutMs: dialMsMax,
+      timeoutMs,
     });
     if (!isWanted()) return connection.close();
     this.#counts.dialedCount++;
@@ -344,6 +381,7 @@ export class TcpTransport implements Transport {
     peer.connections.set(lane, connection);
     before?.close();
     if (lane === "control") {
+      peer.failure = undefined;
       // Frames on the old connection are lost, and calls that wait for them must fail.
       if (before !== undefined) this.#handler?.peerDown(peer.nodeId);
       this.#handler?.peerUp(peer.nodeId);
@@ -388,6 +426,7 @@ export class TcpTransport implements Transport {
       for (const [lane, connection] of [...peer.connections]) {
         if (wasPaused) connection.heardAtMs = nowMs;
         const isSilent = nowMs - connection.heardAtMs > silenceMsMax;
+        if (isSilent) peer.failure = `its connection was silent for ${silenceMsMax} ms`;
         if (isSilent && lane === "control") this.#drop(peer);
         else if (isSilent) connection.close();
         else if (connection.queuedBytes === 0 && connection.sentCount < busyFrameCount) {
@@ -428,6 +467,8 @@ export interface TcpTransportOptions {
   readonly legacySecret?: string;
   readonly tls?: PeerTls;
   readonly logger: Logger;
+  /** That of the thread unless given. */
+  readonly resolver?: PeerResolver;
   /** Newest version of the protocol to speak. An older one allows a return to an older release. */
   readonly protocolVersionMax?: number;
   /** Longest handshake; 5 s unless given. */

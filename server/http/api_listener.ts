@@ -18,7 +18,7 @@
  *
  * @module
  */
-import type { DescriptorReserve, Logger } from "../../storage/env/mod.ts";
+import { type DescriptorReserve, type Logger, mayConnect } from "../../storage/env/mod.ts";
 import { ResponseBatcher } from "./response_batcher.ts";
 
 /** Certificate and key, as PEM; neither for plain HTTP. */
@@ -61,6 +61,8 @@ export class ApiListener {
   #isStopping = false;
   #isRenewing = false;
   #tls: ListenerTls;
+  /** The bound address once it is known, because listening on a name blocks the thread for a DNS lookup. */
+  #hostname: string;
   /** Earlier servers that still answer requests. */
   readonly #retired = new Set<Promise<void>>();
   #toldMs = -Infinity;
@@ -69,7 +71,10 @@ export class ApiListener {
   constructor(options: ApiListenerOptions) {
     this.#options = options;
     this.#tls = options.tls;
+    this.#hostname = options.hostname;
     this.#server = this.#serve(options.port);
+    const { hostname, port } = this.#server.addr;
+    if (mayConnect(hostname, port)) this.#hostname = hostname;
     this.#look = setInterval(() => {
       if (!options.reserve.fill(options.directory)) this.#drop();
       else if (options.isOutOfMemory?.() === true) {
@@ -121,9 +126,9 @@ export class ApiListener {
   }
 
   #serve(port: number, connections = new AbortController()): Deno.HttpServer<Deno.NetAddr> {
-    const { hostname, handle, logger } = this.#options;
+    const { handle, logger } = this.#options;
     const server = Deno.serve({
-      hostname,
+      hostname: this.#hostname,
       port,
       reusePort: this.#options.isShared === true,
       ...this.#tls,

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { hasRoomForThread } from "../../storage/env/mod.ts";
+import { hasRoomForThread, mayConnect } from "../../storage/env/mod.ts";
 import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../http/api_listener.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import type { FrontHost } from "./front_host.ts";
@@ -185,8 +185,11 @@ export class Fronts {
 
   #listen(): ApiListener {
     const reserve = { fill: () => this.#hasDescriptors, release: () => false };
-    const { port } = this.address;
-    return new ApiListener({ ...this.#options, port, tls: this.#tls, reserve, isShared: true });
+    const { hostname: bound, port } = this.address;
+    // Listening on a name blocks the thread for a DNS lookup.
+    const hostname = mayConnect(bound, port) ? bound : this.#options.hostname;
+    const options = { ...this.#options, hostname, port };
+    return new ApiListener({ ...options, tls: this.#tls, reserve, isShared: true });
   }
 
   get #isServed(): boolean {

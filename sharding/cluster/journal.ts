@@ -120,7 +120,8 @@ export class ClusterJournal {
         this.#lost.set(nodeId, { sinceMs: nowMs, toldAtMs: -Infinity });
       } else if (trouble.toldAtMs < 0 && nowMs - trouble.sinceMs >= gapMsMax) {
         trouble.toldAtMs = nowMs;
-        logger.log("warn", "member_lost", { member: name, address: peerAddress });
+        const reason = channel.whyDisconnected(nodeId);
+        logger.log("warn", "member_lost", { member: name, address: peerAddress, reason });
       }
     }
     for (const nodeId of this.#lost.keys()) {

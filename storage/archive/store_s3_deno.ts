@@ -12,7 +12,7 @@
  */
 import { createHash } from "node:crypto";
 import { AwsClient } from "npm:aws4fetch@1.0.20";
-import type { Clock, Random } from "../env/mod.ts";
+import { type Clock, type Random, requestGate } from "../env/mod.ts";
 import { CopyPacer } from "./copy_pacer.ts";
 import {
   ArchiveError,
@@ -244,7 +244,8 @@ export class S3Store implements ObjectStore {
     const url = `${this.#root}/${path}?${new URLSearchParams(query)}`.replace(/\?$/, "");
     const control = new AbortController();
     const limit = (sizeBytes: number) => {
-      const limitMs = (this.#options.answerMsMax ?? answerMsDefault) + sizeBytes / bytesPerMsMin;
+      const limitMs = (this.#options.answerMsMax ?? answerMsDefault) + sizeBytes / bytesPerMsMin +
+        requestGate.allowanceMs(url);
       const error = new Error(`no response for ${Math.round(limitMs / 1_000)} s`);
       return setTimeout(() => control.abort(error), limitMs);
     };
@@ -260,7 +261,7 @@ export class S3Store implements ObjectStore {
     });
     let timer = limit(body?.length ?? 0);
     try {
-      const response = await fetch(signed);
+      const response = await requestGate.run(url, control.signal, () => fetch(signed));
       clearTimeout(timer);
       timer = limit(Number(response.headers.get("content-length") ?? unknownSizeBytes));
       const { status, headers } = response;

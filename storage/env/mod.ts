@@ -68,3 +68,6 @@ export {
   type Steps,
   stepsOf,
 } from "./steps.ts";
+export { isIpAddress, type Lookup, mayConnect, systemLookup } from "./lookup_deno.ts";
+export { LookupSlots } from "./lookup_slots.ts";
+export { requestGate } from "./request_gate_deno.ts";

@@ -133,6 +133,8 @@ export interface AskedCall {
 
 /** A channel whose other nodes answer as a test says. */
 export class FakeChannel {
+  /** Why members are not connected. */
+  failure: string | undefined;
   readonly connected = new Set<NodeId>();
   /** The versions of nodes that run an older program. */
   readonly protocols = new Map<NodeId, number>();
@@ -147,6 +149,10 @@ export class FakeChannel {
   readonly askHandlers = new Map<string, (body: Uint8Array) => Promise<Uint8Array>>();
 
   readonly ownProtocol = protocolVersionMax;
+
+  whyDisconnected(): string | undefined {
+    return this.failure;
+  }
 
   isConnected(nodeId: NodeId): boolean {
     return this.connected.has(nodeId);

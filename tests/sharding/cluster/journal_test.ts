@@ -46,8 +46,9 @@ Deno.test("ClusterJournal is silent while all is well, and over short gaps", asy
 Deno.test("ClusterJournal tells of members that go and come back, once", async () => {
   const { cluster, lines, written } = await journal();
   cluster.channel.connected.delete(2);
+  cluster.channel.failure = "no route";
   await cluster.pass(300_000);
-  deepEqual(lines(), ["warn member_lost n2"]);
+  deepEqual(lines(), ["warn member_lost n2 no route"]);
   cluster.channel.connected.add(2);
   await cluster.pass(300_000);
   deepEqual(lines(), ["info member_found n2"]);
