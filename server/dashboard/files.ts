@@ -26,11 +26,14 @@ import plot from "npm:uplot@1.6.32/dist/uPlot.iife.min.js" with { type: "text" }
 import app from "./app.js" with { type: "text" };
 import ask from "./core/ask.js" with { type: "text" };
 import changes from "./core/changes.js" with { type: "text" };
+import download from "./core/download.js" with { type: "text" };
+import draft from "./core/draft.js" with { type: "text" };
 import editing from "./core/editing.js" with { type: "text" };
 import keyNames from "./core/key_names.js" with { type: "text" };
 import live from "./core/live.js" with { type: "text" };
 import past from "./core/past.js" with { type: "text" };
 import place from "./core/place.js" with { type: "text" };
+import resultColumns from "./core/result_columns.js" with { type: "text" };
 import rights from "./core/rights.js" with { type: "text" };
 import shortcuts from "./core/shortcuts.js" with { type: "text" };
 import tuples from "./core/tuples.js" with { type: "text" };
@@ -49,11 +52,14 @@ import field from "./parts/field.js" with { type: "text" };
 import heading from "./parts/heading.js" with { type: "text" };
 import help from "./parts/help.js" with { type: "text" };
 import icons from "./parts/icons.js" with { type: "text" };
+import keyForms from "./parts/key_forms.js" with { type: "text" };
+import keySearch from "./parts/key_search.js" with { type: "text" };
 import keyTree from "./parts/key_tree.js" with { type: "text" };
 import newKey from "./parts/new_key.js" with { type: "text" };
 import nodeTable from "./parts/node_table.js" with { type: "text" };
 import palette from "./parts/palette.js" with { type: "text" };
 import queryPlan from "./parts/query_plan.js" with { type: "text" };
+import queryResults from "./parts/query_results.js" with { type: "text" };
 import ring from "./parts/ring.js" with { type: "text" };
 import table from "./parts/table.js" with { type: "text" };
 import timeSlider from "./parts/time_slider.js" with { type: "text" };
@@ -85,11 +91,14 @@ const modules: Readonly<Record<string, string>> = {
   "app.js": app,
   "core/ask.js": ask,
   "core/changes.js": changes,
+  "core/download.js": download,
+  "core/draft.js": draft,
   "core/editing.js": editing,
   "core/key_names.js": keyNames,
   "core/live.js": live,
   "core/past.js": past,
   "core/place.js": place,
+  "core/result_columns.js": resultColumns,
   "core/rights.js": rights,
   "core/shortcuts.js": shortcuts,
   "core/tuples.js": tuples,
@@ -105,11 +114,14 @@ const modules: Readonly<Record<string, string>> = {
   "parts/heading.js": heading,
   "parts/help.js": help,
   "parts/icons.js": icons,
+  "parts/key_forms.js": keyForms,
+  "parts/key_search.js": keySearch,
   "parts/key_tree.js": keyTree,
   "parts/new_key.js": newKey,
   "parts/node_table.js": nodeTable,
   "parts/palette.js": palette,
   "parts/query_plan.js": queryPlan,
+  "parts/query_results.js": queryResults,
   "parts/ring.js": ring,
   "parts/table.js": table,
   "parts/time_slider.js": timeSlider,
@@ -125,14 +137,18 @@ const modules: Readonly<Record<string, string>> = {
   "places/storage.js": storage,
 };
 
+/** Removes indentation and comments that begin a line. Neither means anything in the templates. */
+const minified = (text: string): string =>
+  text.replaceAll(/^ +/gm, "").replaceAll(/^(?:\/\*[^]*?\*\/|\/\/ .*)\n/gm, "");
+
 /** Texts by their path below `/dashboard/`. */
 const texts: Readonly<Record<string, string>> = {
-  "app.js": joinModules(modules, "app.js"),
+  "app.js": minified(joinModules(modules, "app.js")),
   "core/view.js": preact,
   "index.html": home,
   "logo.svg": logo,
-  "style/all.css": [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle, dataStyle].join(
-    "\n",
+  "style/all.css": minified(
+    [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle, dataStyle].join("\n"),
   ),
   "uplot.js": plot,
 };

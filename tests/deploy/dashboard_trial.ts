@@ -85,7 +85,11 @@ trial("the dashboard of a standby is read only until that is promoted", [
   await page.evaluate('location.hash = "#/keys/user/1"');
   await page.locator(".value", { hasText: "Ada" }).waitFor();
   await page.locator(".top").getByText("read only").waitFor();
-  deepEqual(await page.locator(".deeds :disabled:visible").allInnerTexts(), ["Edit", "Delete"]);
+  deepEqual(await page.locator(".deeds :disabled:visible").allInnerTexts(), [
+    "Edit",
+    "Set TTL",
+    "Delete",
+  ]);
   found.push(...await barriers(page, "a key of a standby"));
 
   await runCommand("promote-standby", "--url", url);

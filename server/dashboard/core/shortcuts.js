@@ -1,10 +1,11 @@
 /**
  * Single keys, and `g` with a letter.
  *
- * They are silent while somebody types, and can be turned off, as WCAG 2.1.4 asks.
+ * They are disabled while a field has the focus or an edit is open, and can be turned off, as WCAG 2.1.4 asks.
  *
  * @module
  */
+import { isEditing } from "./draft.js";
 import { go, placeNames } from "./place.js";
 import { titleOf } from "./words.js";
 
@@ -35,6 +36,7 @@ const isTyping = (target) =>
 export function followShortcuts({ palette, help, theme }) {
   let wasGo = false;
   const listen = (event) => {
+    if (isEditing()) return;
     const hasModifier = event.ctrlKey || event.metaKey || event.altKey;
     if ((event.ctrlKey || event.metaKey) && event.key.toLowerCase() === "k") {
       event.preventDefault();

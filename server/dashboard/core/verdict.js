@@ -132,18 +132,25 @@ export const runbookOf = ({ code }) =>
 const lagMsMax = 1_000;
 const rpoMsMax = 60_000;
 
-function whoLeads({ canWrite, metaLeader, metaLeaderSince }) {
-  const question = "Leader";
-  const place = "cluster";
-  if (metaLeader === null) {
-    return canWrite
-      ? { question, place, answer: "Unknown", tone: "plain", detail: "no node has reported" }
-      : { question, place, answer: "None", tone: "critical", detail: "no quorum" };
-  }
-  const detail = metaLeaderSince === null
-    ? "election time unknown"
-    : `for ${duration(Math.max(0, Date.now() - Date.parse(metaLeaderSince)))}`;
-  return { question, place, answer: metaLeader, tone: "plain", detail };
+/** `counted` is a count or its first page, and `statistics` the planner's estimate. Either may be missing. */
+function dataSize({ counted, statistics }) {
+  const say = (answer, detail) => ({
+    question: "Data",
+    place: "keys",
+    answer,
+    tone: "plain",
+    detail,
+  });
+  if (!counted && !statistics) return say("Unknown", "not counted");
+  const isExact = counted && !counted.cursor;
+  const keyCount = isExact
+    ? counted.count
+    : Math.max(counted?.count ?? 0, statistics?.entries ?? 0);
+  const keys = `${isExact ? "" : statistics ? "About " : "At least "}${many(keyCount, "key")}`;
+  if (!statistics) return say(keys, "readable with this token");
+  // The sample may be older than the count.
+  const size = statistics.bytes * keyCount / (statistics.entries || 1);
+  return say(keys, `about ${bytes(size)} of keys and values`);
 }
 
 function whatLags({ canWrite, nodes, shards: { latest } }) {
@@ -176,7 +183,7 @@ export function fullness({ disk }) {
 }
 
 function diskFill({ nodes }) {
-  const question = "Top disk usage";
+  const question = "Fullest disk";
   const place = "storage";
   const fullest = nodes.filter(({ disk }) => disk !== null)
     .toSorted((left, right) => (fullness(right) ?? 0) - (fullness(left) ?? 0))[0];
@@ -192,16 +199,12 @@ function diskFill({ nodes }) {
     ["Raft log", logBytes],
     ["Other files", full === null ? 0 : totalBytes - freeBytes - ownBytes],
   ].sort(([, left], [, right]) => right - left);
-  const isShort = full !== null && full > 0.9;
-  const rest = full === null ? "" : `, ${percent(full)} full`;
   return {
     question,
     place,
-    answer: isShort ? `${percent(full)} full` : part,
-    tone: isShort ? "warning" : "plain",
-    detail: isShort
-      ? `${fullest.name}: mostly ${part.toLowerCase()}, ${bytes(size)}`
-      : `${bytes(size)} on ${fullest.name}${rest}`,
+    answer: full === null ? bytes(ownBytes) : `${percent(full)} full`,
+    tone: full !== null && full > 0.9 ? "warning" : "plain",
+    detail: `${fullest.name}: mostly ${part.toLowerCase()}, ${bytes(size)}`,
   };
 }
 
@@ -237,4 +240,4 @@ function badness({ phase, protected: isProtected, rpoMs, lastDrill }) {
  * Returns a list of `{ question, answer, tone, detail, place }`.
  */
 export const answerQuestions = (overview) =>
-  [whoLeads, whatLags, diskFill, isBackupGood].map((answer) => answer(overview));
+  [dataSize, whatLags, diskFill, isBackupGood].map((answer) => answer(overview));

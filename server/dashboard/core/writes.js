@@ -44,8 +44,8 @@ export function writeText(name, { text, contentType, ttl, onlyIf }) {
   return ask("/v1/txn", { method: "POST", body });
 }
 
-export function revertKey(name, { version, ttlMs, onlyIf }) {
-  const body = JSON.stringify({ revertTo: version.versionstamp, ttl: ttlText(ttlMs) });
+export function revertKey(name, { version, ttlMs, ttl = ttlText(ttlMs), onlyIf }) {
+  const body = JSON.stringify({ revertTo: version.versionstamp, ttl });
   return ask(`/v1/history/${keyPath(name)}`, { method: "POST", body, onlyIf });
 }
 

@@ -16,12 +16,10 @@ import { Field } from "./field.js";
 const detectType = (text) =>
   /^\s*\{\s*"/.test(text) || !findMismatch(text, "application/json") ? "application/json" : "text/plain";
 
-export function NewKey({ who, close, say }) {
-  const [key, setKey] = useState("");
-  const [text, setText] = useState("");
-  const [type, setType] = useState("");
-  const [ttl, setTtl] = useState("");
-  const [wantsTuple, setWantsTuple] = useState(true);
+/** `edit` is the result of `useDraft`. */
+export function NewKey({ who, edit, say }) {
+  const { key = "", text = "", type = "", ttl = "", wantsTuple = true } = edit.draft;
+  const setter = (name) => (value) => edit.change({ [name]: value });
   const [error, setError] = useState("");
   const [isBusy, setBusy] = useState(false);
   const looksLikeTuple = /^(db\/[^/]+\/)?\s*\[/.test(key), isTuple = looksLikeTuple && wantsTuple;
@@ -43,7 +41,7 @@ export function NewKey({ who, close, say }) {
       const source = isDeno && detected === "text/plain" ? JSON.stringify(text) : text;
       await writeText(name, { text: source, contentType, ttl: ttl.trim() || undefined, onlyIf: null });
       say({ text: `${showKey(name)} was created` });
-      close();
+      edit.finish();
       go("keys", name);
     } catch (problem) {
       setError(isConcurrent(problem) ? "This key already exists." : problem.message.replace("mutations[0].", ""));
@@ -51,27 +49,27 @@ export function NewKey({ who, close, say }) {
     }
   };
   // A click on the backdrop must not discard the input.
-  return html`<${Dialog} close=${close} label="New key" onClick=${null}>
+  return html`<${Dialog} close=${(event) => edit.cancel() || event.target.showModal()} label="New key" onClick=${null}>
     <form class="form" onSubmit=${submit}>
       <h2>New key</h2>
-      <${Field} label="Key" required value=${key} change=${setKey} placeholder=${'user/1 or ["user", 1]'} />
+      <${Field} label="Key" required value=${key} change=${setter("key")} placeholder=${'user/1 or ["user", 1]'} />
       ${looksLikeTuple && html`<label>
-        <input type="checkbox" checked=${wantsTuple} onChange=${() => setWantsTuple(!wantsTuple)} />
+        <input type="checkbox" checked=${wantsTuple} onChange=${() => edit.change({ wantsTuple: !wantsTuple })} />
         ${" "}Deno KV tuple
       </label>`}
       <label class="field">
         <span class="soft small">Value</span>
         <textarea class="mono" rows="8" spellcheck=${false} value=${text}
-          onInput=${(event) => setText(event.target.value)} />
+          onInput=${(event) => edit.change({ text: event.target.value })} />
       </label>
       <div class="fields">
-        <${Field} label="Content type" value=${type} change=${setType} placeholder=${contentType} />
-        <${Field} label="TTL, such as 30d" value=${ttl} change=${setTtl} placeholder="never expires" />
+        <${Field} label="Content type" value=${type} change=${setter("type")} placeholder=${contentType} />
+        <${Field} label="TTL, such as 30d" value=${ttl} change=${setter("ttl")} placeholder="never expires" />
       </div>
       ${error && html`<p class="critical" role="alert">${error}</p>`}
       <div class="fields">
         <button class="main" disabled=${isBusy}>Create</button>
-        <button type="button" onClick=${close}>Cancel</button>
+        <button type="button" onClick=${edit.cancel}>Cancel</button>
       </div>
     </form>
   </${Dialog}>`;

@@ -33,7 +33,8 @@ function findActions({ text, names, nodes, keys, changeTheme }) {
     { icon: "activity", title: zone, kind: "setting", run: changeZone },
   ].filter(({ title }) => title.toLowerCase().includes(text.toLowerCase()));
   const found = keys.map(nameOf).map(to("keys", "key"));
-  return [...fixed.slice(0, shownMax - found.length), ...found];
+  const search = { icon: "keys", title: `Keys that contain “${text}”`, kind: "search", run: () => go("keys", "", { search: text }) };
+  return [...fixed.slice(0, shownMax - found.length), ...found, ...text.trim() ? [search] : []];
 }
 
 export function Palette({ who, names, nodes, close, changeTheme }) {
@@ -71,7 +72,7 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
           <span class="soft small">${action.kind}</span>
         </li>`
       )}
-      ${actions.length === 0 && html`<li class="soft">No matches</li>`}
+      ${actions.every(({ kind }) => kind === "search") && html`<li class="soft">No matches by prefix</li>`}
     </ul>
   </${Dialog}>`;
 }

@@ -93,7 +93,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
   return html`
     <${Headline} title="Cluster">
       ${many(nodes.length, "node")} ${nodes.length === 1 ? "stores" : "store"}
-      ${" "}${many(shards.count, "shard")}, ${copies} each. Cluster leader: ${metaLeader ?? "none"}.
+      ${" "}${many(shards.count, "shard")}, ${copies} each. Metadata leader: ${metaLeader ?? "none"}.
     </${Headline}>
     ${chosen && html`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
     <div class="columns">

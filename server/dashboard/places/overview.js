@@ -7,6 +7,7 @@
 import { html, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
+import { maySome } from "../core/rights.js";
 import { answerQuestions, judge, nextStep, runbookOf } from "../core/verdict.js";
 import { count, duration, leaderChanges, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
@@ -37,9 +38,15 @@ const Todo = ({ problems }) =>
     ${problems.map((problem) => html`<${Problem} problem=${problem} />`)}
   </ul>`;
 
-const Questions = ({ overview }) =>
-  html`<div class="questions">
-    ${answerQuestions(overview).map(({ question, answer, tone, detail, place }) =>
+/** More keys are only estimated, because a count reads them all. */
+const exactCountMax = 50_000;
+
+function Questions({ overview, who, isAdmin }) {
+  const { value: statistics } = useAnswer(isAdmin && overview.canWrite ? "/v1/admin/statistics" : null, 30_000);
+  const isCounted = overview.canWrite && (isAdmin ? statistics?.entries < exactCountMax : maySome(who, "read"));
+  const { value: counted } = useAnswer(isCounted ? `/v1/kv?count_only${isAdmin ? "" : "&paged"}` : null, isAdmin ? 30_000 : 0);
+  return html`<div class="questions">
+    ${answerQuestions({ ...overview, counted, statistics }).map(({ question, answer, tone, detail, place }) =>
       html`<a href=${placeNames.includes(place) ? `#/${place}` : undefined}>
         <span class="soft small">${question}</span>
         <b class=${tone}>${answer}</b>
@@ -47,6 +54,7 @@ const Questions = ({ overview }) =>
       </a>`
     )}
   </div>`;
+}
 
 const windows = { "5m": "5 min", "1h": "1 hour" };
 
@@ -97,7 +105,7 @@ function FirstSteps({ overview }) {
   </${Section}>`;
 }
 
-export function Overview({ overview, isAdmin }) {
+export function Overview({ overview, who, isAdmin }) {
   const { nodes, problems, shards } = overview;
   const shape = nodes.length <= nodeCountMax ? "limit=64" : "bins=120";
   const { value: map } = useAnswer(`/v1/shards?${shape}`, 5000);
@@ -108,7 +116,7 @@ export function Overview({ overview, isAdmin }) {
     <${Verdict} overview=${overview} />
     ${problems.length > 0 && html`<${Todo} problems=${problems} />`}
     <${ConflictNotice} />
-    <${Questions} overview=${overview} />
+    <${Questions} overview=${overview} who=${who} isAdmin=${isAdmin} />
     <div class="columns">
       ${isEmpty ? html`<${FirstSteps} overview=${overview} />` : html`<${Load} events=${events} />`}
       <div>${map && html`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>

@@ -1,22 +1,19 @@
 /**
- * Runs a query and shows its plan. The query is kept in the address, so it can be shared as a link.
+ * Runs a query, and shows its results and its plan. The query is kept in the address, so it can be shared as a link.
  *
  * @module
  */
 import { ask, queryOf } from "../core/ask.js";
-import { preview } from "../core/changes.js";
-import { nameOf, readTuple, showKey } from "../core/key_names.js";
-import { go, linkTo } from "../core/place.js";
+import { readTuple } from "../core/key_names.js";
+import { go } from "../core/place.js";
 import { maySome, rightsInWords } from "../core/rights.js";
 import { html, useEffect, useLayoutEffect, useState } from "../core/view.js";
-import { many } from "../core/words.js";
 import { Field } from "../parts/field.js";
-import { Headline, Section } from "../parts/heading.js";
+import { Headline } from "../parts/heading.js";
 import { Advice, QueryPlan } from "../parts/query_plan.js";
-import { Table } from "../parts/table.js";
+import { EntryResults, GroupResults, patience } from "../parts/query_results.js";
 
 const pageSize = 100;
-const patience = { timeoutMs: 60_000 };
 const prefixOf = ({ prefix = "" }) => readTuple(prefix) ?? prefix;
 
 /** Removes the spaces around the operator of a condition such as `age >= 18`. */
@@ -24,12 +21,19 @@ const tightenCondition = (line) =>
   line.trim().replace(/^((?:"(?:[^"\\]|\\.)*"|[^\s"=!<>^:])+)\s*([!<>^]?=|[<>:])\s*/, "$1$2");
 const tightenList = (text = "") => text.trim().replace(/("(?:[^"\\]|\\.)*")|\s*(,)\s*/g, "$1$2") || undefined;
 
-function pathOf(query) {
-  const { where = "", order, select } = query;
+/** Returns the request for the prefix and the conditions of a query, with further parameters. */
+function pathOf(query, parameters) {
+  const { where = "" } = query;
   return `/v1/kv?${[
-    queryOf({ prefix: prefixOf(query), order: tightenList(order), select: tightenList(select), limit: pageSize }),
+    queryOf({ prefix: prefixOf(query), ...parameters }),
     ...where.split("\n").map(tightenCondition).filter(Boolean).map((where) => queryOf({ where })),
   ].join("&")}`;
+}
+
+/** Returns the request for all results. A grouping has neither an order nor a selection. */
+function resultPathOf(query) {
+  const group = tightenList(query.group);
+  return pathOf(query, group ? { group } : { order: tightenList(query.order), select: tightenList(query.select) });
 }
 
 function QueryForm({ query, run }) {
@@ -39,7 +43,7 @@ function QueryForm({ query, run }) {
     value: draft[name] ?? "",
     change: (text) => setDraft((before) => ({ ...before, [name]: text })),
   });
-  const where = bind("where");
+  const where = bind("where"), isGrouped = Boolean(tightenList(draft.group));
   const submit = (event) => {
     event.preventDefault();
     run(draft);
@@ -48,12 +52,13 @@ function QueryForm({ query, run }) {
   return html`<form class="form" onSubmit=${submit}>
     <div class="fields">
       <${Field} label="Key prefix" placeholder="all keys" ...${bind("prefix")} />
-      <${Field} label="Order by, such as -age, name" placeholder="key" ...${bind("order")} />
-      <${Field} label="Select fields" placeholder="whole value" ...${bind("select")} />
+      <${Field} label="Order by, such as -age, name" placeholder="key" disabled=${isGrouped} ...${bind("order")} />
+      <${Field} label="Select fields" placeholder="whole value" disabled=${isGrouped} ...${bind("select")} />
+      <${Field} label="Group by" placeholder="no grouping" ...${bind("group")} />
     </div>
     <label class="field">
       <span class="soft small">Conditions, one per line</span>
-      <textarea class="mono" rows="3" spellcheck=${false} autocapitalize="off" value=${where.value}
+      <textarea class="mono" rows=${Math.max(2, where.value.split("\n").length)} spellcheck=${false} autocapitalize="off" value=${where.value}
         onInput=${(event) => where.change(event.target.value)} onKeyDown=${press} />
     </label>
     <div class="fields">
@@ -66,21 +71,24 @@ function QueryForm({ query, run }) {
   </form>`;
 }
 
-const columns = [
-  { title: "Key", show: (entry) => html`<a class="mono link" href=${linkTo("keys", nameOf(entry))}>${showKey(nameOf(entry))}</a>` },
-  { title: "Value", kind: "preview", show: (entry) => html`<code>${preview(entry, 300)}</code>` },
-];
-
 /** A query may be expensive, so it runs once and is neither polled nor retried. */
-function Results({ path, ...rest }) {
-  const [{ entries, cursor, isCut, explanation, problem, isBusy }, setState] = useState({ isBusy: true });
+function Results({ query, run, ...rest }) {
+  const [state, setState] = useState({ isBusy: true });
+  const { entries, groups, cursor, total, isCut, explanation, problem, isBusy } = state;
   const update = (changes) => setState((before) => ({ ...before, ...changes }));
+  const field = tightenList(query.group), path = resultPathOf(query);
+  const firstPage = field ? path : `${path}&limit=${pageSize}`;
   const load = async () => {
     update({ isBusy: true, problem: undefined });
     try {
-      const page = await ask(cursor ? `/v1/kv?${queryOf({ cursor })}` : path, patience);
-      update({ ...page, entries: [...entries ?? [], ...page.entries] });
-      if (!explanation) update({ explanation: await ask(`${path}&explain`, patience) });
+      const page = await ask(cursor ? `/v1/kv?${queryOf({ cursor })}` : firstPage, patience);
+      update(field ? page : { ...page, entries: [...entries ?? [], ...page.entries] });
+      if (!explanation) update({ explanation: await ask(`${firstPage}&explain`, patience) });
+      if (!cursor && page.cursor) {
+        // The results stand without a count, which may exceed the limits of a query.
+        ask(pathOf(query, { count_only: true, at: page.versionstamp }), patience)
+          .then(({ count }) => update({ total: count }), () => {});
+      }
     } catch (problem) {
       update({ problem });
     }
@@ -88,12 +96,12 @@ function Results({ path, ...rest }) {
   };
   useEffect(() => void load(), []);
   return html`
-    ${explanation && html`<${QueryPlan} explanation=${explanation} ...${rest} />`}
-    ${entries && html`<${Section} title=${`${cursor ? "First " : ""}${many(entries.length, "result")}`}
-      end=${isCut && "Filtered by token permissions"}>
-      ${entries.length > 0 && html`<${Table} columns=${columns} rows=${entries} nameOf=${nameOf} />`}
+    ${groups && html`<${GroupResults} groups=${groups} field=${field} isCut=${isCut} />`}
+    ${entries && html`<${EntryResults} entries=${entries} total=${total} hasMore=${Boolean(cursor)} isCut=${isCut}
+      order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path} say=${rest.say}>
       ${cursor && html`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
-    </${Section}>`}
+    </${EntryResults}>`}
+    ${explanation && html`<${QueryPlan} explanation=${explanation} ...${rest} />`}
     ${isBusy && html`<p class="soft" role="status">Running …</p>`}
     ${problem && html`<p class="critical" role="alert">${problem.message}</p>
       <${Advice} source=${problem.details} ...${rest} />`}`;
@@ -102,17 +110,17 @@ function Results({ path, ...rest }) {
 export function Query({ place: { query }, who, isAdmin, overview, say }) {
   const [runCount, setRunCount] = useState(0);
   const rerun = () => setRunCount((count) => count + 1);
-  const path = pathOf(query);
+  const path = resultPathOf(query);
   const run = (draft) => {
-    if (query.run && pathOf(draft) === path) rerun();
+    if (query.run && resultPathOf(draft) === path) rerun();
     go("query", "", { ...draft, run: "1" });
   };
   return html`
-    <${Headline} title="Query">Filter and sort JSON and Deno KV values by their fields.</${Headline}>
+    <${Headline} title="Query">Filter, sort and group JSON and Deno KV values by their fields.</${Headline}>
     <div class="stack">
       <${QueryForm} query=${query} run=${run} />
       ${query.run && (maySome(who, "read", prefixOf(query))
-        ? html`<${Results} key=${`${runCount} ${path}`} path=${path} rerun=${rerun} say=${say}
+        ? html`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun} say=${say}
           canIndex=${isAdmin && !overview.standby} />`
         : html`<p class="critical" role="alert">The token may not read this prefix. It has ${rightsInWords(who)}.</p>`)}
     </div>`;

@@ -154,6 +154,7 @@ async function editLate({ page, put, get }: Visit): Promise<void> {
   equal(await get("shared"), "theirs");
   equal(await page.inputValue(".editor textarea"), "mine");
 
+  page.once("dialog", (dialog) => void dialog.accept());
   await page.getByRole("button", { name: "Cancel" }).click();
   await page.getByRole("button", { name: "Edit" }).click();
   await page.fill(".editor textarea", "ours");

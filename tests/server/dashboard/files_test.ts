@@ -20,7 +20,7 @@ Deno.test("dashboardFiles has every file that another one names", () => {
 });
 
 Deno.test("dashboardFiles has no import or export that could not be joined", () => {
-  const lines = dashboardFiles.get("app.js")?.text.match(/^(import|export)\b.*/gm);
+  const lines = dashboardFiles.get("app.js")?.text.match(/^(import|export)[ {*].*/gm);
   deepEqual(lines?.map((line) => line.split(" ").at(-1)), ['"./core/view.js";']);
 });
 

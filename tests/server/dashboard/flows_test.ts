@@ -57,6 +57,11 @@ Deno.test({
       const flows = {
         "a query shows its plan and creates the advised index": query,
         "an edit preserves digits, BOM, line endings, type and TTL": edit,
+        "results are sorted, totaled, grouped and downloaded": explore,
+        "no shortcut acts while editing": typeAfterEdit,
+        "unsaved input is dropped only after asking": keepInput,
+        "a TTL is set and removed": editTtl,
+        "a key is found by a part of its name, and revealed in the tree": search,
         "undo and restore preserve the TTL": undo,
         "a new key is validated and overwrites nothing": create,
         "Deno KV keys are browsed by part": browseTuples,
@@ -82,14 +87,14 @@ async function query({ page, east }: Visit): Promise<void> {
   await page.getByLabel("Key prefix").fill("my users/");
   await click(page, "Run query");
   await click(page, "Show more");
-  await sees(page, "h2", "First 200 results");
+  await sees(page, "h2", "First 200 of 1,501 results");
   await page.getByLabel("Conditions").fill("=1");
   await click(page, "Run query");
   await sees(page, "[role=alert]", "where");
   await page.getByLabel("Conditions").fill("city = New York+\n\nage>=18");
   await page.getByLabel("Select fields").fill("id, city");
   await click(page, "Run query");
-  await sees(page, ".preview", id);
+  await sees(page, "td.number", id);
   await sees(page, "td", "scan (chosen)");
   await inspect(page, "query");
   await click(page, "Create index");
@@ -121,6 +126,156 @@ async function edit({ page, east }: Visit): Promise<void> {
     equal(after.contentType, type);
     sameExpiry(after, before);
   }
+}
+
+async function explore({ page, east }: Visit): Promise<void> {
+  const mutations = Array.from({ length: 120 }, (_, n) => ({
+    op: "set",
+    key: `order/${100 + n}`,
+    value: { state: n % 4 ? "paid" : "=open", price: 0.1, line: { count: n }, note: 'a "b",\nc' },
+  }));
+  await send(east, "POST /v1/txn", { body: JSON.stringify({ mutations }) });
+  await open(page, "query?prefix=order/&run=1");
+  await sees(page, "h2", "First 100 of 120 results");
+  await sees(page, "tfoot", /Total of these 100.*10\.0.*4950/);
+  for (const direction of ["ascending", "descending"]) {
+    await click(page, "line.count");
+    await sees(page, `th[aria-sort=${direction}]`, "line.count");
+  }
+  await sees(page, "tbody tr:first-child", "order/219");
+  await sees(page, "h2", "Plan");
+  await inspect(page, "results");
+  const downloaded = async (button: string) => {
+    const [file] = await Promise.all([page.waitForEvent("download"), click(page, button)]);
+    return Deno.readTextFileSync(await file.path()).replace(/^\ufeff/, "");
+  };
+  const csv = (await downloaded("Download CSV")).split("\r\n");
+  deepEqual([csv.length, csv[0], csv[4]], [
+    122,
+    '"(key)","state","price","line.count","note"',
+    `"order/216","'=open",0.1,116,"a ""b"",\nc"`,
+  ]);
+  const lines = (await downloaded("Download NDJSON")).trimEnd().split("\n");
+  deepEqual([lines.length, JSON.parse(lines[0]).value], [120, mutations[119].value]);
+  await page.getByLabel("Group by").pressSequentially("state\n");
+  await sees(page, "h2", "2 groups");
+  await sees(page, "tbody tr:first-child", /paid.*90.*75/);
+  await inspect(page, "groups");
+  equal(await downloaded("Download CSV"), `"state","count"\r\n"paid",90\r\n"'=open",30\r\n`);
+}
+
+async function typeAfterEdit({ page, east }: Visit): Promise<void> {
+  await send(east, "PUT /v1/kv/config", { body: '{"a":1}' });
+  await open(page, "keys/config");
+  await sees(page, "h1", "config");
+  const theme = () => page.evaluate("document.documentElement.dataset.theme");
+  const themeBefore = await theme();
+  // The first keystrokes arrive before the value does.
+  const typed = Promise.withResolvers<void>();
+  await page.route("**/v1/kv/config", (route) => typed.promise.then(() => route.continue()), {
+    times: 1,
+  });
+  await click(page, "Edit");
+  await page.keyboard.type("tax");
+  typed.resolve();
+  await page.waitForSelector("textarea:focus");
+  await click(page, "Format");
+  await page.keyboard.type("tax");
+  ok((await page.inputValue("textarea")).includes("tax"));
+  await page.click("h1");
+  await page.keyboard.type("taxgo/?[u");
+  await page.keyboard.press("Control+k");
+  await answering(page, true, () => click(page, "Cancel"));
+  await sees(page, ".value", '"a"');
+  deepEqual([await theme(), await page.locator("dialog").count()], [themeBefore, 0]);
+  equal(await send(east, "GET /v1/kv/config"), '{"a":1}');
+}
+
+async function keepInput({ page, east }: Visit): Promise<void> {
+  for (const body of ["1", "2"]) await send(east, "PUT /v1/kv/draft", { body });
+  await open(page, "keys/draft");
+  await sees(page, "h1", "draft");
+  await click(page, "Edit");
+  await page.waitForSelector("textarea:focus");
+  await page.keyboard.press("End");
+  await page.keyboard.type("3");
+  const exits = [
+    () => click(page, "Cancel"),
+    () => click(page, "New key"),
+    () => page.click(".versions li:nth-child(2) button"),
+    () => page.click(".tree a[title=config]"),
+    () => page.click("nav a[href='#/query']"),
+    () => page.evaluate("setTimeout(() => location.reload())"),
+    () => page.evaluate("history.back()"),
+  ];
+  for (const exit of exits) {
+    await answering(page, false, exit);
+    await page.waitForFunction("location.hash === '#/keys/draft'");
+    equal(await page.inputValue("textarea"), "23");
+  }
+  // An expired token replaces the page with the login form.
+  await page.route("**/v1/token", (route) => route.fulfill({ status: 401, json: { status: 401 } }));
+  await page.getByLabel("Access token").waitFor();
+  await page.unroute("**/v1/token");
+  await click(page, "Log in");
+  equal(await page.inputValue("textarea"), "23");
+  await page.evaluate("sessionStorage.clear()");
+  await answering(page, true, () => click(page, "New key"));
+  await page.locator("dialog form").getByLabel("Key").pressSequentially("half");
+  await answering(page, false, () => page.keyboard.press("Escape"));
+  equal(await page.locator("dialog[open] form").getByLabel("Key").inputValue(), "half");
+  await answering(page, true, () => click(page, "Cancel"));
+  await sees(page, ".value", "2");
+}
+
+async function editTtl({ page, east }: Visit): Promise<void> {
+  await send(east, "PUT /v1/kv/cache", { body: `[${id}]` });
+  await open(page, "keys/cache");
+  await sees(page, "h1", "cache");
+  await click(page, "Set TTL");
+  await page.keyboard.type("next\n");
+  await sees(page, ".toast", "ttl");
+  await page.keyboard.press("Control+a");
+  await page.keyboard.type("30d");
+  await inspect(page, "ttl");
+  await page.keyboard.press("Enter");
+  await sees(page, ".key-title", /expires in 30.days/);
+  await click(page, "Set TTL");
+  await click(page, "Remove TTL");
+  await sees(page, ".toast", "no longer expires");
+  equal((await newest(east, "cache")).expiresAt ?? null, null);
+  equal(await send(east, "GET /v1/kv/cache"), `[${id}]`);
+}
+
+async function search({ page, east }: Visit): Promise<void> {
+  await send(east, "PUT /v1/kv/my users/zone/SFO", { body: "1" });
+  await page.getByLabel("Search keys").pressSequentially("users/1\n");
+  await sees(page, "h2", "100 keys with");
+  await click(page, "Search further");
+  await sees(page, "h2", "200 keys with");
+  equal(new Set(await page.locator(".matches a").allTextContents()).size, 200);
+  await page.keyboard.press("Control+k");
+  await page.waitForSelector(".palette input:focus");
+  await page.keyboard.type("sfo");
+  await sees(page, "#found", "contain “sfo”");
+  await page.keyboard.press("Enter");
+  await sees(page, "h2", "1 key with");
+  await inspect(page, "search");
+  // Its folder follows 1,500 keys.
+  await page.click(".matches a");
+  await sees(page, ".tree [aria-selected=true]", "SFO");
+  await open(page, "keys/my%20users/ada");
+  await sees(page, ".tree [aria-selected=true]", "ada");
+  await inspect(page, "revealed");
+  await page.getByRole("treeitem", { name: "my users/" }).click();
+}
+
+/** Does something that must raise a confirmation, and accepts or dismisses that. */
+async function answering(page: Page, accepts: boolean, act: () => Promise<unknown>): Promise<void> {
+  const answered = page.waitForEvent("dialog").then((one) =>
+    accepts ? one.accept() : one.dismiss()
+  );
+  await Promise.all([answered, act()]);
 }
 
 async function undo({ page, east }: Visit): Promise<void> {
@@ -216,6 +371,7 @@ async function resolve({ page, east, west }: Visit): Promise<void> {
   await send(east, "POST /v1/admin/links/west/resume");
   await open(page, "overview");
   await sees(page, ".notice", "unresolved conflicts");
+  await sees(page, ".questions", /Data\s*1,\d{3} keys.*KiB/);
   await inspect(page, "overview");
   await page.getByText("Compare and resolve").click();
   await sees(page, ".conflict", "cart/3");

@@ -100,20 +100,28 @@ Deno.test("runbookOf() names a runbook that exists for every problem", () => {
 const answersTo = (given: object) =>
   answerQuestions(overview(given)).map(({ answer }) => answer.replaceAll("\u00a0", " "));
 
-Deno.test("answerQuestions() tells who leads, what lags, what fills the disk, and of the backup", () => {
-  deepEqual(answersTo({}), ["node1", "In sync", "Live data", "Up to date"]);
+Deno.test("answerQuestions() tells how much data there is, what lags, what fills the disk, and of the backup", () => {
+  deepEqual(answersTo({ counted: { count: 3 } }), ["3 keys", "In sync", "40 % full", "Up to date"]);
   const late = { shard: 5, node: "node3", lagMs: 9_000 };
   const full = { totalBytes: 100, freeBytes: 4, liveBytes: 5, historyBytes: 90, logBytes: 1 };
   deepEqual(
     answersTo({
-      metaLeader: null,
-      metaLeaderSince: null,
       shards: { count: 8, copies: 3, latest: late },
       nodes: [node("node1"), node("node2", { disk: full })],
       archives: [archive, { ...archive, rpoMs: 90_000 }],
     }),
     ["Unknown", "Shard 5", "96 % full", "90 s behind"],
   );
+});
+
+Deno.test("answerQuestions() calls a key count exact only if it is complete", () => {
+  const statistics = { entries: 2_000, bytes: 2_048_000 };
+  const partial = { count: 500, cursor: "more" };
+  equal(answersTo({ statistics })[0], "About 2,000 keys");
+  equal(answersTo({ statistics, counted: partial })[0], "About 2,000 keys");
+  equal(answersTo({ counted: partial })[0], "At least 500 keys");
+  const [data] = answerQuestions(overview({ statistics, counted: { count: 100, cursor: null } }));
+  deepEqual([data.answer, data.detail], ["100 keys", "about 100\u00a0KiB of keys and values"]);
 });
 
 Deno.test("answerQuestions() says that it does not know, and never that all is well then", () => {
@@ -124,7 +132,7 @@ Deno.test("answerQuestions() says that it does not know, and never that all is w
     "Unknown",
     "Unknown",
   ]);
-  equal(answersTo({ canWrite: false, metaLeader: null })[0], "None");
+  equal(answersTo({ canWrite: false, metaLeader: null })[0], "Unknown");
   equal(answersTo({ archives: [] })[3], "Not configured");
   const waiting = "the store is away";
   equal(answersTo({ archives: [{ ...archive, phase: "waiting", waiting }] })[3], "Stalled");

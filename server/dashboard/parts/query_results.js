@@ -1,0 +1,156 @@
+/**
+ * The results of a query: entries as a table of their fields, or groups as a bar chart.
+ *
+ * @module
+ */
+import { ask, queryOf } from "../core/ask.js";
+import { preview } from "../core/changes.js";
+import { download } from "../core/download.js";
+import { nameOf, showKey } from "../core/key_names.js";
+import { linkTo } from "../core/place.js";
+import { cellText, fieldsOf, isNumber, pathsOf, toCsv, totalOf } from "../core/result_columns.js";
+import { html, useState } from "../core/view.js";
+import { count, many, percent, visible } from "../core/words.js";
+import { Section } from "./heading.js";
+import { Bar } from "./node_table.js";
+import { Table } from "./table.js";
+
+export const patience = { timeoutMs: 60_000 };
+const columnCountMax = 20, cellLengthMax = 120, groupCountMax = 100;
+/** A download is held in memory. */
+const downloadCountMax = 100_000;
+
+const rowOf = (entry) => ({ entry, fields: fieldsOf(entry.value) });
+const showCell = (value) => {
+  const text = cellText(value).replace(/\r?\n/g, "↵");
+  return visible(text.length > cellLengthMax ? `${text.slice(0, cellLengthMax)}…` : text);
+};
+
+function entriesCsv(entries) {
+  const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
+  const hasPlain = rows.some(({ fields }) => fields.size === 0);
+  const plain = ({ entry, fields }) => fields.size > 0 ? undefined : entry.value ?? entry.valueBase64;
+  return toCsv([
+    ["(key)", ...paths, ...hasPlain ? ["(value)"] : []],
+    ...rows.map((row) => [
+      showKey(nameOf(row.entry)),
+      ...paths.map((path) => row.fields.get(path)),
+      ...hasPlain ? [plain(row)] : [],
+    ]),
+  ]);
+}
+
+const entriesNdjson = (entries) => entries.map((entry) => `${JSON.stringify(entry)}\n`).join("");
+
+/** Downloads all results, not only those shown. `path` is the query without its `limit`. */
+function Downloads({ path, say }) {
+  const [isBusy, setBusy] = useState(false);
+  const save = async (name, format) => {
+    setBusy(true);
+    try {
+      let page = await ask(`${path}&limit=10000`, patience), { entries } = page;
+      while (page.cursor) {
+        if (entries.length >= downloadCountMax) {
+          throw new Error(`A download is limited to ${count(downloadCountMax)} results; use ankylo export`);
+        }
+        page = await ask(`/v1/kv?${queryOf({ cursor: page.cursor })}`, patience);
+        entries = entries.concat(page.entries);
+      }
+      download(name, format(entries));
+    } catch (problem) {
+      say({ text: problem.message });
+    }
+    setBusy(false);
+  };
+  return html`
+    <button class="bare" disabled=${isBusy} onClick=${() => save("results.csv", entriesCsv)}>Download CSV</button>
+    <button class="bare" disabled=${isBusy} onClick=${() => save("results.ndjson", entriesNdjson)}>Download NDJSON</button>`;
+}
+
+/** `total` counts all matches, if known. Sorting reruns the query, so that it covers the results not yet loaded. */
+export function EntryResults({ entries, total, hasMore, isCut, order = "", sortBy, path, say, children }) {
+  const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
+  const [firstOrder] = /^(?:"(?:[^"\\]|\\.)*"|[^,])*/.exec(order);
+  const fieldColumn = (path) => {
+    const values = rows.map(({ fields }) => fields.get(path));
+    const sorted = firstOrder === path ? "ascending" : firstOrder === `-${path}` ? "descending" : undefined;
+    return {
+      title: path,
+      kind: values.some(isNumber) ? "number" : "cell",
+      show: ({ fields }) => showCell(fields.get(path)),
+      total: totalOf(values),
+      sorted,
+      sort: () => sortBy(sorted === "ascending" ? `-${path}` : path),
+    };
+  };
+  const fieldColumns = paths.slice(0, columnCountMax).map(fieldColumn);
+  const columns = [
+    {
+      title: "Key",
+      kind: "cell",
+      show: ({ entry }) => html`<a class="mono link" href=${linkTo("keys", nameOf(entry))}>${showKey(nameOf(entry))}</a>`,
+      total: fieldColumns.some(({ total }) => total) ? hasMore ? `Total of these ${count(rows.length)}` : "Total" : undefined,
+      sorted: order ? undefined : "ascending",
+      sort: () => sortBy(""),
+    },
+    ...fieldColumns,
+    ...rows.some(({ fields }) => fields.size === 0)
+      ? [{ title: "Value", kind: "preview", show: ({ entry, fields }) => fields.size === 0 && html`<code>${preview(entry, 300)}</code>` }]
+      : [],
+  ];
+  const title = !hasMore
+    ? many(rows.length, "result")
+    : total === undefined
+    ? `First ${many(rows.length, "result")}`
+    : `First ${count(rows.length)} of ${many(total, "result")}`;
+  return html`<${Section} title=${title} end=${rows.length > 0 && html`<${Downloads} path=${path} say=${say} />`}>
+    ${isCut && html`<p class="soft small">Filtered by token permissions</p>`}
+    ${paths.length > columnCountMax && html`<p class="soft small">
+      Showing ${columnCountMax} of ${count(paths.length)} fields. Select fields to see others.
+    </p>`}
+    ${rows.length > 0 && html`<${Table} columns=${columns} rows=${rows} nameOf=${({ entry }) => nameOf(entry)} />`}
+    ${children}
+  </${Section}>`;
+}
+
+/** `groups` arrive in the order of their values. */
+export function GroupResults({ groups, field, isCut }) {
+  const [isByCount, sortByCount] = useState(true);
+  const [shownCount, setShownCount] = useState(groupCountMax);
+  const rows = isByCount ? groups.toSorted((left, right) => right.count - left.count) : groups;
+  const total = groups.reduce((sum, group) => sum + group.count, 0);
+  const valueOf = (group) => group.value ?? group.valueBase64 ?? null;
+  const columns = [
+    {
+      title: field,
+      kind: "cell",
+      show: (group) => valueOf(group) === null ? html`<span class="soft">(missing)</span>` : showCell(valueOf(group)),
+      total: "Total",
+      sorted: isByCount ? undefined : "ascending",
+      sort: () => sortByCount(false),
+    },
+    {
+      title: "Count",
+      kind: "number",
+      show: (group) => count(group.count),
+      total: count(total),
+      sorted: isByCount ? "descending" : undefined,
+      sort: () => sortByCount(true),
+    },
+    {
+      title: "Share",
+      kind: "preview",
+      show: (group) => html`<span class="with-bar">
+        <${Bar} parts=${[{ name: "live", size: group.count }]} whole=${total} label=${count(group.count)} />
+        ${percent(group.count / total)}
+      </span>`,
+    },
+  ];
+  const save = () => download("groups.csv", toCsv([[field, "count"], ...rows.map((group) => [valueOf(group), group.count])]));
+  return html`<${Section} title=${many(groups.length, "group")}
+    end=${rows.length > 0 && html`<button class="bare" onClick=${save}>Download CSV</button>`}>
+    ${isCut && html`<p class="soft small">Filtered by token permissions</p>`}
+    ${rows.length > 0 && html`<${Table} columns=${columns} rows=${rows.slice(0, shownCount)} nameOf=${JSON.stringify} />`}
+    ${rows.length > shownCount && html`<button onClick=${() => setShownCount(shownCount + groupCountMax)}>Show more</button>`}
+  </${Section}>`;
+}
