@@ -52,7 +52,8 @@ import { ProtectionLog } from "./archive/protection_log.ts";
 import { type ArchiveSetup, archiveWarnings, checkSchedules } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
-import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
+import type { CertificateHealth } from "./config/certificate_health.ts";
+import { type Credentials, withNames } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
 import { hostMemoryLimitBytes } from "./config/memory_settings.ts";
 import { tableFileCountMax } from "./config/open_files.ts";
@@ -81,6 +82,8 @@ export interface HostParts {
 export interface AssembleOptions {
   readonly config: ServerConfig;
   readonly credentials: Credentials;
+  /** Absent in further data threads: the first one reports for the process. */
+  readonly certificates?: CertificateHealth;
   readonly parts?: HostParts;
   readonly setup: ClusterSetup;
   readonly archives: readonly ArchiveSetup[];
@@ -227,7 +230,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const executor = WorkerCompactionExecutor.isPermitted
     ? new WorkerCompactionExecutor()
     : new InlineCompactionExecutor({ disk, clock });
-  const caller = new HttpLinkCaller(clock);
+  const caller = new HttpLinkCaller(clock, { logger, warningMs: config.number("certWarning") });
   let node: Node;
   try {
     node = await Node.open({
@@ -281,7 +284,6 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     logger.log("warn", "cluster_secret_encoding", { advice });
   }
   let scratch: Scratch | undefined;
-  let certificateEndTime = certificateEnds(credentials);
   const isEncrypted = (config.text("archiveKeyFile") ?? keyFile ?? noKeyId) !== noKeyId;
   const protection = archives.length === 0
     ? undefined
@@ -311,8 +313,10 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
           totalBytes: diskSizeBytes(dataDirectory),
         },
         transport: transport?.statistics(),
-        certificateEndTime,
+        certificateEndTime: options.certificates?.endTimes(),
       }),
+      certificates: options.certificates,
+      whyCertificateInvalid: (nodeId) => transport?.whyCertificateInvalid(nodeId),
       check: (onProgress) => node.check(onProgress),
       checkIndexes: () => node.checkIndexes(),
       indexFigures: (versions) => node.indexFigures(versions),
@@ -402,7 +406,6 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       requests.authenticator.renew(tokens);
       frontHost?.renew(tokens);
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
-      certificateEndTime = certificateEnds(renewed);
       threads.renew(forThreads(renewed));
     },
     close: async () => {

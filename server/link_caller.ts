@@ -9,7 +9,9 @@
  * @module
  */
 import { type LinkCaller, LinkError, type LinkPeer, withoutToken } from "./node/mod.ts";
-import { type Clock, requestGate } from "../storage/env/mod.ts";
+import { type Clock, type Logger, requestGate, silentLogger } from "../storage/env/mod.ts";
+import { bundleEndMs } from "./config/certificate_chain.ts";
+import { CertificateLog, expiryProblem } from "./config/certificate_health.ts";
 import { joinBytes } from "./middleware/body.ts";
 import { mediaTypes } from "./wire/forms.ts";
 import { linkMessageSizeBytesMax, orderSizeBytesMax, timeoutMsMax } from "./wire/limits.ts";
@@ -22,6 +24,7 @@ interface Way {
   client: TrustingFetch | undefined;
   /** Place of the URL that is tried first. */
   first: number;
+  readonly caEndMs: number | undefined;
 }
 
 /** Twice the peers that a cluster can have. The others are those of addresses that were changed. */
@@ -31,15 +34,24 @@ const wordsLengthMax = 300;
 /** Calls other clusters over HTTP. */
 export class HttpLinkCaller implements LinkCaller {
   readonly #clock: Clock;
+  readonly #certificateLog: CertificateLog;
+  readonly #warningMs: number;
   /** The one that was used last is the last. */
   readonly #ways = new Map<string, Way>();
 
-  constructor(clock: Clock) {
+  /** @param options.warningMs How long before its expiry a CA certificate is logged. */
+  constructor(
+    clock: Clock,
+    { logger = silentLogger, warningMs = 0 }: { logger?: Logger; warningMs?: number } = {},
+  ) {
     this.#clock = clock;
+    this.#certificateLog = new CertificateLog(logger);
+    this.#warningMs = warningMs;
   }
 
   async call(peer: LinkPeer, message: Uint8Array, options: CallOptions): Promise<Uint8Array> {
     const way = this.#wayTo(peer);
+    this.#logExpiry(peer.url, way.caEndMs);
     const urls = peer.url.split(",");
     const { first } = way;
     let failure: LinkError | undefined;
@@ -67,9 +79,17 @@ export class HttpLinkCaller implements LinkCaller {
     this.#ways.clear();
   }
 
+  #logExpiry(url: string, endMs: number | undefined): void {
+    if (endMs === undefined) return;
+    const nowMs = this.#clock.wallMicros() / 1_000;
+    const title = `the CA certificate of the link to ${url}`;
+    const problem = expiryProblem(title, { endMs, nowMs, warningMs: this.#warningMs });
+    if (problem !== undefined) this.#certificateLog.note(problem, nowMs);
+  }
+
   #wayTo({ url, ca = "" }: LinkPeer): Way {
     const name = `${url} ${ca}`;
-    const way = this.#ways.get(name) ?? { client: undefined, first: 0 };
+    const way = this.#ways.get(name) ?? { client: undefined, first: 0, caEndMs: bundleEndMs(ca) };
     this.#ways.delete(name);
     this.#ways.set(name, way);
     if (this.#ways.size > wayCountMax) {

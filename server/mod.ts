@@ -9,7 +9,7 @@
  * work, hands its leaderships over and closes the node. A stop during the start breaks the start off.
  * Requests that take longer than `stopTimeout`, and answers that nobody reads, end with the process.
  *
- * A reload reads the files with secrets again. If one cannot be used, all stay as they were.
+ * A reload reads the files with secrets again. One that cannot be used changes nothing.
  *
  * @module
  */
@@ -19,7 +19,10 @@ import { assemble, type Assembly, type HostParts } from "./assemble.ts";
 import { readArchives } from "./config/archive_settings.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
 import type { ServerConfig } from "./config/config.ts";
-import { type Credentials, readCredentials, renewCredentials } from "./config/credentials.ts";
+import { followCertificateFiles } from "./config/certificate_files.ts";
+import { CertificateHealth } from "./config/certificate_health.ts";
+import { type Credentials, readCredentials } from "./config/credentials.ts";
+import { CredentialReloader } from "./credential_reloader.ts";
 import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./wire/errors.ts";
@@ -109,8 +112,7 @@ class NodeServer implements Server {
   /** Set once the listeners are those that stay. */
   #handle: Assembly["handle"] | undefined;
   #isFatal = false;
-  /** The secrets in use. */
-  #credentials: Credentials | undefined;
+  #reloader: CredentialReloader | undefined;
   #starting: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
   #closed: Promise<void> | undefined;
@@ -149,58 +151,13 @@ class NodeServer implements Server {
   async reload(): Promise<void> {
     // Whoever has called `start` is told why it failed.
     await this.#starting?.catch(() => {});
-    const before = this.#credentials;
-    if (this.#assembly === undefined || before === undefined || this.#closing.signal.aborted) {
-      return;
-    }
-    const { clock, logger, requests, renew } = this.#assembly;
-    const failures: unknown[] = [];
-    let now = renewCredentials(this.#options.config, before, (error) => failures.push(error));
-    const isChanged = (name: keyof Credentials) =>
-      JSON.stringify(before[name]) !== JSON.stringify(now[name]);
-    if (now.tls !== undefined && isChanged("tls")) {
-      requests.bodies.listenerClosedAtMs = Infinity;
-      await this.#listener?.renew(now.tls).catch((error) => {
-        failures.push(error);
-        now = { ...now, tls: before.tls };
-      });
-      requests.bodies.listenerClosedAtMs = clock.monotonicMs();
-    }
-    try {
-      renew(now);
-    } catch (error) {
-      failures.push(error);
-      now = { ...now, peerTls: before.peerTls };
-      renew(now);
-    }
-    // All members would need it at the same moment.
-    this.#credentials = { ...now, clusterSecret: before.clusterSecret };
-    const changed = {
-      tokens: isChanged("tokens"),
-      tls: isChanged("tls"),
-      peerTls: isChanged("peerTls"),
-    };
-    if (failures.length === 0 || Object.values(changed).includes(true)) {
-      logger.log("info", "reloaded", changed);
-    }
-    if (isChanged("clusterSecret")) {
-      const reason = "a new cluster secret takes effect after a restart";
-      logger.log("warn", "cluster_secret_kept", { reason });
-    }
-    if (this.#options.config.text("encryptionKeyFile") !== undefined) {
-      const reason = "a new primary encryption key takes effect after a restart";
-      logger.log("info", "encryption_keys_kept", { reason });
-    }
-    for (const error of failures) {
-      const reason = error instanceof Error ? error.message : String(error);
-      logger.log("error", "reload_failed", { reason });
-    }
+    await this.#reloader?.reloadAll();
   }
 
   async #start(): Promise<void> {
     const { config, parts, isAlone } = this.#options;
     const credentials = readCredentials(config);
-    this.#credentials = credentials;
+    const certificates = new CertificateHealth(credentials, config.number("certWarning"));
     const setup = readClusterSetup(config);
     const archives = readArchives(config);
     // Adapters cannot be handed to another thread.
@@ -215,6 +172,7 @@ class NodeServer implements Server {
         archives,
         reserve: this.#reserve,
         credentials,
+        certificates,
         parts,
         isAlone,
         frontCount,
@@ -229,7 +187,7 @@ class NodeServer implements Server {
       await listener?.shutdown();
       throw error;
     }
-    const { clock, logger, renew, requests: server, frontHost: host, threads } = this.#assembly;
+    const { logger, requests: server, frontHost: host, threads } = this.#assembly;
     const isAuto = config.word("fronts") === "auto";
     // A router or a witness would pass all requests to its main thread.
     const isUseless = isAuto && !server.context.cluster.holdsData;
@@ -254,21 +212,38 @@ class NodeServer implements Server {
     // The listener's first look may be a tenth of a second away, and the clients of a restarted node come at once.
     if (listener !== undefined) this.#reserve.fill(config.word("dataDir"));
     this.#handle = this.#assembly.handle;
-    followTokenFile(config, {
-      clock,
-      logger,
-      closing: this.#closing.signal,
-      onRead: (tokens) => {
-        const before = this.#credentials ?? credentials;
-        if (JSON.stringify(tokens) === JSON.stringify(before.tokens)) return;
-        renew(this.#credentials = { ...before, tokens });
-        logger.log("info", "reloaded", { tokens: true, tls: false, peerTls: false });
-      },
-    });
+    this.#followCredentials(this.#assembly, { credentials, health: certificates });
     logger.log("info", "server_started", {
       url: listener && this.url,
       node: config.word("name"),
       ...fronts > 0 && { fronts },
+    });
+  }
+
+  /** Reloads tokens and certificates when their files change. */
+  #followCredentials(
+    { clock, logger, renew, requests: { bodies } }: Assembly,
+    { credentials, health }: { credentials: Credentials; health: CertificateHealth },
+  ): void {
+    const { config } = this.#options;
+    const parts = { clock, logger, health, closing: this.#closing.signal };
+    const reloader = this.#reloader = new CredentialReloader(credentials, {
+      ...parts,
+      config,
+      renew,
+      renewListener: async (tls) => {
+        bodies.listenerClosedAtMs = Infinity;
+        try {
+          await this.#listener?.renew(tls);
+        } finally {
+          bodies.listenerClosedAtMs = clock.monotonicMs();
+        }
+      },
+    });
+    followTokenFile(config, { ...parts, onRead: (tokens) => reloader.useTokens(tokens) });
+    followCertificateFiles(config, {
+      ...parts,
+      reload: (part) => reloader.reloadCertificates(part),
     });
   }
 

@@ -12,6 +12,7 @@ import { MalformedBytesError } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { askOver } from "./asks_deno.ts";
 import { frameSizeBytesMax, PeerConnection } from "./connection_deno.ts";
+import { CertificateInspector, whyOwnInvalid } from "./expiry_deno.ts";
 import type { DialPurpose, PeerGreeter } from "./greeter_deno.ts";
 import { type Challenge, HandshakeRefusedError } from "./handshake.ts";
 import { type PeerResolver, peerResolver } from "./resolver_deno.ts";
@@ -43,6 +44,7 @@ export class PeerDialer {
   tls: PeerTls | undefined;
   /** Connections in their handshake, and those of asks. */
   readonly #own = new Set<PeerConnection>();
+  readonly #inspector = new CertificateInspector();
   #isClosed = false;
 
   constructor(config: PeerDialerConfig) {
@@ -79,7 +81,7 @@ export class PeerDialer {
       const why = isLate ? `no handshake for ${Math.round(limitMs)} ms` : messageOf(error);
       throw new ConsensusError(
         isRefusal ? "refused" : "unreachable",
-        `Cannot connect to ${address}: ${why}`,
+        `Cannot connect to ${address}: ${this.withOwnExpiry(why)}`,
         { cause: error },
       );
     } finally {
@@ -107,6 +109,19 @@ export class PeerDialer {
     }
   }
 
+  /** Returns why the certificate at an address is not valid now, if that can be found out. */
+  whyCertificateInvalid(address: string, timeoutMs: number): Promise<string | undefined> {
+    const { tls } = this;
+    if (tls === undefined || this.#isClosed) return Promise.resolve(undefined);
+    return this.#inspector.whyInvalid(address, { tls, timeoutMs, resolver: this.#config.resolver });
+  }
+
+  /** Adds to the reason of a failed handshake that this node's certificate is not valid, if so. */
+  withOwnExpiry(reason: string): string {
+    const invalid = whyOwnInvalid(this.tls);
+    return invalid === undefined ? reason : `${reason}; this node's certificate ${invalid}`;
+  }
+
   /** Closes the connections of the dialer itself. Later ones are closed at once. */
   close(): void {
     this.#isClosed = true;
@@ -117,6 +132,19 @@ export class PeerDialer {
   #noteRefusal(error: HandshakeRefusedError, address: string, { purpose }: DialPurpose): void {
     const isPassing = error.isPassing || purpose !== "ask";
     this.#config.onRefused(new HandshakeRefusedError(error.message, { isPassing }), address);
+  }
+
+  async #explained(
+    { message, isPassing }: HandshakeRefusedError,
+    { address, timeoutMs }: { address: string; timeoutMs: number },
+  ): Promise<HandshakeRefusedError> {
+    const invalid = /certificate/i.test(message)
+      ? await this.whyCertificateInvalid(address, Math.min(handshakeMsMax, timeoutMs))
+      : undefined;
+    const reason = invalid === undefined
+      ? message
+      : `the TLS handshake failed: its certificate ${invalid}`;
+    return new HandshakeRefusedError(this.withOwnExpiry(reason), { isPassing });
   }
 
   async #open(address: string, timeoutMs: number): Promise<PeerConnection> {
@@ -131,7 +159,10 @@ export class PeerDialer {
       const connection = new PeerConnection(stream, { queueSizeBytesMax });
       if (this.#isClosed) connection.close();
       return connection;
-    } catch (error) {
+    } catch (cause) {
+      const error = cause instanceof HandshakeRefusedError
+        ? await this.#explained(cause, { address, timeoutMs })
+        : cause;
       const isRefusal = error instanceof HandshakeRefusedError;
       if (isRefusal) this.#config.onRefused(error, address);
       const why = isRefusal

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import tls from "node:tls";
@@ -75,8 +76,33 @@ export interface DialStreamOptions {
  * @throws {HandshakeRefusedError} if one side does not accept the certificate of the other.
  * @throws if nobody accepts it in time.
  */
-export async function dialStream(address: string, options: DialStreamOptions): Promise<PeerStream> {
-  const { tls, timeoutMs, resolver = peerResolver } = options;
+export function dialStream(address: string, options: DialStreamOptions): Promise<PeerStream> {
+  return dial(address, options, { isVerified: true });
+}
+
+/**
+ * Returns the certificate that a listener presents, unverified. It only serves to explain a failure, because the
+ * runtime reports an expired certificate as an untrusted one.
+ */
+export async function presentedCertificate(
+  address: string,
+  options: DialStreamOptions,
+): Promise<X509Certificate | undefined> {
+  const stream = await dial(address, options, { isVerified: false });
+  try {
+    return stream instanceof SocketStream ? stream.peerCertificate() : undefined;
+  } finally {
+    stream.close();
+  }
+}
+
+async function dial(
+  address: string,
+  options: DialStreamOptions,
+  { isVerified }: { readonly isVerified: boolean },
+): Promise<PeerStream> {
+  const { timeoutMs, resolver = peerResolver } = options;
+  const tls = options.tls && { ...options.tls, isVerified };
   const target = splitAddress(address);
   const { hostname, port } = target;
   const hosts = isIpAddress(hostname) ? [hostname] : await resolver.addressesOf(target, timeoutMs);
@@ -252,16 +278,27 @@ class SocketStream implements PeerStream {
   close(): void {
     this.#socket.destroy();
   }
+
+  peerCertificate(): X509Certificate | undefined {
+    const socket = this.#socket;
+    const raw = socket instanceof tls.TLSSocket ? socket.getPeerCertificate()?.raw : undefined;
+    return raw && new X509Certificate(raw);
+  }
 }
 
 /** @param host An address of the target, or its name. */
-function connectTls(host: string, target: Endpoint, { cert, key, ca }: PeerTls): tls.TLSSocket {
+function connectTls(
+  host: string,
+  target: Endpoint,
+  { cert, key, ca, isVerified }: PeerTls & { readonly isVerified: boolean },
+): tls.TLSSocket {
   return tls.connect({
     host,
     port: target.port,
     cert,
     key,
     ca,
+    rejectUnauthorized: isVerified,
     servername: isIpAddress(target.hostname) ? undefined : target.hostname,
     // The authority and the cluster secret identify a peer. Its address may change.
     checkServerIdentity: () => undefined,
@@ -330,8 +367,13 @@ async function listenTls(
   });
   /** Set while the end of a trial, which is no failure, may be reported as one. */
   let isTrialEnding = false;
-  server.on("tlsClientError", (error: Error) => {
-    if (!isTrialEnding) options.onTlsRefused?.(tlsRefused(error));
+  server.on("tlsClientError", (error: Error, socket: tls.TLSSocket) => {
+    // The error itself only says that the socket was closed.
+    const rejection = socket?.authorizationError;
+    if (rejection) {
+      const found = `the client's certificate was rejected (${rejection}); check its dates and CA`;
+      options.onTlsRefused?.(tlsRefused(new Error(found)));
+    } else if (!isTrialEnding) options.onTlsRefused?.(tlsRefused(error));
     isTrialEnding = false;
   });
   server.listen(target.port, target.hostname);

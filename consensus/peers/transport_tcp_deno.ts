@@ -63,6 +63,8 @@ interface Peer {
   /** Why the last dial failed or the last connection was given up. Cleared by a new control connection. */
   failure?: string;
   failureLoggedAtMs?: number;
+  /** Why its certificate was not valid when it was last inspected. */
+  invalidCertificate?: string;
 }
 
 /** The connections of one node to all others. */
@@ -127,7 +129,10 @@ export class TcpTransport implements Transport {
       tls,
       onTlsRefused: (error) => {
         this.#counts.refusedCount++;
-        this.#refusals.note(error, undefined, performance.now());
+        const explained = new HandshakeRefusedError(this.#dialer.withOwnExpiry(error.message), {
+          isPassing: error.isPassing,
+        });
+        this.#refusals.note(explained, undefined, performance.now());
       },
       onStream: (stream, from) => {
         const connection = new PeerConnection(stream, {
@@ -165,8 +170,17 @@ export class TcpTransport implements Transport {
     const peer = this.#peers.get(target);
     if (peer === undefined || peer.connections.has("control")) return undefined;
     if (this.#identity.nodeId < target) return peer.failure;
-    const found = "it dials this node and has not connected; if it is running, its log says why";
+    if (peer.invalidCertificate !== undefined) return `its certificate ${peer.invalidCertificate}`;
+    const found = this.#dialer.withOwnExpiry(
+      "it dials this node and has not connected; if it is running, its log says why",
+    );
     return peer.failure === undefined ? found : `${peer.failure}; ${found}`;
+  }
+
+  /** Returns why the certificate of a disconnected node is not valid now, if that is known. */
+  whyCertificateInvalid(target: NodeId): string | undefined {
+    const peer = this.#peers.get(target);
+    return peer?.connections.has("control") ? undefined : peer?.invalidCertificate;
   }
 
   setPeers(peers: readonly PeerAddress[], removedIds: readonly NodeId[] = []): void {
@@ -381,7 +395,7 @@ export class TcpTransport implements Transport {
     peer.connections.set(lane, connection);
     before?.close();
     if (lane === "control") {
-      peer.failure = undefined;
+      peer.failure = peer.invalidCertificate = undefined;
       // Frames on the old connection are lost, and calls that wait for them must fail.
       if (before !== undefined) this.#handler?.peerDown(peer.nodeId);
       this.#handler?.peerUp(peer.nodeId);
@@ -422,6 +436,9 @@ export class TcpTransport implements Transport {
     const wasPaused = nowMs - this.#lookedAtMs > 3 * keepAliveMs;
     this.#lookedAtMs = nowMs;
     for (const peer of this.#peers.values()) {
+      if (this.#dialer.tls !== undefined && !peer.connections.has("control")) {
+        this.#background(this.#inspect(peer));
+      }
       // Each lane for itself: a router on the way may lose only one connection.
       for (const [lane, connection] of [...peer.connections]) {
         if (wasPaused) connection.heardAtMs = nowMs;
@@ -435,6 +452,11 @@ export class TcpTransport implements Transport {
         connection.sentCount = 0;
       }
     }
+  }
+
+  async #inspect(peer: Peer): Promise<void> {
+    const why = await this.#dialer.whyCertificateInvalid(peer.address, dialTimeoutsMs[0]);
+    if (!peer.connections.has("control")) peer.invalidCertificate = why;
   }
 
   #drop(peer: Peer): void {

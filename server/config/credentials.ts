@@ -1,11 +1,18 @@
 /**
  * Reads the files with secrets: access tokens, the cluster secret, TLS keys.
  *
- * They are read at the start and at SIGHUP, and never printed. An error names file and line.
+ * They are read at the start and at each reload, and never printed. An error names file and line.
  *
  * @module
  */
 import { createHmac, createPrivateKey, X509Certificate } from "node:crypto";
+import {
+  type Chain,
+  chainOf,
+  hasDamagedCertificate,
+  whyInvalidAt,
+  whyUnfitForPeers,
+} from "./certificate_chain.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { decodeTextFile, trimmedLines } from "./text_file.ts";
 
@@ -34,6 +41,7 @@ export interface Credentials {
 
 /** Shorter ones are words: who hears two nodes greet each other can try them all. */
 const secretLengthMin = 16;
+const damaged = "the file has a truncated or corrupt certificate";
 const tokenPattern = /^[\x21-\x7e]{1,512}$/;
 const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
 
@@ -51,32 +59,26 @@ export function readCredentials(config: ServerConfig): Credentials {
   };
 }
 
+/** The parts of {@linkcode Credentials} that can be read again. */
+export const renewableParts = ["tokens", "clusterSecret", "tls", "peerTls"] as const;
+/** One of {@linkcode renewableParts}. */
+export type RenewablePart = typeof renewableParts[number];
+
 /**
- * Reads all files with secrets again. A part that cannot be used stays as it was, and holds up no other: a token
- * has to be taken back at once, whatever is wrong with a certificate.
+ * Reads the files of one part again. Each part is read by itself: a token has to be taken back at once, whatever is
+ * wrong with a certificate.
  *
- * @param onFailure Called for each part that stays.
+ * @throws {ConfigError} if they must not replace those in use.
  */
-export function renewCredentials(
+export function renewPart(
   config: ServerConfig,
-  before: Credentials,
-  onFailure: (error: unknown) => void,
-): Credentials {
-  const renewed = <Name extends keyof Credentials>(name: Name, read: () => Credentials[Name]) => {
-    try {
-      return read();
-    } catch (error) {
-      onFailure(error);
-      return before[name];
-    }
-  };
-  return {
-    ...before,
-    tokens: renewed("tokens", () => readTokens(config)),
-    clusterSecret: renewed("clusterSecret", () => readClusterSecret(config).clusterSecret),
-    tls: renewed("tls", () => readTls(config)),
-    peerTls: renewed("peerTls", () => renewPeerTls(config, before.peerTls)),
-  };
+  part: RenewablePart,
+  { before, nowMs }: { readonly before: Credentials; readonly nowMs: number },
+): Partial<Credentials> {
+  if (part === "tokens") return { tokens: readTokens(config) };
+  if (part === "clusterSecret") return { clusterSecret: readClusterSecret(config).clusterSecret };
+  if (part === "tls") return { tls: renewTls(config, before.tls, nowMs) };
+  return before.peerTls ? { peerTls: renewPeerTls(config, before.peerTls, nowMs) } : {};
 }
 
 /** Reads the tokens of flag and file. @throws {ConfigError} */
@@ -118,7 +120,7 @@ function readPeerTls(config: ServerConfig): Credentials["peerTls"] {
   const ca = readPem(config, "peerTlsCa");
   readCertificate(config, "peerTlsCa", ca);
   // Open connections would go on, and the node would be cut off at some later time.
-  const end = endOf(pair.cert);
+  const end = new X509Certificate(pair.cert).validToDate;
   if (end.getTime() < Date.now()) {
     const found = `the certificate expired at ${end.toISOString()}, so peers would reject it`;
     throw refuse(config, "peerTlsCert", found);
@@ -126,48 +128,71 @@ function readPeerTls(config: ServerConfig): Credentials["peerTls"] {
   return { ...pair, ca };
 }
 
+/** Reads an API certificate that may replace the one in use. */
+function renewTls(
+  config: ServerConfig,
+  before: Credentials["tls"],
+  nowMs: number,
+): Credentials["tls"] {
+  const now = readTls(config);
+  if (now === undefined || before === undefined) return now;
+  if (now.cert === before.cert) return now;
+  const [chain, chainBefore] = [chainOf(now.cert), chainOf(before.cert)];
+  const [leaf, issuer] = chain.own;
+  const intermediate = chainBefore.own.slice(1).find((known) => known.issuer !== known.subject);
+  const found = whyUnusable(now.cert, { chain, chainBefore, nowMs }) ??
+    (issuer === undefined && intermediate !== undefined && leaf.checkIssued(intermediate)
+      ? "the file lacks the intermediate certificate that the previous one had"
+      : undefined);
+  if (found !== undefined) throw refuse(config, "tlsCert", found);
+  return now;
+}
+
 /** Reads a peer certificate that the other nodes take. They trust the authorities of before, or the new ones by now. */
 function renewPeerTls(
   config: ServerConfig,
-  before: Credentials["peerTls"],
+  before: NonNullable<Credentials["peerTls"]>,
+  nowMs: number,
 ): Credentials["peerTls"] {
-  const now = readPeerTls(config);
-  if (now === undefined || before === undefined) return now;
-  if (now.cert === before.cert && now.ca === before.ca) return now;
-  if (isIssued(now.cert, before.ca) && isIssued(now.cert, now.ca)) return now;
+  const now = readPair(config, "peerTlsCert", "peerTlsKey");
+  const ca = readPem(config, "peerTlsCa");
+  if (now.cert === before.cert && ca === before.ca) return { ...now, ca };
+  readCertificate(config, "peerTlsCa", ca);
+  if (hasDamagedCertificate(ca)) throw refuse(config, "peerTlsCa", damaged);
+  const [chain, chainBefore] = [chainOf(now.cert, ca), chainOf(before.cert, before.ca)];
+  const unusable = whyUnusable(now.cert, { chain, chainBefore, nowMs });
+  if (unusable !== undefined) throw refuse(config, "peerTlsCert", unusable);
+  const unfit = now.cert === before.cert ? undefined : whyUnfitForPeers(chain.own[0]);
+  if (unfit !== undefined) throw refuse(config, "peerTlsCert", `the certificate ${unfit}`);
+  // After an expiry there is nothing to protect, and a new CA may be the only way out.
+  const wasTrusted = chainOf(now.cert, before.ca).authority !== undefined ||
+    whyChainInvalid(chainBefore, nowMs) !== undefined;
+  if (wasTrusted && chain.authority !== undefined) return { ...now, ca };
   const found = "peers would reject it: its CA must be in peerTlsCa both before and after this " +
     "reload; add a new CA on all nodes first";
   throw refuse(config, "peerTlsCert", found);
 }
 
-/** Tells whether a certificate comes from one of some authorities, also by way of those behind it in its text. */
-function isIssued(cert: string, ca: string): boolean {
-  const authorities = certificatesIn(ca);
-  const [own, ...others] = certificatesIn(cert);
-  const chain = new Set([own]);
-  // The loop also meets those that it adds.
-  for (const link of chain) {
-    if (authorities.some((authority) => link.checkIssued(authority))) return true;
-    for (const other of others) if (link.checkIssued(other)) chain.add(other);
+/** Returns why a certificate file must not replace the one in use. */
+function whyUnusable(
+  cert: string,
+  { chain, chainBefore, nowMs }: { chain: Chain; chainBefore: Chain; nowMs: number },
+): string | undefined {
+  if (hasDamagedCertificate(cert) || chain.own.length === 0) return damaged;
+  const invalid = whyInvalidAt(chain.own[0], nowMs);
+  if (invalid !== undefined) return `the certificate ${invalid}`;
+  // An invalid issuer must not block renewals if the chain in use is invalid as well.
+  return whyChainInvalid(chainBefore, nowMs) === undefined
+    ? whyChainInvalid(chain, nowMs)
+    : undefined;
+}
+
+function whyChainInvalid({ own, authority }: Chain, nowMs: number): string | undefined {
+  for (const certificate of [...own, ...authority ? [authority] : []]) {
+    const invalid = whyInvalidAt(certificate, nowMs);
+    if (invalid !== undefined) return `the certificate of ${certificate.subject} ${invalid}`;
   }
-  return false;
-}
-
-function certificatesIn(text: string): X509Certificate[] {
-  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return blocks.map((block) => new X509Certificate(block));
-}
-
-/** Returns the ends of the node's certificates by their use, in seconds since 1970. */
-export function certificateEnds({ tls, peerTls }: Credentials): { api?: number; peer?: number } {
-  return {
-    api: tls && endOf(tls.cert).getTime() / 1_000,
-    peer: peerTls && endOf(peerTls.cert).getTime() / 1_000,
-  };
-}
-
-function endOf(cert: string): Date {
-  return new X509Certificate(cert).validToDate;
+  return undefined;
 }
 
 /**

@@ -457,7 +457,7 @@ const securityFields: readonly ConfigField[] = [
     kind: "text",
     shape: "FILE",
     description:
-      "TLS certificate chain (PEM) for the API; requires --tls-key and is reloaded on SIGHUP",
+      "TLS certificate chain (PEM) for the API; requires --tls-key and is reloaded when it changes",
   },
   {
     name: "tlsKey",
@@ -470,7 +470,7 @@ const securityFields: readonly ConfigField[] = [
     kind: "text",
     shape: "FILE",
     description: "TLS certificate (PEM) for peer connections; requires --peer-tls-key and " +
-      "--peer-tls-ca, and is reloaded on SIGHUP",
+      "--peer-tls-ca, and is reloaded when it changes",
   },
   {
     name: "peerTlsKey",
@@ -483,6 +483,14 @@ const securityFields: readonly ConfigField[] = [
     kind: "text",
     shape: "FILE",
     description: "CA certificates (PEM) used to verify peers",
+  },
+  {
+    name: "certWarning",
+    kind: "duration",
+    shape: "DURATION",
+    description: "how long before a certificate expires the status and the log warn about it",
+    default: 14 * dayMs,
+    bounds: [0, 3_650 * dayMs],
   },
   {
     name: "encryptionKeyFile",

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { CertificateHealth } from "../config/certificate_health.ts";
 import type {
   ArchiveAdmin,
   ClusterAdmin,
@@ -55,6 +56,10 @@ export interface NodeView {
   scratch(): Scratch;
   /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */
   statistics(): object;
+  /** The state of the node's certificates. Only the main thread has it. */
+  readonly certificates?: Pick<CertificateHealth, "problems" | "warningMs">;
+  /** Returns why the certificate of a disconnected member is not valid now, if that is known. */
+  whyCertificateInvalid?(nodeId: number): string | undefined;
   /** Reads every byte on disk. */
   check(...args: Parameters<Node["check"]>): Promise<object>;
   /** Compares indexes and keys in the shards of the node. */

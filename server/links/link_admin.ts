@@ -73,6 +73,8 @@ export interface LinkView {
   readonly name: string;
   /** Undefined if the other cluster calls this one. */
   readonly url: string | undefined;
+  /** The certificates that it trusts, as PEM. Absent without any, and on older releases. */
+  readonly ca?: string;
   readonly prefixes: readonly string[];
   readonly direction: LinkDirection;
   readonly rateBytes: number;

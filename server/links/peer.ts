@@ -359,6 +359,7 @@ export class Peer {
     const isStored = link.status.state === state && link.status.reason === reason;
     return {
       ...{ name, url: link.address?.url, prefixes, direction, state, reason, detail, copies },
+      ...link.address?.ca && { ca: link.address.ca },
       rateBytes: link.terms.rateBytes,
       sinceMicros: isStored ? link.status.sinceMicros : reads.versionNow,
       lagMicros: oldest === undefined ? 0 : Math.max(1, reads.versionNow - oldest),

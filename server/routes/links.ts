@@ -5,6 +5,11 @@
  *
  * @module
  */
+import {
+  certificatesIn,
+  hasDamagedCertificate,
+  whyInvalidAt,
+} from "../config/certificate_chain.ts";
 import { type LinksView, type LinkView, ShardError } from "../node/mod.ts";
 import { isLoopback, parseSize, serverUrl, sizeHint } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
@@ -76,7 +81,10 @@ const linkFields = {
     "an access token of the peer, or empty",
     (given) => /^[!-~]{0,4000}$/.test(given) ? given : undefined,
   ),
-  ca: textField("up to 32 KiB of certificates in PEM, or empty", readCertificates),
+  ca: textField(
+    "up to 32 KiB of certificates in PEM, complete and not all expired, or empty",
+    readCertificates,
+  ),
   bytesPerSecond: rateBytes,
   rate: {
     rule: "a size such as 10MiB, or 0 for no limit",
@@ -377,7 +385,8 @@ function readUrls(given: string): string | undefined {
 /** Returns the certificates in a text, without a private key that stands beside them. */
 function readCertificates(given: string): string | undefined {
   if (given === "") return given;
-  if (given.length > 32_768) return undefined;
+  if (given.length > 32_768 || hasDamagedCertificate(given)) return undefined;
+  if (certificatesIn(given).every((one) => whyInvalidAt(one, Date.now()))) return undefined;
   const found = given.match(/-----BEGIN CERTIFICATE-----[\w\r\n+/=]+-----END CERTIFICATE-----/g);
   const ca = `${found?.join("\n")}\n`;
   try {

@@ -320,8 +320,20 @@ function overviewOf(
       latest: latest === undefined ? null : { ...latest, lagMs: Math.round(latest.lagMs) },
     },
     archives,
-    problems: findProblems(facts),
+    problems: findProblems({ ...facts, ...certificateFacts(context) }),
   };
+}
+
+function certificateFacts(
+  { clock, cluster, node }: AppContext,
+): Pick<ClusterFacts, "invalidCertificates" | "expiry"> {
+  const invalidCertificates = new Map<string, string>();
+  for (const { name, nodeId, machine } of cluster.members()) {
+    const why = machine === undefined ? node.whyCertificateInvalid?.(nodeId) : undefined;
+    if (why !== undefined) invalidCertificates.set(name, why);
+  }
+  const warningMs = node.certificates?.warningMs ?? 0;
+  return { invalidCertificates, expiry: { nowMs: clock.wallMicros() / 1_000, warningMs } };
 }
 
 function standbyObject({ node }: AppContext) {

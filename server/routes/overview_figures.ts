@@ -6,6 +6,7 @@
  * @module
  */
 import type { ArchiveStatus } from "../node/mod.ts";
+import type { CertificateProblem } from "../config/certificate_health.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Load } from "../telemetry/load_series.ts";
 import { productVersion } from "../wire/version.ts";
@@ -55,11 +56,13 @@ export interface NodeFigures {
   readonly slowSyncMs?: number;
   /** Absent on older releases. */
   readonly queryPlus?: string;
+  /** Absent on older releases and further data threads. */
+  readonly certificateProblems?: readonly CertificateProblem[];
 }
 
 /** Returns the figures of this node. */
 export function figuresOf(
-  { cluster, config, node, peers }: AppContext,
+  { clock, cluster, config, node, peers }: AppContext,
   { load, disk }: Pick<NodeFigures, "load" | "disk">,
 ): NodeFigures {
   return {
@@ -89,6 +92,7 @@ export function figuresOf(
     clockProblem: cluster.clockProblem ?? null,
     slowSyncMs: cluster.slowSyncMs,
     queryPlus: config.queryPlus,
+    certificateProblems: node.certificates?.problems(clock.wallMicros() / 1_000),
   };
 }
 

@@ -4,6 +4,8 @@
  * @module
  */
 import type { LinkView, ShardView } from "../node/mod.ts";
+import { bundleEndMs } from "../config/certificate_chain.ts";
+import { expiryProblem } from "../config/certificate_health.ts";
 import { withTimes } from "../wire/errors.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 
@@ -11,6 +13,7 @@ import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 export const problemCodes = [
   "no_quorum",
   "data_damaged",
+  "certificate_expired",
   "disk_full",
   "node_silent",
   "disk_slow",
@@ -21,6 +24,8 @@ export const problemCodes = [
   "clock_wrong",
   "link_stopped",
   "link_late",
+  "certificate_rejected",
+  "certificate_expiring",
   "settings_differ",
 ] as const;
 
@@ -42,6 +47,10 @@ export interface ClusterFacts {
   readonly links?: readonly LinkView[];
   /** Figures by the name of the node, as far as it has told them. */
   readonly told: ReadonlyMap<string, NodeFigures>;
+  /** By the name of an unreachable node, why its peer certificate is not valid. */
+  readonly invalidCertificates?: ReadonlyMap<string, string>;
+  /** The present, and how long before its expiry the CA certificate of a link is reported. */
+  readonly expiry?: { readonly nowMs: number; readonly warningMs: number };
 }
 
 /** Age of the newest archived moment from which an archive is late. */
@@ -124,6 +133,19 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     } else if (state === "running" && lagMicros > linkLagMicrosMax) {
       add("link_late", [], `The link to ${name} is ${Math.round(lagMicros / 1e6)} s behind`);
     }
+  }
+  for (const [name, { certificateProblems = [] }] of told) {
+    for (const { code, detail } of certificateProblems) add(code, [name], `On ${name}, ${detail}`);
+  }
+  for (const [name, why] of facts.invalidCertificates ?? []) {
+    add("certificate_expired", [name], `On ${name}, the peer certificate ${why}`);
+  }
+  for (const { name, ca } of links) {
+    const endMs = bundleEndMs(ca);
+    if (endMs === undefined || facts.expiry === undefined) continue;
+    const title = `The CA certificate of the link to ${name}`;
+    const problem = expiryProblem(title, { ...facts.expiry, endMs });
+    if (problem !== undefined) add(problem.code, [], problem.detail);
   }
   const configured = [...told].filter(([, { queryPlus }]) => queryPlus !== undefined);
   if (new Set(configured.map(([, { queryPlus }]) => queryPlus)).size > 1) {

@@ -104,3 +104,15 @@ Deno.test({
     });
   },
 });
+
+Deno.test("HttpLinkCaller logs once that a CA expires", { ignore: !hasOpenssl }, async () => {
+  const { ca } = await certificates("west");
+  const events: string[] = [];
+  const logger = { log: (_level: string, event: string) => void events.push(event) };
+  const caller = new HttpLinkCaller(new SystemClock(), { logger, warningMs: 14 * 86_400_000 });
+  const options = { deadlineMs: Infinity, signal: new AbortController().signal };
+  const to = { url: `https://127.0.0.1:${closedPort}`, ca };
+  for (const byte of [1, 2]) await rejects(caller.call(to, Uint8Array.of(byte), options));
+  caller.close();
+  deepEqual(events, ["certificate_expiring"]);
+});

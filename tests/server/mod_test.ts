@@ -178,7 +178,6 @@ Deno.test({
         await write({ ...renewed, key: old.key });
         await server.reload();
         equal(await put(old), 200, "a broken pair of files changes nothing");
-        await write(renewed);
         const { hostname, port } = new URL(url);
         const slow = await Deno.connectTls({ hostname, port: Number(port), caCerts: [old.ca] });
         const head = `PUT /v1/kv/b HTTP/1.1\r\nhost: ${hostname}\r\ncontent-length: 9\r\n\r\n1`;
@@ -188,6 +187,7 @@ Deno.test({
           const metrics = await server.fetch(new Request(`${url}/metrics`));
           return /^ankylo_http_requests_in_work 2$/m.test(await metrics.text());
         });
+        await write(renewed);
         await server.reload();
         const answer = new Uint8Array(10_000);
         const sizeBytes = await slow.read(answer) ?? 0;

@@ -103,6 +103,9 @@ const nextSteps = {
   clock_wrong: "Synchronize the machine's clock with NTP",
   link_stopped: "Both clusters keep running independently; see ankylo link list for details",
   link_late: "Check the link's rate limit and the network between the clusters",
+  certificate_expired: "Renew it now, because new connections fail. Nodes reload changed files",
+  certificate_expiring: "Renew it before that time. Nodes reload changed files",
+  certificate_rejected: "Correct the files before the node restarts",
   settings_differ: "Set one value, and restart the nodes in turn as for an upgrade",
 };
 
@@ -122,6 +125,9 @@ const runbooks = {
   clock_wrong: "wrong_clock",
   link_stopped: "links",
   link_late: "links",
+  certificate_expired: "certificates",
+  certificate_expiring: "certificates",
+  certificate_rejected: "certificates",
   settings_differ: "upgrade",
 };
 

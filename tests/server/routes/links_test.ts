@@ -1,4 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { authority } from "../../certificate_authority.ts";
+import { hasOpenssl } from "../../certificates.ts";
 import { type LinkAdmin, LinkError } from "../../../server/node/mod.ts";
 import type { AppConfig } from "../../../server/http/context.ts";
 import { harness, idleNode, noLinks, problem, put } from "../harness.ts";
@@ -166,4 +168,12 @@ Deno.test("the overview names links that stand still or are late", async () => {
       .map(({ code, detail }) => `${code}: ${detail}`),
     ["link_stopped: The link to b is paused: restored", "link_late: The link to a is 61 s behind"],
   );
+});
+
+Deno.test("a link refuses an expired or truncated CA bundle", { ignore: !hasOpenssl }, async () => {
+  const h = linked({});
+  const [good, expired] = await Promise.all([30, -1].map((to) => authority("west", { to })));
+  for (const ca of [expired.cert, good.cert + good.cert.slice(0, 100)]) {
+    equal((await problem(await h.putLink({ ca }), 400, "invalid_request")).field, "ca");
+  }
 });

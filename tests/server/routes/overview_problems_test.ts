@@ -1,7 +1,9 @@
 import { deepEqual } from "node:assert/strict";
+import { authority } from "../../certificate_authority.ts";
+import { hasOpenssl } from "../../certificates.ts";
 import type { ArchiveFigures, NodeFigures } from "../../../server/routes/overview_figures.ts";
 import { type ClusterFacts, findProblems } from "../../../server/routes/overview_problems.ts";
-import type { ShardView } from "../../../server/node/mod.ts";
+import type { LinkView, ShardView } from "../../../server/node/mod.ts";
 
 const shard: ShardView = {
   id: 1,
@@ -93,4 +95,25 @@ Deno.test("findProblems() reports nodes that disagree about --query-plus", () =>
     });
   deepEqual(codesFor("space", undefined, "space"), []);
   deepEqual(codesFor("space", undefined, "auto"), ["settings_differ n0,n2"]);
+});
+
+Deno.test("findProblems() reports the certificates of reachable and unreachable nodes", () => {
+  const certificateProblems = [{ code: "certificate_expiring", detail: "" }] as const;
+  const invalidCertificates = new Map([["node2", "expired at noon"]]);
+  deepEqual(codesOf({ invalidCertificates }, { certificateProblems }), [
+    "certificate_expired node2",
+    "certificate_expiring node1",
+  ]);
+  const [{ severity }] = findProblems(
+    { nodes: [], shards: [], archives: [], told: new Map(), invalidCertificates },
+  );
+  deepEqual(severity, "critical");
+});
+
+Deno.test("findProblems() reports the CA of a link", { ignore: !hasOpenssl }, async () => {
+  const { cert: ca } = await authority("west", { to: 30 });
+  const links = [{ name: "west", state: "running", lagMicros: 0, ca } as LinkView];
+  const codesAfter = (days: number): string[] =>
+    codesOf({ links, expiry: { nowMs: Date.now() + days * 864e5, warningMs: 14 * 864e5 } });
+  deepEqual([0, 20, 40].map(codesAfter), [[], ["certificate_expiring "], ["certificate_expired "]]);
 });
