@@ -128,7 +128,8 @@ function tellOfKeys(
   warnOfKeyFile(path, given);
   if (node.statistics().damage.keptCount === 0) return;
   const advice =
-    `it still has its previous encryption key, or none: remove ${dataDirectory}/*.damaged-*`;
+    `it still has its previous encryption key, or none: once \`ankylo check\` passes and ` +
+    `no data is missing, remove ${dataDirectory}/*.damaged-*`;
   logger.log("warn", "damaged_data_not_reencrypted", { advice });
 }
 

@@ -103,7 +103,8 @@ function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverRe
   }
   if (newClusterId !== undefined) {
     return `done: created the new cluster ${newClusterId}. Start the node without ` +
-      "--cluster, then add other nodes with --join and empty data directories.\n";
+      "--cluster, then add other nodes with --join and new, empty data directories. Keep " +
+      "their old directories until you have checked the recovered data.\n";
   }
   return [
     "Nothing was changed. Writes that reached only the failed members will be " +

@@ -157,9 +157,9 @@ export async function giveDataUp(
 
 /** Returns the error of a damaged folder that no other member can replace, with the ways out. */
 export function withAdvice(damage: ConsensusError | StorageError): Error {
-  const message = `${damage.message}. No other member is known to have this data. Put back the ` +
-    "missing or corrupt files, or start with an empty data directory, which loses all " +
-    "of the data";
+  const message = `${damage.message}. No other member is known to have this data, so keep ` +
+    "this directory. Put back the missing or corrupt files, or restore a backup into another " +
+    "directory with `ankylo restore --data-dir`";
   return new ConsensusError("corruption", message, { cause: damage });
 }
 

@@ -96,6 +96,9 @@ const askMsMax = 5_000;
 const pauseMs = 150;
 const logEveryMs = 5_000;
 const clusterIdSizeBytes = 16;
+const quorumAdvice = "Keep that node's data directory: it may be the last copy. If the cluster " +
+  "has no quorum, start its other members with their data; if that is lost, stop the surviving " +
+  "node and run `ankylo recover-quorum` on its directory";
 
 /**
  * Returns the identity in the folder. With an empty folder, founds or joins a cluster first.
@@ -173,13 +176,21 @@ async function claimPlace(
     }
     if (config.clock.monotonicMs() >= nextLogMs) {
       nextLogMs = config.clock.monotonicMs() + logEveryMs;
-      const missing = (answered?.missing ?? [sorted[0].name]).map((name) =>
-        `${name} (${
-          silent.get(name) ?? "it is reachable, but has not registered for bootstrap yet"
-        })`
-      ).join(", ");
-      config.onWaiting?.(`waiting for the initial members: ${missing}`);
-      config.logger.log("info", "waiting_for_founders", { missing });
+      if (grant instanceof Error) {
+        const holder = others.find(({ address }) => address === member)?.name;
+        const reason = `${holder} already holds a cluster, but the join through it has not ` +
+          `succeeded: ${grant.message}. ${quorumAdvice}`;
+        config.onWaiting?.(reason);
+        config.logger.log("warn", "waiting_for_cluster", { reason });
+      } else {
+        const missing = (answered?.missing ?? [sorted[0].name]).map((name) =>
+          `${name} (${
+            silent.get(name) ?? "it is reachable, but has not registered for bootstrap yet"
+          })`
+        ).join(", ");
+        config.onWaiting?.(`waiting for the initial members: ${missing}`);
+        config.logger.log("info", "waiting_for_founders", { missing });
+      }
     }
     await config.clock.sleep(pauseMs);
   }
@@ -257,7 +268,10 @@ async function joinThrough(
     const joined = await askJoin(config, address, who);
     if (!(joined instanceof Error)) return await keep(config, joined, who);
     patience.failed(address, joined);
-    config.onWaiting?.(`the join through ${address} has not succeeded: ${joined.message}`);
+    // A member that is reached and does not refuse may be the survivor of a lost quorum.
+    const isStalled = "code" in joined && !/^(unreachable|refused|invalid)$/.test(`${joined.code}`);
+    const advice = isStalled ? `. ${quorumAdvice}` : "";
+    config.onWaiting?.(`the join through ${address} has not succeeded: ${joined.message}${advice}`);
     await config.clock.sleep(pauseMs);
   }
 }

@@ -95,7 +95,8 @@ export async function checkSameCluster(
     "refused",
     `Cannot open ${dataDirectory}: it holds a cluster of its own, but --cluster or ` +
       `--join names a member of another cluster: ${peers}. Restore on one node only, and ` +
-      "start the others with empty data directories. To run this directory separately, " +
+      "give the others new directories. Delete neither cluster's data until you know which " +
+      "one you need. To run this directory separately, " +
       "omit the flag",
   );
 }
@@ -119,7 +120,8 @@ export function watchConfiguredPeers(
     if (peers !== "") {
       const advice =
         "these nodes do not share their data with this one: correct --cluster or --join, " +
-        "or keep one cluster and let the other nodes join it with empty data directories";
+        "or choose one cluster and let the other nodes join it with new directories. Keep " +
+        "their old ones, which may hold the only copy of some writes";
       logger.log("error", "peer_in_another_cluster", { peers, advice });
     }
     if (!isAlone()) return "idle";
@@ -129,7 +131,8 @@ export function watchConfiguredPeers(
     task.start();
     if (isAlone()) {
       const advice =
-        "this node accepts writes alone until the others join with empty data directories";
+        "this node accepts writes alone until the others join with new directories; if one " +
+        "of them has data that this node lacks, keep that data";
       logger.log("warn", "peers_not_members", { addresses: addresses.join(", "), advice });
     }
   }

@@ -71,7 +71,7 @@ export async function checkReturn(
       throw new ConsensusError(
         "refused",
         `Cannot open ${directory}: another process is running as ${identity.nodeName}, so ` +
-          "this directory is a copy. Start it with an empty directory and another name, or " +
+          "this directory is a copy. Keep it, and use another directory and name, or " +
           "stop the other process",
       );
     }
@@ -82,8 +82,8 @@ export async function checkReturn(
 function removed(directory: string, reason: string): ConsensusError {
   return new ConsensusError(
     "refused",
-    `Cannot open ${directory}: ${reason}; to rejoin as a new member, start it with an ` +
-      "empty data directory and --join",
+    `Cannot open ${directory}: ${reason}; keep this directory until \`ankylo shards\` shows ` +
+      "every shard as ok. To rejoin as a new member, use another, empty data directory and --join",
   );
 }
 

@@ -92,9 +92,9 @@ function judgeStandby({ from, isRestore, lagMs, delayMs }) {
 const nextSteps = {
   no_quorum: "Restart the unreachable nodes; writes resume once there is a quorum",
   data_damaged:
-    "The node repairs itself from other replicas. If corruption persists, replace its disk",
+    "The node repairs itself from other replicas. Keep its data, which may be the last copy; without a healthy replica, restore a backup",
   disk_full: "Free up disk space. Deletes and VACUUM still work",
-  node_silent: "Restart the node, or run ankylo remove and add a replacement",
+  node_silent: "Restart the node. Replace it only while every shard has a leader without it",
   disk_slow: "Check the disk for other workloads, throttling or hardware errors",
   shard_lagging: "Check the disk and the network of that node",
   disk_filling: "Free up disk space, or shorten the retention of old versions",

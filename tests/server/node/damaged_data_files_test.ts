@@ -126,7 +126,7 @@ Deno.test(
       lose(image, loss);
       await rejects(scheduler.until(SimMember.open(world, "a", image, alone)), {
         code: "corruption",
-        message: /No other member is known to have this data.*empty data directory/,
+        message: /No other member is known to have this data, so keep .*restore a backup/,
       }, loss.name);
     }
   }),

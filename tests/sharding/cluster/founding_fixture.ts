@@ -44,6 +44,8 @@ export class FoundingNode {
   /** Undefined while it is on its way. */
   identity: NodeIdentity | undefined;
   failure: unknown;
+  /** Its latest reason for waiting. */
+  waiting = "";
   isDead = false;
 
   constructor(name: string, parts: Pick<FoundingNode, "disk" | "clock" | "transport">) {
@@ -69,6 +71,8 @@ export class FoundingWorld {
   readonly founders: readonly Founder[];
   /** All starts of each node, the last one last. */
   readonly starts = new Map<string, FoundingNode[]>();
+  /** Without one, nobody can join. */
+  hasQuorum = true;
   #randomCount = 0;
   #joinedCount = 0;
   readonly #joined = new Map<string, number>();
@@ -136,8 +140,15 @@ export class FoundingWorld {
       join: given.join,
       closing: given.closing,
       layout: given.layout,
+      onWaiting: (why) => node.waiting = why,
     });
-    channel.onAsk("join", (body) => Promise.resolve(this.#take(identity, unpackBody(body))));
+    channel.onAsk(
+      "join",
+      (body) =>
+        this.hasQuorum
+          ? Promise.resolve(this.#take(identity, unpackBody(body)))
+          : Promise.reject(new PeerCallError("no_leader", "there is no leader")),
+    );
     return identity;
   }
 

@@ -62,6 +62,24 @@ for (const names of [["a"], names3, names5]) {
   });
 }
 
+for (const survivor of names3) {
+  Deno.test(`Wiped founders say that ${survivor} holds the cluster and must keep its data`, async () => {
+    const world = begun(names3);
+    await world.run(1_000);
+    world.hasQuorum = false;
+    const wiped = names3.filter((name) => name !== survivor);
+    for (const name of wiped) world.node(name).kill();
+    const nodes = wiped.map((name) => world.restart(name, "wiped"));
+    const joiner = world.start("d", undefined, { founders: "none", join: survivor });
+    await world.run(12_000);
+    for (const { waiting } of nodes) match(waiting, new RegExp(`^${survivor} already holds a`));
+    for (const { waiting, identity } of [...nodes, joiner]) {
+      equal(identity, undefined);
+      match(waiting, /last copy.*recover-quorum/);
+    }
+  });
+}
+
 Deno.test("Founders wait for the one that is missing, however long", async () => {
   const world = new FoundingWorld(names3);
   world.start("a");
