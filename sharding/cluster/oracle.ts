@@ -35,7 +35,8 @@ import {
   PeriodicTask,
   type RunResult,
 } from "../../storage/env/mod.ts";
-import { checkDeadline, noLeader } from "../shard/model/failures.ts";
+import { untilDeadline } from "../shard/model/deadline_timers.ts";
+import { checkDeadline, noLeader, unanswered } from "../shard/model/failures.ts";
 import { givenWindowMicros, type VersionGiver } from "../shard/replica/given_versions.ts";
 import type { CallKind, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 
@@ -182,7 +183,12 @@ export class Oracle implements VersionGiver {
     const base = isHere ? this.#take(meta, question) : undefined;
     if (base !== undefined) return base;
     const ask = () => this.#ask(meta, question);
-    return deadlineMs === undefined ? ask() : meta.calls.retry(ask, { deadlineMs, effect: "read" });
+    if (deadlineMs === undefined) return ask();
+    const { clock } = this.#config;
+    const allowedMs = deadlineMs - clock.monotonicMs();
+    // A shared request has a time limit of its own, and may wait for the previous one.
+    const drawing = meta.calls.retry(ask, { deadlineMs, effect: "read" });
+    return untilDeadline(drawing, { clock, deadlineMs, failure: () => unanswered(allowedMs) });
   }
 
   /** Answers a question on the leader. */

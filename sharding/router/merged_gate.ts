@@ -10,14 +10,18 @@
  * Reads that come in the same turn share a version. A list inside one shard gets it from the oracle too: that of an
  * idle shard may be too old for a watch to begin at.
  *
- * Invariant: the version of a linearizable read is given by the oracle after the read has come.
+ * Invariants:
+ *
+ *  1. The version of a linearizable read is given by the oracle after the read has come.
+ *  2. Shared work runs until the latest deadline of its reads, and each read leaves at its own.
  *
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import { largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
-import { checkDeadline } from "../shard/model/failures.ts";
+import { untilDeadline } from "../shard/model/deadline_timers.ts";
+import { answerMsMax, checkDeadline, unanswered } from "../shard/model/failures.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import {
   checkGiven,
@@ -42,6 +46,7 @@ export interface MergedGateConfig {
 
 /** Reads that share a version. */
 interface Gathering {
+  /** The latest deadline of the reads. It is final before the version is drawn. */
   deadlineMs: number;
   readonly version: Promise<number>;
   /** By shard: resolves once it has closed the version. */
@@ -116,19 +121,17 @@ export class MergedGate {
     const gathering = isWide
       ? this.#queued ??= this.#queue(deadlineMs)
       : this.#gathering ??= this.#gather(deadlineMs);
-    gathering.deadlineMs = Math.min(gathering.deadlineMs, deadlineMs);
-    let version: number;
-    try {
-      version = await gathering.version;
-      const shared = { deadlineMs: gathering.deadlineMs };
-      const close = (shard: number) =>
-        gathering.closings[shard] ??= gates[shard].reach(version, shared);
-      if (!isWide) await allReached(shards, close);
-    } catch (error) {
-      // Reads with a later deadline ask again.
-      if (gathering.deadlineMs >= deadlineMs) throw error;
-      return this.#shared(options);
-    }
+    gathering.deadlineMs = Math.max(gathering.deadlineMs, deadlineMs);
+    const startMs = clock.monotonicMs();
+    const version = await untilDeadline(
+      isWide ? gathering.version : this.#closed(gathering, shards),
+      {
+        clock,
+        // Work with about the same deadline reports its own failure first, which names the cause.
+        deadlineMs: deadlineMs + answerMsMax,
+        failure: () => unanswered(deadlineMs - startMs),
+      },
+    );
     // If a transaction has held it up for long, VACUUM may have passed it.
     if (version < replica.watermark) {
       checkDeadline(clock.monotonicMs(), deadlineMs);
@@ -138,6 +141,17 @@ export class MergedGate {
     if (version >= sessionVersion) return version;
     await this.reach(sessionVersion, options);
     return sessionVersion;
+  }
+
+  /** Returns the version of a gathering once some shards have closed it. */
+  async #closed(gathering: Gathering, shards: Iterable<number>): Promise<number> {
+    const { gates } = this.#config;
+    const version = await gathering.version;
+    const shared = { deadlineMs: gathering.deadlineMs };
+    const close = (shard: number) =>
+      gathering.closings[shard] ??= gates[shard].reach(version, shared);
+    await allReached(shards, close);
+    return version;
   }
 
   /** Gathers reads of all shards. Their version resolves once it is closed everywhere. */

@@ -285,6 +285,13 @@ export const shardBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/router/router_test.ts"],
   },
   {
+    name: "a read with a short timeout ends the closing that others share",
+    file: "sharding/router/merged_gate.ts",
+    find: "Math.max(gathering.deadlineMs, deadlineMs)",
+    replace: "Math.min(gathering.deadlineMs, deadlineMs)",
+    tests: ["tests/sharding/router/merged_gate_test.ts"],
+  },
+  {
     name: "a list waits for shards that have none of its keys",
     file: "sharding/router/merged_gate.ts",
     find: "shardsOf({ reads: keys, range })",

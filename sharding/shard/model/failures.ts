@@ -153,6 +153,14 @@ export function noLeader(cause?: unknown): ShardError {
   return new ShardError("no_leader", message, { cause });
 }
 
+/** Returns the failure of a read that leaves shared work at its deadline. @param allowedMs The time that it had. */
+export function unanswered(allowedMs: number): ShardError {
+  // So short a wait does not show that a leader is missing.
+  return allowedMs < 2 * answerMsMax
+    ? new ShardError("deadline_exceeded", "Cannot read: the deadline has passed")
+    : noLeader();
+}
+
 /** Returns the failure of an attempt on a shard whose keys are about to be in others. The next one may find them. */
 export function resharding(): ConsensusError {
   return new ConsensusError(

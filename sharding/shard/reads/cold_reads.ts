@@ -12,7 +12,7 @@ import { LastingPins } from "../commands/prefetcher.ts";
 import { ShardError } from "../model/errors.ts";
 import { isRetryable } from "../model/failures.ts";
 import type { ReadStore } from "../model/replica_store.ts";
-import { atDeadline } from "./deadline_timers.ts";
+import { atDeadline } from "../model/deadline_timers.ts";
 
 /** The deadline of a wait. */
 export interface WaitLimits {

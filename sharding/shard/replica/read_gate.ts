@@ -36,7 +36,7 @@
 import type { Clock } from "../../../storage/env/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { Freshness, ReadScope } from "../api/database.ts";
-import { isRetryable, toShardError } from "../model/failures.ts";
+import { answerMsMax, isRetryable, toShardError } from "../model/failures.ts";
 import { FreshnessKeeper } from "./freshness_keeper.ts";
 import type { VersionGiver } from "./given_versions.ts";
 import type { GroupCalls } from "../rpc/group_calls.ts";
@@ -327,7 +327,9 @@ export class ReadGate {
       await gathering.answer;
     } catch (error) {
       const failure = toShardError(error);
-      if (!(failure instanceof ShardError) || failure.code !== "contended") throw error;
+      const isContended = failure instanceof ShardError && failure.code === "contended";
+      // The next shared request could again include a read whose time is over.
+      if (!isContended && deadlineMs <= gathering.deadlineMs + answerMsMax) throw error;
       // It may be about the key of another read, or its deadline.
       await this.#ask({ version: 0, keys: key === undefined ? undefined : [key] }, deadlineMs);
     }

@@ -59,6 +59,8 @@ const callKind = "read_indexes";
 const callMsMax = 400;
 /** Time for which one read may delay the others of its batch. */
 const waitMsMax = 25;
+/** A batch ends with its earliest deadline, so reads with less time than this have batches of their own. */
+const shortTimeoutMs = 200;
 const batchSizeBytesMax = 16_384;
 
 /** Sends and answers batches for all shards of a node. */
@@ -66,8 +68,8 @@ export class ReadIndexBatcher {
   readonly #config: ReadIndexBatcherConfig;
   readonly #shards = new Map<number, BatchedShard>();
   /** Closing a version waits for writes in flight, so reads of keys have their own batches. */
-  readonly #keyBatches = new Map<NodeId, OpenBatch>();
-  readonly #versionBatches = new Map<NodeId, OpenBatch>();
+  readonly #batches = openBatches();
+  readonly #shortBatches = openBatches();
 
   constructor(config: ReadIndexBatcherConfig) {
     this.#config = config;
@@ -88,7 +90,9 @@ export class ReadIndexBatcher {
   ): ReadBatch | undefined {
     if (leaderId === undefined) return undefined;
     const isKey = typeof target === "string";
-    const batches = isKey ? this.#keyBatches : this.#versionBatches;
+    const isShort = deadlineMs - this.#config.clock.monotonicMs() < shortTimeoutMs;
+    const { ofKeys, ofVersions } = isShort ? this.#shortBatches : this.#batches;
+    const batches = isKey ? ofKeys : ofVersions;
     const batch = batches.get(leaderId) ?? this.#open(batches, leaderId);
     if (batch === undefined) return undefined;
     const { out } = batch;
@@ -142,6 +146,10 @@ export class ReadIndexBatcher {
     }
     return encodeMarks(marks);
   }
+}
+
+function openBatches(): Record<"ofKeys" | "ofVersions", Map<NodeId, OpenBatch>> {
+  return { ofKeys: new Map(), ofVersions: new Map() };
 }
 
 function questionOf(target: ReadTarget): IndexQuestion {

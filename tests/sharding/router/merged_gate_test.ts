@@ -29,8 +29,9 @@ function open(shardCount: number = 3) {
       return Math.min(...closed);
     },
   };
-  const gate = new MergedGate({ map, gates, oracle, replica, clock: new ManualClock() });
-  return { map, gate, gates, asked, oracle, replica };
+  const clock = new ManualClock();
+  const gate = new MergedGate({ map, gates, oracle, replica, clock });
+  return { map, gate, gates, asked, oracle, replica, clock };
 }
 
 const soon = { deadlineMs: 1_000 };
@@ -89,19 +90,28 @@ Deno.test("MergedGate reads eventually at what all shards have closed, unless a 
   equal(version, 41);
 });
 
-Deno.test("MergedGate asks again for a read whose version was asked for under a shorter deadline", async () => {
-  const { gate, oracle } = open();
-  const { draw } = oracle;
-  const deadlines: (number | undefined)[] = [];
-  oracle.draw = (_count?: number, { deadlineMs }: { deadlineMs?: number } = {}) => {
-    deadlines.push(deadlineMs);
-    return deadlineMs === 10 ? Promise.reject(new Error("too late")) : draw();
-  };
-  const hasty = rejects(Promise.resolve(gate.version({ deadlineMs: 10 })), { message: "too late" });
-  equal(await gate.version(soon), 41);
-  await hasty;
-  deepEqual(deadlines, [10, 1_000]);
-});
+for (const shardCount of [3, 40]) {
+  Deno.test(`MergedGate closes ${shardCount} shards until the latest deadline, and each read leaves at its own`, async () => {
+    const { gate, gates, clock } = open(shardCount);
+    const [begun, closed] = [Promise.withResolvers<unknown>(), Promise.withResolvers<void>()];
+    gates[0].reach = (_version: number, options?: unknown) => {
+      begun.resolve(options);
+      return closed.promise;
+    };
+    const nowMs = clock.monotonicMs();
+    const [short, long, medium] = [1, 5_000, 500].map((timeoutMs) =>
+      Promise.resolve(gate.version({ deadlineMs: nowMs + timeoutMs }))
+    );
+    deepEqual(await begun.promise, { deadlineMs: nowMs + 5_000 });
+    clock.advance(60);
+    await rejects(short, { code: "deadline_exceeded" });
+    clock.advance(500);
+    await rejects(medium, { code: "no_leader" });
+    closed.resolve();
+    equal(await long, 41);
+    equal(clock.timerCount, 0);
+  });
+}
 
 Deno.test("MergedGate takes another version if VACUUM has passed the first before all had closed it", async () => {
   const { gate, replica } = open();

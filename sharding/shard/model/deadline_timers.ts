@@ -36,6 +36,31 @@ export function atDeadline(clock: Clock, deadlineMs: number, fire: () => void): 
   };
 }
 
+/**
+ * Waits for work that may outlast the caller's deadline, because others share it. The work continues.
+ *
+ * @throws The result of `failure` at the deadline.
+ */
+export function untilDeadline<Result>(
+  work: Promise<Result>,
+  { clock, deadlineMs, failure }: {
+    readonly clock: Clock;
+    readonly deadlineMs: number;
+    failure(): unknown;
+  },
+): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    const timer = atDeadline(clock, deadlineMs, () => reject(failure()));
+    work.then((result) => {
+      timer.cancel();
+      resolve(result);
+    }, (error) => {
+      timer.cancel();
+      reject(error);
+    });
+  });
+}
+
 function intervalOf(clock: Clock, startMs: number): Interval {
   const known = latest.get(clock);
   if (known?.startMs === startMs && known.pending.size > 0) return known;

@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { atDeadline } from "../../../../sharding/shard/reads/deadline_timers.ts";
+import { atDeadline } from "../../../../sharding/shard/model/deadline_timers.ts";
 import { Scheduler } from "../../../sim/scheduler.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
 
