@@ -3,7 +3,7 @@
  *
  * Rooms register the kinds of calls that they answer, by name. Everything for one node in one turn
  * shares a frame (`frames.ts`). Large items and heavy traffic take the bulk lane, so that they delay no
- * heartbeat (`lane_selector.ts`).
+ * heartbeat (`lane_selector.ts`). A node counts as connected also through other members (`relay.ts`).
  *
  * Invariants:
  *
@@ -54,6 +54,7 @@ import {
 import { checkMessage, encodeMessage, readMessage } from "./message_codec.ts";
 import type { Lane, PeerAddress, Transport, TransportIdentity } from "./transport.ts";
 import { protocolSince, protocolVersionMax } from "./protocol.ts";
+import { RelayTransport } from "./relay.ts";
 import { Slab } from "./slab.ts";
 
 /** Dependencies of a channel. */
@@ -140,7 +141,7 @@ const noResponseMs = 0;
 
 /** The channel of one node to all others. */
 export class PeerChannel {
-  readonly #transport: Transport;
+  readonly #transport: RelayTransport;
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #gatherer: FrameGatherer;
@@ -172,14 +173,20 @@ export class PeerChannel {
     failedCallCount: 0,
   };
 
-  constructor({ transport, clock, random, logger }: PeerChannelConfig) {
-    this.#transport = transport;
+  constructor({ transport: direct, clock, random, logger }: PeerChannelConfig) {
     this.#clock = clock;
     this.#logger = logger;
     this.#lanes = new LaneSelector(clock);
     // The time tells apart two processes that start with the same seed.
     const incarnation = random.below(2 ** 20) * 2 ** 32 + clock.wallMicros() % 2 ** 32;
     this.#sentCalls = new SentCalls(clock, incarnation);
+    const transport = this.#transport = new RelayTransport({
+      direct,
+      clock,
+      logger,
+      firstId: incarnation,
+      onMalformed: (source, error) => this.#countMalformed(source, error),
+    });
     this.#gatherer = new FrameGatherer({
       clock,
       versionOf: (target) => Math.min(transport.protocolOf(target), protocolVersionMax),
@@ -246,9 +253,14 @@ export class PeerChannel {
     return this.#connected.has(nodeId);
   }
 
+  /** Returns the members that relay the connection with a node because its direct link is down; otherwise none. */
+  relaysTo(nodeId: NodeId): readonly NodeId[] {
+    return this.#transport.relaysTo(nodeId);
+  }
+
   /** The newest version of the protocol that this node speaks. An older one keeps the way back to an older program. */
   get ownProtocol(): number {
-    return this.#transport.protocolVersionMax ?? protocolVersionMax;
+    return this.#transport.protocolVersionMax;
   }
 
   /** Returns the version of the protocol that a node speaks with this one; the oldest if it is not connected. */
@@ -450,9 +462,13 @@ export class PeerChannel {
       readFrame(frame, (item) => this.#take(source, item));
     } catch (error) {
       if (!(error instanceof MalformedBytesError)) throw error;
-      this.#counts.malformedFrameCount++;
-      this.#logger.log("warn", "peer_frame_malformed", { source, reason: error.message });
+      this.#countMalformed(source, error);
     }
+  }
+
+  #countMalformed(source: NodeId, error: MalformedBytesError): void {
+    this.#counts.malformedFrameCount++;
+    this.#logger.log("warn", "peer_frame_malformed", { source, reason: error.message });
   }
 
   #take(source: NodeId, { kind, body, version }: FrameItem): void {

@@ -11,6 +11,7 @@
  * 5 ping    u64 microseconds of the sender's monotonic clock; nothing from older nodes
  * 6 pong    the same | u64 wall clock | u64 time of the cluster, 0 for none; nothing to older nodes
  * 7 run_many, 8 answer_many  many calls of one kind, and many answers (many.ts); since version 13
+ * 9 relay   a packet of a tunnel (relay_wire.ts), which never reaches the channel; since version 15
  * identity  u64 incarnation of the caller | varint number
  * ```
  *
@@ -36,6 +37,7 @@ export const itemKinds = {
   pong: 6,
   runMany: 7,
   answerMany: 8,
+  relay: 9,
 } as const;
 
 /** Size from which on an item takes the bulk lane. */

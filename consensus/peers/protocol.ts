@@ -76,4 +76,9 @@ export const protocolSince = {
   pushedLogEnds: 14,
   /** A node's periodic report of its shards may be replaced by a note that it has not changed. */
   unchangedReports: 14,
+
+  /** Members relay frames between two members whose direct link is down (`relay.ts`). */
+  relay: 15,
+  /** A member of a group with a witness asks the data voters to flush (`group/log_relief.ts`). */
+  flushRequests: 15,
 } as const;

@@ -202,7 +202,9 @@ export class PeerBook {
   #tick(): RunResult | Promise<RunResult> {
     const { channel, clock, logEnds } = this.#parts;
     logEnds.refresh();
-    const isConnected = (nodeId: NodeId) => channel.isConnected(nodeId);
+    // A relayed connection does not confirm an address.
+    const isConnected = (nodeId: NodeId) =>
+      channel.isConnected(nodeId) && channel.relaysTo(nodeId).length === 0;
     const isPruned = this.#moved.prune(isConnected, clock.monotonicMs());
     const isChanged = this.#countedIds().join() !== this.#leavingIds.join();
     if (isPruned || isChanged) this.#tellChannel();

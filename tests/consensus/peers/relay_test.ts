@@ -1,0 +1,221 @@
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { PeerChannel } from "../../../consensus/peers/channel.ts";
+import { protocolSince, protocolVersionMax } from "../../../consensus/peers/protocol.ts";
+import { encodePacket, isPacket, packetTypes } from "../../../consensus/peers/relay_wire.ts";
+import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
+import { numbersTo } from "../../share.ts";
+import { SimNetwork, type SimTransport } from "../../sim/cluster/sim_network.ts";
+import { Scheduler } from "../../sim/scheduler.ts";
+import { SimClock } from "../../sim/sim_clock.ts";
+
+interface Process {
+  readonly channel: PeerChannel;
+  readonly transport: SimTransport;
+  /** Such as `up 2`. */
+  readonly events: string[];
+  /** The first byte of each call that it has handled. */
+  readonly handled: number[];
+}
+
+/** Long enough for a cut to close its connection, and for a tunnel to replace it. */
+const relayedMs = 3_500;
+
+/** Channels on a simulated network. A call of `echo` is answered after as many seconds as its second byte says. */
+class Mesh {
+  readonly scheduler = new Scheduler();
+  readonly clock = new SimClock(this.scheduler);
+  readonly random = new SeededRandom(1);
+  readonly network = new SimNetwork(this.scheduler, this.random.fork("network"));
+  readonly at: Record<number, Process> = {};
+  readonly peers: readonly { readonly nodeId: number; readonly address: string }[];
+
+  constructor(versions: readonly number[] = Array(3).fill(protocolVersionMax)) {
+    this.peers = numbersTo(versions.length).map((nodeId) => ({ nodeId, address: `n${nodeId}` }));
+    versions.forEach((version, place) => this.start(place + 1, version));
+  }
+
+  start(nodeId: number, protocolVersion = protocolVersionMax): void {
+    this.at[nodeId]?.transport.kill();
+    const { clock, random, network } = this;
+    const transport = network.transport(`n${nodeId}`, {
+      protocolVersion,
+      whenRunning: (run) => run(),
+    });
+    const channel = new PeerChannel({ transport, clock, random, logger: silentLogger });
+    const { events, handled } = this.at[nodeId] = {
+      channel,
+      transport,
+      events: [],
+      handled: [],
+    } as Process;
+    channel.onPeer({
+      up: (id) => (events.push(`up ${id}`), channel.ping(id)),
+      down: (id) => events.push(`down ${id}`),
+    });
+    channel.handle("echo", async (source, body) => {
+      handled.push(body[0]);
+      if (body[1] > 0) await clock.sleep(1_000 * body[1]);
+      return Uint8Array.of(source, body[0]);
+    });
+    void channel.start();
+    channel.identify({ nodeId, clusterId: "c" });
+    channel.setPeers(this.peers.filter((peer) => peer.nodeId !== nodeId));
+  }
+
+  /** Cuts links, waits for their tunnels, and forgets the events so far. */
+  async cut(...links: readonly (readonly [number, number])[]): Promise<void> {
+    await this.scheduler.run(200);
+    for (const [one, other] of links) {
+      this.network.cuts.add(`n${one}>n${other}`).add(`n${other}>n${one}`);
+    }
+    await this.scheduler.run(relayedMs);
+    for (const { events } of Object.values(this.at)) events.length = 0;
+  }
+
+  echo([from, to]: readonly [number, number], body: readonly number[]): Promise<number[]> {
+    const options = { deadlineMs: this.clock.monotonicMs() + 60_000 };
+    const answer = this.at[from].channel.call(to, "echo", Uint8Array.from(body), options)
+      .then((bytes) => [...bytes]);
+    answer.catch(() => {});
+    return answer;
+  }
+}
+
+Deno.test("relayed calls name their caller and run once, although frames are duplicated and reordered", async () => {
+  const mesh = new Mesh();
+  Object.assign(mesh.network.weather, { doubleShare: 2, spreadMs: 50 });
+  await mesh.cut([1, 3]);
+  for (const [from, to] of [[1, 3], [3, 1]]) {
+    deepEqual(mesh.at[from].channel.relaysTo(to), [2]);
+    equal(mesh.at[from].channel.protocolOf(to), protocolVersionMax);
+    const numbers = numbersTo(30);
+    for (const number of numbers) {
+      deepEqual(await mesh.scheduler.until(mesh.echo([from, to], [number]), 1_000), [from, number]);
+    }
+    await mesh.scheduler.run(500);
+    deepEqual(mesh.at[to].handled, numbers);
+    deepEqual(mesh.at[to].events, []);
+  }
+  deepEqual(mesh.at[2].handled, []);
+});
+
+Deno.test("a tunnel crosses several relays", async () => {
+  const mesh = new Mesh(Array(5).fill(protocolVersionMax));
+  // The chain is 3, 1, 5, 2, 4.
+  await mesh.cut([3, 5], [3, 2], [3, 4], [1, 2], [1, 4], [5, 4]);
+  deepEqual(mesh.at[3].channel.relaysTo(4), [1, 5, 2]);
+  deepEqual(await mesh.scheduler.until(mesh.echo([4, 3], [7]), 100), [4, 7]);
+});
+
+Deno.test("a tunnel moves to another relay when its own dies or falls silent", async () => {
+  for (const isSilent of [false, true]) {
+    const mesh = new Mesh(Array(4).fill(protocolVersionMax));
+    await mesh.cut([1, 2]);
+    const [relay] = mesh.at[1].channel.relaysTo(2);
+    if (!isSilent) mesh.at[relay].transport.kill();
+    else mesh.network.tap = (frame, { source }) => source === relay ? [] : [{ frame, lateMs: 0 }];
+    await mesh.scheduler.run(relayedMs);
+    deepEqual(mesh.at[2].channel.relaysTo(1), [7 - relay]);
+    deepEqual(await mesh.scheduler.until(mesh.echo([1, 2], [7]), 100), [1, 7]);
+  }
+});
+
+Deno.test("the death of a relayed peer fails its open calls, and leaves it disconnected", async () => {
+  const mesh = new Mesh();
+  await mesh.cut([1, 3]);
+  const open = mesh.echo([1, 3], [7, 30]);
+  await mesh.scheduler.run(10);
+  mesh.at[3].transport.kill();
+  await rejects(mesh.scheduler.until(open, 500), { code: "outcome_unknown" });
+  await mesh.scheduler.run(10_000);
+  deepEqual(mesh.at[1].events, ["down 3"]);
+});
+
+Deno.test("a restart of a relayed peer is a new connection, also if it returns on the direct link", async () => {
+  for (const [restarted, other] of [[1, 3], [3, 1]]) {
+    for (const isDirect of [false, true]) {
+      const mesh = new Mesh();
+      await mesh.cut([1, 3]);
+      const open = mesh.echo([other, restarted], [7, 30]);
+      await mesh.scheduler.run(10);
+      if (isDirect) {
+        // The relay's notices are lost, and the older release ignores packets.
+        mesh.network.tap = (frame) => isPacket(frame) ? [] : [{ frame, lateMs: 0 }];
+        mesh.network.heal();
+      }
+      mesh.start(restarted, isDirect ? protocolSince.relay - 1 : protocolVersionMax);
+      await rejects(mesh.scheduler.until(open, 500), { code: "outcome_unknown" });
+      await mesh.scheduler.run(2_000);
+      deepEqual(mesh.at[other].events, [`down ${restarted}`, `up ${restarted}`]);
+      deepEqual(mesh.at[restarted].handled, []);
+      deepEqual(await mesh.scheduler.until(mesh.echo([other, restarted], [8]), 100), [other, 8]);
+    }
+  }
+});
+
+Deno.test("a repaired link takes over without ending open calls, and the relay falls idle", async () => {
+  const mesh = new Mesh();
+  await mesh.cut([1, 3]);
+  const open = Promise.all([mesh.echo([1, 3], [7, 8]), mesh.echo([3, 1], [8, 8])]);
+  mesh.network.heal();
+  deepEqual(await mesh.scheduler.until(open, 9_000), [[1, 7], [3, 8]]);
+  deepEqual([mesh.at[1].events, mesh.at[3].events], [[], []]);
+  const { sentCount } = mesh.network;
+  await mesh.scheduler.run(10_000);
+  equal(mesh.network.sentCount, sentCount);
+});
+
+Deno.test("a link that connects and then loses frames in one direction never takes over", async () => {
+  for (const [from, to] of [[1, 3], [3, 1]]) {
+    const mesh = new Mesh();
+    await mesh.cut([1, 3]);
+    mesh.network.tap = (frame, { source, target }) =>
+      source === from && target === to ? [] : [{ frame, lateMs: 0 }];
+    mesh.network.heal();
+    for (const number of numbersTo(10)) {
+      await mesh.scheduler.run(2_500);
+      deepEqual(await mesh.scheduler.until(mesh.echo([from, to], [number]), 100), [from, number]);
+      mesh.at[1].transport.lost(mesh.at[3].transport);
+      mesh.at[3].transport.lost(mesh.at[1].transport);
+    }
+    deepEqual([mesh.at[1].events, mesh.at[3].events], [[], []]);
+  }
+});
+
+Deno.test("a member of an older protocol receives no packets", async () => {
+  for (const older of numbersTo(3)) {
+    const mesh = new Mesh(numbersTo(3).map((id) => protocolSince.relay - (id === older ? 1 : 0)));
+    mesh.network.tap = (frame, { target }) => {
+      ok(target !== older || !isPacket(frame));
+      return [{ frame, lateMs: 0 }];
+    };
+    await mesh.cut([1, 3]);
+    equal(mesh.at[1].channel.isConnected(3), false);
+  }
+});
+
+Deno.test("a removed member loses its tunnel and gets no other", async () => {
+  for (const [remover, removed] of [[1, 3], [3, 1]]) {
+    const mesh = new Mesh();
+    await mesh.cut([1, 3]);
+    mesh.at[remover].channel.setPeers([mesh.peers[1]], [removed]);
+    await mesh.scheduler.run(10_000);
+    deepEqual(mesh.at[remover].events, [`down ${removed}`]);
+    deepEqual(mesh.at[removed].events, [`down ${remover}`]);
+  }
+});
+
+Deno.test("malformed packets are counted and disturb no tunnel", async () => {
+  const mesh = new Mesh();
+  await mesh.cut([1, 3]);
+  const packet = { type: packetTypes.open, id: 1, route: [1, 2, 3] };
+  const frames = [
+    encodePacket(packet),
+    encodePacket(packet).subarray(0, 9),
+    ...[[], [1, 3], [3, 2], [2, 3, 2]].map((route) => encodePacket({ ...packet, route })),
+  ];
+  for (const frame of frames) mesh.at[2].transport.send(3, frame, "control");
+  await mesh.scheduler.run(1_000);
+  equal(mesh.at[3].channel.statistics().malformedFrameCount, frames.length);
+  deepEqual(mesh.at[3].events, []);
+});
