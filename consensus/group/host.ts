@@ -17,6 +17,7 @@ import type { Message } from "../raft/message.ts";
 import type { NodeId } from "../raft/types.ts";
 import { DeadlineTimer } from "./deadline_timer.ts";
 import { NodeLiveness } from "./liveness.ts";
+import { LogRelief } from "./log_relief.ts";
 import type { GroupConfig } from "./opening.ts";
 import { QuietHeartbeats } from "./quiet_heartbeats.ts";
 import { type GroupPeers, RaftGroup } from "./raft_group.ts";
@@ -74,6 +75,7 @@ export class GroupHost {
       fetcher: new SnapshotFetcher(config, channel),
       liveness: new NodeLiveness(config, watched),
       heartbeats: new QuietHeartbeats(this.#config, watched),
+      relief: new LogRelief(config, watched),
     };
     channel.onRaft((_source, groupId, message) => this.#route(groupId, message));
   }

@@ -37,6 +37,7 @@ import { GroupApply } from "./apply.ts";
 import { GroupChanges } from "./changes.ts";
 import type { DeadlineTimer } from "./deadline_timer.ts";
 import type { NodeLiveness } from "./liveness.ts";
+import type { LogRelief } from "./log_relief.ts";
 import { takeFollowersNotes, takeNote, withNote } from "./notes.ts";
 import { type GroupConfig, openCore, type OpenedCore } from "./opening.ts";
 import { GroupPersistence } from "./persistence.ts";
@@ -65,6 +66,7 @@ export interface GroupPeers {
   readonly fetcher: SnapshotFetcher;
   readonly liveness: NodeLiveness;
   readonly heartbeats: QuietHeartbeats;
+  readonly relief: LogRelief;
 }
 
 /** Parts of a host that all its groups share. */
@@ -282,6 +284,8 @@ export class RaftGroup<Result> implements Ticked {
       if (this.#isStopped || this.#snapshots.isInstalling) return;
       await machine.flush();
       this.#truncation.relieve();
+      this.#announceDurable();
+      if (!this.#isStopped) this.#shared.peers?.relief.request(this.#group);
     });
     this.#truncation.review();
     const isLone = isLoneVoter(node.membership, nodeId) && !isWitness && node.hasFloor;
@@ -492,6 +496,8 @@ export class RaftGroup<Result> implements Ticked {
     this.#input((nowMs) => {
       this.#group.node.step(message, nowMs);
       takeNote(this.#group, message);
+      // It may raise the safe index, and be the last input before the group sleeps.
+      if (message.kind === "heartbeat" && message.isQuiet) this.#truncation.review();
       this.#shared.ticker.keepAlive(nowMs);
     });
   }
@@ -545,6 +551,23 @@ export class RaftGroup<Result> implements Ticked {
   /** Returns a raft snapshot for another member. @throws {ConsensusError} @throws {StorageError} */
   serve(request: SnapshotRequest): Promise<GroupSnapshotSource> {
     return this.#snapshots.serve(request);
+  }
+
+  /** Makes the entries up to an index durable in the machine, because they pin another member's log. */
+  async flushFor(index: number): Promise<void> {
+    const { machine } = this.#group;
+    if (this.#isStopped || this.#isClosing || this.#snapshots.isInstalling) return;
+    if (machine.durableIndex < index) await machine.flush();
+    this.#announceDurable();
+  }
+
+  #announceDurable(): void {
+    if (this.#snapshots.isInstalling) return;
+    const { node, machine } = this.#group;
+    this.#input((nowMs) => {
+      node.durable(machine.durableIndex);
+      node.announceDurable(nowMs);
+    });
   }
 
   /** Keeps heartbeats going while a burst of requests holds the thread. */

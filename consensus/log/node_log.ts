@@ -173,6 +173,7 @@ export class NodeLog {
     this.#frameSizeBytesMax = Math.min(options.frameSizeBytesMax, roomBytes);
     this.payloadSizeBytesMax = roomBytes - frameOverheadSizeBytesMax - recordOverheadSizeBytesMax;
     this.#retention = new LogRetention({
+      clock: config.clock,
       segments: this.#segments,
       groups: this.#groups,
       logSizeBytesMax: options.logSizeBytesMax,

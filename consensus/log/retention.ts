@@ -10,6 +10,8 @@
  *    segment that was lost is not taken for a removed one.
  * 3. The segment is removed, durably, and the next oldest is looked at.
  *
+ * While the log stays too large, the request is repeated at growing intervals: an idle log has no other cause for it.
+ *
  * After a change of the key, `renew` asks the groups that pin a segment of another key, whatever the size.
  *
  * Invariant: when a segment goes, the entries in it are truncated or replaced, and the hard state and the
@@ -17,13 +19,23 @@
  *
  * @module
  */
-import { DiskError, invariant, type Logger } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  DiskError,
+  invariant,
+  type Logger,
+  type Timer,
+} from "../../storage/env/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { GroupLog, GroupLogs } from "./group_log.ts";
 import type { LogRecord } from "./record.ts";
 import type { SegmentList } from "./segment.ts";
 
+const retryMsMin = 1_000;
+const retryMsMax = 16_000;
+
 export interface RetentionConfig {
+  readonly clock: Clock;
   readonly segments: SegmentList;
   readonly groups: GroupLogs;
   readonly logSizeBytesMax: number;
@@ -37,6 +49,8 @@ export class LogRetention {
   readonly #config: RetentionConfig;
   #collecting: Promise<void> | undefined;
   #isWantedAgain = false;
+  #retry: Timer | undefined;
+  #retryMs = retryMsMin;
   #isClosed = false;
 
   constructor(config: RetentionConfig) {
@@ -70,6 +84,7 @@ export class LogRetention {
   /** Starts nothing more, and waits for the removal in progress. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#retry?.cancel();
     while (this.#collecting !== undefined) await this.#collecting;
   }
 
@@ -86,7 +101,9 @@ export class LogRetention {
           isPinned = true;
           if (isTooLarge || group.isShort) this.#relieve(group);
         }
+        if (isPinned && isTooLarge) this.#retryLater();
         if (isPinned) return;
+        this.#cancelRetry();
         await this.#moveStates();
         await segments.removeOldest();
       }
@@ -96,6 +113,20 @@ export class LogRetention {
       if (!isHarmless) return this.#config.fail(error);
       this.#config.logger.log("warn", "log_truncation_delayed", { reason: error.message });
     }
+  }
+
+  #retryLater(): void {
+    this.#retry ??= this.#config.clock.setTimer(this.#retryMs, () => {
+      this.#retry = undefined;
+      this.#retryMs = Math.min(2 * this.#retryMs, retryMsMax);
+      this.collect();
+    });
+  }
+
+  #cancelRetry(): void {
+    this.#retry?.cancel();
+    this.#retry = undefined;
+    this.#retryMs = retryMsMin;
   }
 
   /** Asks a group to flush, unless it is doing so. */

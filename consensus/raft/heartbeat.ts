@@ -10,6 +10,8 @@
  * other input wakes the group, except for the rounds of `quiet_round.ts`. A follower whose node is down does not
  * keep it awake: the new connection wakes it.
  *
+ * A group with a witness also wakes when its safe index rises, because no member truncates its log beyond that.
+ *
  * @module
  */
 import { buggify } from "../../storage/env/mod.ts";
@@ -20,7 +22,7 @@ import type { HeartbeatResponse, Message } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import type { LeaderState, RaftState } from "./raft_state.ts";
 import { confirmReads } from "./read_index.ts";
-import { advanceCommit, startRound } from "./replication.ts";
+import { advanceCommit, reviewSafeIndex, startRound } from "./replication.ts";
 import { openTerm, stepDown } from "./roles.ts";
 import type { NodeId } from "./types.ts";
 
@@ -52,7 +54,10 @@ export function tickLeader(core: RaftState, leader: LeaderState): void {
   const isQuiet = mayBeQuiet(core, leader);
   startRound(core, leader, isQuiet);
   if (!isQuiet) leader.quietRound = 0;
-  else if (leader.quietRound === 0) leader.quietRound = core.round;
+  else if (leader.quietRound === 0) {
+    leader.quietRound = core.round;
+    leader.quietSafeIndex = core.safeIndex;
+  }
   leader.dismiss(core);
 }
 
@@ -74,6 +79,7 @@ export function handleHeartbeatResponse(core: RaftState, response: HeartbeatResp
   if (leader === undefined || progress === undefined) return;
   progress.heardAtMs = core.nowMs;
   progress.durableIndex = Math.max(progress.durableIndex, durableIndex);
+  wakeForSafeIndex(core, leader);
   if (round > progress.round && round <= core.round) {
     progress.note = note;
     progress.appliedIndex = response.appliedIndex;
@@ -121,6 +127,23 @@ export function wakeLeader(core: RaftState, leader: LeaderState): void {
   }
   startRound(core, leader);
   core.isPumpDue = true;
+}
+
+/** Makes this member's durable index known in a quiet group with a witness. Other groups need nothing. */
+export function announceDurable(core: RaftState): void {
+  const { id: from, term, leader, leaderId: to, durableIndex } = core;
+  if (leader !== undefined) return wakeForSafeIndex(core, leader);
+  if (!core.isQuiet || to === undefined || core.membership.witnesses.length === 0) return;
+  // Round 0 confirms no read and extends no lease.
+  const body = { round: 0, durableIndex, note: 0 };
+  core.sendOnceTermIsDurable({ kind: "heartbeatResponse", from, to, term, ...body });
+}
+
+/** Ends or prevents the sleep of a leader whose followers have not been sent the current safe index. */
+function wakeForSafeIndex(core: RaftState, leader: LeaderState): void {
+  if (leader.quietRound === 0 || core.membership.witnesses.length === 0) return;
+  reviewSafeIndex(core);
+  if (core.safeIndex > leader.quietSafeIndex) wakeLeader(core, leader);
 }
 
 /** Asks a living follower where it is, if appends to it may be lost. */

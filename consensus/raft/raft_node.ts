@@ -46,6 +46,7 @@ import {
   tellFull,
 } from "./follower.ts";
 import {
+  announceDurable,
   handleHeartbeatResponse,
   keepAliveMessages,
   nextLeaderTickMs,
@@ -409,6 +410,13 @@ export class RaftNode {
   /** Takes note of what the machine has made durable. */
   durable(index: number): void {
     this.#core.durableIndex = Math.max(this.#core.durableIndex, index);
+  }
+
+  /** Makes the durable index known to the members that wait for it, although the group is quiet. */
+  announceDurable(nowMs: number): void {
+    const core = this.#enter(nowMs);
+    announceDurable(core);
+    check(core);
   }
 
   /**

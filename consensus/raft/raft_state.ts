@@ -328,6 +328,8 @@ export class LeaderState {
   readonly roundReads: RoundReads[] = [];
   /** The first round that tells the group to sleep; 0 if there is none. */
   quietRound = 0;
+  /** The safe index that this round carried. */
+  quietSafeIndex = 0;
   /** Sending times of the last rounds, the newest last. */
   readonly roundTimes: number[] = [];
   /** Messages that no commit waits for may be deferred (`deferral.ts`). */

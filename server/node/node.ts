@@ -269,8 +269,6 @@ export class Node {
       const ids = Object.keys(tree.statistics().bytesByKeyId);
       if (ids.some((id) => id !== firstId)) await tree.vacuum(request);
     }
-    // A witness hears of flushes by heartbeats, and a group that sleeps has none.
-    for (const { group } of this.#parts.shards) if (group.isLeader) group.wake();
   }
 
   /** Checks that this node has something to vacuum. @throws {ShardError} `no_shard`. */

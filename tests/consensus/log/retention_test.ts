@@ -86,6 +86,19 @@ Deno.test("a pinning group that cannot flush is asked again later", async () => 
   await log.close();
 });
 
+Deno.test("a log that stays too large asks again without further appends", async () => {
+  const { log, clock } = await openLog(new FaultDisk(), { ...smallLog, logSizeBytesMax: 2_048 });
+  let flushedIndex = 0;
+  log.onPinned(2, () => Promise.resolve(log.truncate(2, flushedIndex)));
+  await fill(log, 1, 30);
+  flushedIndex = 30;
+  equal(log.statistics().sizeBytes > 2_048, true);
+  await clock.advance(1_000);
+  await settle();
+  equal(log.statistics().sizeBytes <= 2_048, true);
+  await log.close();
+});
+
 Deno.test("a failed sync of the folder after a removal is fatal", async () => {
   const disk = new FaultDisk();
   const { log, fatal } = await openLog(disk);
