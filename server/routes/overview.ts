@@ -21,6 +21,7 @@ import { described, listSchema, nullable, objectSchema } from "../wire/schemas.t
 import { linksInTime } from "./links.ts";
 import { memberVersion, memberVersionProperties } from "./member_versions.ts";
 import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
+import { shardsWithoutOracle } from "./overview_peers.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
 
 type Member = ReturnType<ClusterAdmin["members"]>[number];
@@ -127,7 +128,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
           "string|null",
           "Null if the event has expired or the caller lacks admin on all keys",
         ),
-        canWrite: described("boolean", "True if every shard has a leader"),
+        canWrite: described("boolean", "True if every shard has a leader that reaches the oracle"),
         canLoseCount: described(
           "integer",
           "Number of additional node failures that the cluster can tolerate",
@@ -271,7 +272,8 @@ function overviewOf(
   const spareCounts = [voters, ...shardVoters].map((group) =>
     group.filter(({ alive }) => alive).length - Math.floor(group.length / 2) - 1
   );
-  const canWrite = shards.every(({ leader }) => leader !== undefined);
+  const canWrite = shards.every(({ leader }) => leader !== undefined) &&
+    shardsWithoutOracle({ shards, told }).length === 0;
   const leads = cluster.events({ limit: 1_000 })
     .filter(({ groupId, kind }) => groupId === metaGroupId && leadKinds.includes(kind));
   // A leader that is too busy to tell is known by the last event.

@@ -10,6 +10,7 @@ import type { CertificateProblem } from "../config/certificate_health.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Load } from "../telemetry/load_series.ts";
 import { productVersion } from "../wire/version.ts";
+import { type PeerFigures, peerFigures } from "./overview_peers.ts";
 
 type ArchivePhase = ArchiveStatus["phase"];
 
@@ -39,7 +40,7 @@ export interface ArchiveFigures {
 }
 
 /** The figures that a node tells the others about itself. */
-export interface NodeFigures {
+export interface NodeFigures extends PeerFigures {
   readonly version: string;
   /** Highest peer protocol that the node offers. Absent before 0.2.0. */
   readonly protocol?: number;
@@ -93,6 +94,7 @@ export function figuresOf(
     slowSyncMs: cluster.slowSyncMs,
     queryPlus: config.queryPlus,
     certificateProblems: node.certificates?.problems(clock.wallMicros() / 1_000),
+    ...peerFigures({ cluster, config, peers }),
   };
 }
 

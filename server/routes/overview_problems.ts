@@ -8,14 +8,17 @@ import { bundleEndMs } from "../config/certificate_chain.ts";
 import { expiryProblem } from "../config/certificate_health.ts";
 import { withTimes } from "../wire/errors.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
+import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
 
 /** Codes of the problems. */
 export const problemCodes = [
   "no_quorum",
+  "oracle_unreachable",
   "data_damaged",
   "certificate_expired",
   "disk_full",
   "node_silent",
+  "peer_link_down",
   "disk_slow",
   "shard_lagging",
   "disk_filling",
@@ -86,6 +89,16 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
       silent,
       `${silent.join(", ")} ${silent.length > 1 ? "are" : "is"} unreachable`,
     );
+  }
+  const blocked = shardsWithoutOracle(facts);
+  if (blocked.length > 0) {
+    const leaders = [...new Set(blocked.flatMap(({ leader }) => leader ?? []))].sort();
+    const part = `${blocked.length} of ${shards.length} shards take no writes`;
+    add("oracle_unreachable", leaders, `${part}: ${leaders.join(", ")} cannot reach a meta leader`);
+  }
+  for (const { ends, isRelayed } of brokenLinks(facts)) {
+    const effect = isRelayed ? "other nodes relay its traffic" : "no other node relays its traffic";
+    add("peer_link_down", ends, `The connection between ${ends.join(" and ")} is down; ${effect}`);
   }
   const late = shards.filter(({ state }) => state === "lagging");
   if (late.length > 0) {

@@ -339,6 +339,8 @@ export interface ClusterAdmin {
   /** Returns the time of the cluster, which no single wrong clock moves. */
   nowMicros(): number;
   readonly isMetaLeader: boolean;
+  /** True if this node is the meta leader, or is connected to the one that it knows. */
+  readonly reachesMetaLeader: boolean;
   /** True if this node leads all shards. */
   readonly isDataLeader: boolean;
   readonly holdsData: boolean;

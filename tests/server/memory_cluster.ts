@@ -48,6 +48,7 @@ export class MemoryCluster implements ClusterAdmin {
   readonly #accessObservers: (() => void)[] = [];
   resharding: ClusterAdmin["resharding"];
   isMetaLeader = true;
+  reachesMetaLeader = true;
   isDataLeader = true;
   holdsData = true;
   lagMs: number | undefined = 0;

@@ -22,6 +22,8 @@ export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems
         ? `Only ${living.length} of ${
           many(voters.length, "voting node")
         } can be reached, and a quorum needs ${needed}.`
+        : worst?.code === "oracle_unreachable"
+        ? `${worst.detail}.`
         : "A leader election is in progress. This usually takes a second or two.",
     };
   }
@@ -91,10 +93,12 @@ function judgeStandby({ from, isRestore, lagMs, delayMs }) {
 
 const nextSteps = {
   no_quorum: "Restart the unreachable nodes; writes resume once there is a quorum",
+  oracle_unreachable: "If this persists, restore the network between the nodes",
   data_damaged:
     "The node repairs itself from other replicas. Keep its data, which may be the last copy; without a healthy replica, restore a backup",
   disk_full: "Free up disk space. Deletes and VACUUM still work",
   node_silent: "Restart the node. Replace it only while every shard has a leader without it",
+  peer_link_down: "Check the firewall, routes and DNS between the two nodes",
   disk_slow: "Check the disk for other workloads, throttling or hardware errors",
   shard_lagging: "Check the disk and the network of that node",
   disk_filling: "Free up disk space, or shorten the retention of old versions",
@@ -114,9 +118,11 @@ export const nextStep = ({ code }) => nextSteps[code] ?? "Read the log of the no
 
 const runbooks = {
   no_quorum: "lost_quorum",
+  oracle_unreachable: "broken_link",
   data_damaged: "replace_a_node",
   disk_full: "disk_full",
   node_silent: "replace_a_node",
+  peer_link_down: "broken_link",
   disk_slow: "slow_node",
   shard_lagging: "slow_node",
   disk_filling: "disk_full",

@@ -275,6 +275,11 @@ export class ClusterControl implements ClusterAdmin {
     return this.#parts.metaGroup.isLeader;
   }
 
+  get reachesMetaLeader(): boolean {
+    const { metaGroup: { isLeader, leaderId }, channel } = this.#parts;
+    return isLeader || (leaderId !== undefined && channel.isConnected(leaderId));
+  }
+
   get isDataLeader(): boolean {
     const groups = shardGroupsOf(this.#parts);
     return groups.length > 0 && groups.every(({ isLeader }) => isLeader);
