@@ -41,7 +41,10 @@ const doneShare = 4;
 /** In the order in which they are checked. Clients check some by themselves, and note what is wrong. */
 const rules: Readonly<Record<Subject, Rule>> = {
   service: ["no node ends by itself, and each serves again", judgeService],
-  progress: ["commits go on under overload, and after a failover on slow disks", judgeProgress],
+  progress: [
+    "commits go on under overload, on slow disks and during lasting partial faults",
+    judgeProgress,
+  ],
   answers: ["no answer is an error of the server, but for 503, 504 and 507", countAnswers],
   registers: ["reads and writes of a key are linearizable", judgeRegisters],
   set: ["each acknowledged key is on every node, and none that was refused", judgeSet],

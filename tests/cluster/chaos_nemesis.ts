@@ -7,7 +7,7 @@ import { ok } from "node:assert/strict";
 import { shardCountMax } from "../../sharding/cluster/shards_state.ts";
 import type { Random } from "../../storage/env/mod.ts";
 import { sleep } from "./chaos_clients.ts";
-import { failOverOnSlowDisks, overload, type Progress } from "./chaos_progress.ts";
+import { failOverOnSlowDisks, overload, type Progress, serveDuring } from "./chaos_progress.ts";
 import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
 import type { HostFaults, NodeProcess } from "./node_process.ts";
@@ -69,6 +69,29 @@ export const faults: Readonly<Record<string, Fault>> = {
     return cutFor(nemesis, (from, to) => Math.abs(row.indexOf(from) - row.indexOf(to)) > 1);
   },
   "cut any ways": (nemesis) => cutFor(nemesis, () => nemesis.random.below(3) === 0),
+  "lasting broken link": async (nemesis) => {
+    const ends = (await leaderFirst(nemesis)).slice(0, 2);
+    await cutUntilServed(
+      nemesis,
+      "broken link",
+      (from, to) => ends.includes(from) && ends.includes(to),
+    );
+  },
+  "lasting one-way link": async (nemesis) => {
+    const [source, target] = shuffled(nemesis.random, (await leaderFirst(nemesis)).slice(0, 2));
+    await cutUntilServed(nemesis, "one-way link", (from, to) => from === source && to === target);
+  },
+  "lasting bridge": async (nemesis) => {
+    const row = await leaderFirst(nemesis);
+    const side = (node: NodeProcess) => row.indexOf(node) - Math.floor(row.length / 2);
+    await cutUntilServed(nemesis, "bridge", (from, to) => side(from) * side(to) < 0);
+  },
+  "lasting dead minority": async (nemesis) => {
+    // Two nodes may be the majority of a placed shard.
+    const dead = minority(nemesis).slice(0, nemesis.isPlaced ? 1 : undefined);
+    await killFor(dead, 0);
+    nemesis.progress.push(await serveDuring(nemesis.cluster, "dead minority"));
+  },
   "flap": async (nemesis) => {
     const ways = waysOf(nemesis, around([anyNode(nemesis)]));
     for (let round = 0; round < 10; round++) {
@@ -320,6 +343,17 @@ type Shape = (from: NodeProcess, to: NodeProcess) => boolean;
 async function cutFor(nemesis: Nemesis, shape: Shape): Promise<void> {
   await nemesis.cluster.cut(waysOf(nemesis, shape));
   await last(nemesis);
+}
+
+async function cutUntilServed(nemesis: Nemesis, name: string, shape: Shape): Promise<void> {
+  await nemesis.cluster.cut(waysOf(nemesis, shape));
+  nemesis.progress.push(await serveDuring(nemesis.cluster, name));
+}
+
+/** Returns the node that gives the versions, and then the others in random order. */
+async function leaderFirst({ cluster, random }: Nemesis): Promise<NodeProcess[]> {
+  const leader = await cluster.leader();
+  return [leader, ...shuffled(random, cluster.active.filter((node) => node !== leader))];
 }
 
 function around(some: readonly NodeProcess[]): Shape {

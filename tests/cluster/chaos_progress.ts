@@ -1,5 +1,5 @@
 /**
- * Faults during which a cluster must keep committing: overload, and slow disks on every node.
+ * Faults during which a cluster must keep committing: overload, slow disks on every node, and lasting partial faults.
  *
  * The checks tell a collapse from a slow machine, and are no benchmark. Goodput is compared with that of the same
  * cluster moments earlier, and an overload fails only if every attempt does.
@@ -26,6 +26,10 @@ const goodputRatioMin = 0.3;
 /** Of all requests, the part that may end with neither a commit nor 429. */
 const failedShareMax = 0.5;
 const failoverMsMax = 60_000;
+/** Longer than a cut takes to close its connections. Progress before that would prove little. */
+const noticedMs = 3_500;
+/** Enough to touch each of a few shards. */
+const spreadKeyCount = 24;
 
 /** Floods a node with far more transactions than the cluster can commit. */
 export async function overload(node: NodeProcess): Promise<Progress> {
@@ -96,4 +100,39 @@ export async function failOverOnSlowDisks(
     isMade ? "a" : "no"
   } write ${seconds} s after the leader was killed`;
   return { isMade, text };
+}
+
+/** Checks, while a fault lasts, that each running node serves writes, a transaction and a list across the shards. */
+export async function serveDuring(cluster: ClusterProcesses, fault: string): Promise<Progress> {
+  await sleep(noticedMs);
+  const startMs = performance.now();
+  const prefix = `${transientPrefix}lasting/`;
+  const keys = Array.from({ length: spreadKeyCount }, (_, index) => `${prefix}${index}`);
+  const body = JSON.stringify({ mutations: keys.map((key) => ({ op: "delete", key })) });
+  const failures = await Promise.all(cluster.running.map(async (node) => {
+    const serve = async (path: string, init: RequestInit = {}): Promise<string[]> => {
+      const headers = { "ankylo-timeout": "5s", "content-type": "application/json" };
+      for (;;) {
+        const signal = AbortSignal.timeout(10_000);
+        const status = await node.ask(path, { ...init, headers, signal })
+          .then((response) => response.bytes().then(() => response.status)).catch(() => 0);
+        if (status >= 200 && status < 300) return [];
+        if (performance.now() - startMs > failoverMsMax) {
+          return [`${init.method ?? "GET"} ${path} through ${node.setting.name}: ${status}`];
+        }
+        await sleep(100);
+      }
+    };
+    const writes = keys.map((key) => serve(`/v1/kv/${key}`, { method: "PUT", body: "0" }));
+    return [
+      ...(await Promise.all(writes)).flat(),
+      ...await serve("/v1/txn", { method: "POST", body }),
+      ...await serve(`/v1/kv?prefix=${prefix}`),
+    ];
+  })).then((lists) => lists.flat());
+  const seconds = ((performance.now() - startMs) / 1_000).toFixed(1);
+  const outcome = failures.length === 0
+    ? "every node served"
+    : `${failures.length} requests, such as ${failures[0]}, still failed`;
+  return { isMade: failures.length === 0, text: `${fault}: ${outcome} after ${seconds} s` };
 }

@@ -40,3 +40,25 @@ Deno.test({
     }
   }),
 });
+
+// Guarantee: AVL-1
+Deno.test({
+  name: "every node serves all shards during a lasting partial fault",
+  ignore: !isLongRun,
+  fn: withShare(1, async (share) => {
+    for (const fault of share.of(["broken link", "one-way link", "bridge", "dead minority"])) {
+      const report = await runChaos({
+        ...progress,
+        seed: share.caseNumber,
+        nodeCount: fault === "bridge" ? 5 : 3,
+        only: new RegExp(`^lasting ${fault}`),
+        directory: Deno.makeTempDirSync({ prefix: "ankylo_chaos_" }),
+        clientCount: 4,
+        durationMs: 1,
+      });
+      const failure = failureText(report);
+      ok(failure === "", failure);
+      ok(report.progress?.length === 1, "Progress was checked");
+    }
+  }),
+});

@@ -4,23 +4,37 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
+import type { MemberRole } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../scheduler.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 
-/** Three or five nodes with one or three shards, depending on the seed. */
+/** A fixed layout. */
+export interface PlainLayout
+  extends Pick<MemberWorld, "shardCount" | "replicaCount" | "options" | "protocolVersion"> {
+  /** Of the founders. */
+  readonly roles: readonly MemberRole[];
+  /** Of members that join them. */
+  readonly joining?: readonly MemberRole[];
+}
+
+/** Without a layout, three or five nodes with one or three shards, depending on the seed. */
 export class PlainCluster {
   readonly scheduler = new Scheduler();
+  readonly network: SimNetwork;
   readonly members: SimMember[];
   readonly #random: SeededRandom;
   readonly #over = new AbortController();
   readonly #failures: unknown[] = [];
 
-  constructor(seed: number) {
+  constructor(seed: number, layout?: PlainLayout) {
     const random = new SeededRandom(seed);
     this.#random = new SeededRandom(seed);
-    const founders = Array.from({ length: seed % 4 < 2 ? 3 : 5 }, (_, index) => ({
+    this.network = new SimNetwork(this.scheduler, random.fork("network"));
+    const { roles = Array<MemberRole>(seed % 4 < 2 ? 3 : 5).fill("data"), joining = [], ...fixed } =
+      layout ?? {};
+    const founders = roles.map((_, index) => ({
       name: `n${index + 1}`,
       address: `n${index + 1}:4513`,
     }));
@@ -28,7 +42,7 @@ export class PlainCluster {
       over: this.#over.signal,
       scheduler: this.scheduler,
       random,
-      network: new SimNetwork(this.scheduler, random.fork("network")),
+      network: this.network,
       founders,
       addressOf: (name) => `${name}:4513`,
       common: { retentionMs: 120_000, isNarrow: false, isRoomy: true },
@@ -37,10 +51,12 @@ export class PlainCluster {
       isUpgraded: true,
       note: () => {},
       onFatal: (_member, error) => this.#failures.push(error),
+      ...fixed,
     };
-    this.members = founders.map(({ name }) =>
-      new SimMember(world, { name, role: "data", rate: 1 })
-    );
+    this.members = [...roles, ...joining].map((role, index) => {
+      const join = index < roles.length ? undefined : () => founders[0].address;
+      return new SimMember(world, { name: `n${index + 1}`, role, join, rate: 1 });
+    });
     for (const member of this.members) member.start();
   }
 

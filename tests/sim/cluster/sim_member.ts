@@ -40,6 +40,8 @@ export interface MemberWorld {
   readonly replicaCount?: number;
   /** Set if no member speaks an older protocol. */
   readonly isUpgraded?: boolean;
+  /** Pins the peer protocol of all members. */
+  readonly protocolVersion?: number;
   /** The archive that all members know. */
   readonly archive?: { target(): ArchiveTarget };
   /** Returns the tokens in the file of a member that starts. Left out, the API is open. */
@@ -96,6 +98,8 @@ export class SimMember {
   latencyMs: number;
   /** Port for its peers from its next start on. */
   port = 4_513;
+  /** Options of its last start. */
+  options: Partial<NodeOptions> = {};
   /** Number of starts. */
   startCount = 0;
   /** Raft snapshots that it has installed. The count of its node falls when a shard goes. */
@@ -191,7 +195,8 @@ export class SimMember {
     const isDrawn = random.below(oldShare) === 0;
     // No archive begins beside a program that does not know archives.
     this.isOld = isDrawn && this.world.archive === undefined && this.world.isUpgraded !== true;
-    const protocolVersion = this.isOld ? protocolVersionMin : protocolVersionMax;
+    const protocolVersion = this.world.protocolVersion ??
+      (this.isOld ? protocolVersionMin : protocolVersionMax);
     const { whenRunning } = clock;
     const transport = network.transport(this.address, { protocolVersion, whenRunning });
     const process: Process = {
@@ -292,7 +297,7 @@ export class SimMember {
       dataDirectory,
       nodeName: name,
       executor: new InlineCompactionExecutor({ disk, clock }),
-      options: this.world.options ?? drawOptions(this.#random, this.world.common),
+      options: this.options = this.world.options ?? drawOptions(this.#random, this.world.common),
       layout: { shardCount: this.world.shardCount },
       replicaCount: this.world.replicaCount,
       archives: this.world.archive === undefined ? [] : [this.world.archive.target()],

@@ -4,9 +4,10 @@
  *
  * 1. **Safety**: faults strike while clients ask. `cluster_observer.ts` looks on.
  * 2. **Liveness**: everything is mended. Within a bounded time every node answers and takes writes, and
- *    has what the others have.
+ *    has what the others have. In some runs it must then do so during a lasting partial fault as well.
  * 3. **Judgement**: what clients were told fits one order of real time, nothing acknowledged is lost, and
- *    replicas and logs are the same.
+ *    replicas and logs are the same. With a witness, and in some other runs, logs must also stay near their
+ *    bound while only one key is written.
  * 4. **Forced recovery**, with several shards: see `forced_recovery.ts`.
  *
  * Disk loss, corruption and quorum loss relax no check: they are injected only where an intact copy
@@ -26,7 +27,7 @@ import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
-import type { FaultTable } from "../nemesis.ts";
+import { type FaultTable, note } from "../nemesis.ts";
 import { worldsFailure } from "../recovered.ts";
 import { PowerLossError, Scheduler } from "../scheduler.ts";
 import {
@@ -50,10 +51,12 @@ import type { ClusterNemesis } from "./faults/fault.ts";
 import { rotUnread } from "./faults/rot_faults.ts";
 import { ForcedRecovery } from "./forced_recovery.ts";
 import { runHeldVersions } from "./held_versions.ts";
+import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
+import { judgeLogSizes } from "./log_bound.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
 import { withRarities } from "./rarities.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
-import { administer } from "./faults/fault.ts";
+import { administer, isWhole } from "./faults/fault.ts";
 import {
   hasJob,
   isResharded,
@@ -216,6 +219,7 @@ export async function simulateCluster(
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
   easing.cancel();
+  await outlastPartialFault(run, rareWays);
   stage.isOver = true;
   await scheduler.until(Promise.all(clients), mendedMsMax);
   const watchers = await scheduler.until(Promise.all(watching), mendedMsMax);
@@ -237,6 +241,14 @@ export async function simulateCluster(
   const restoredCount = archive === undefined
     ? 0
     : await scheduler.until(judgeArchive(stage, archive), archivedMsMax);
+  const hasWitness = nemesis.members.some(({ setting }) => setting.role === "witness");
+  if (hasWitness || random.fork("log sizes").below(8) === 0) {
+    // The bound holds for sound disks, and `rotUnread` may have left a table unreadable.
+    mendCluster(nemesis);
+    const calming = scheduler.after(mendedMsMax, () => rareWays[Symbol.dispose]());
+    await judgeLogSizes(nemesis.members, scheduler);
+    calming.cancel();
+  }
   observer.stop();
   const reshardedCount = reshardedCountOf(judge);
   const movedCount = movedCountOf(judge);
@@ -383,6 +395,31 @@ function between(random: Random, least: number, most: number): number {
 function running(members: readonly SimMember[], random: Random): SimMember {
   const some = members.filter(({ node }) => node !== undefined);
   return some.length > 0 ? some[random.below(some.length)] : members[0];
+}
+
+/** In some runs, requires progress during a lasting partial fault, while the clients go on. */
+async function outlastPartialFault(run: ClusterRun, rareWays: Disposable): Promise<void> {
+  const { scheduler, nemesis, kind } = run;
+  const { members, network } = nemesis;
+  const random = run.random.fork("lasting");
+  if (kind.quietMsMax === Infinity || random.below(hasOneShard(kind) ? 4 : 2) !== 0) return;
+  const stage = { scheduler, network, members, random };
+  const canRelay = members.length >= 3 && !members.some(({ isOld }) => isOld);
+  const names = canRelay ? Object.keys(lastingLinkFaults) : [];
+  const fault = names.at(random.below(names.length + 1)) ?? "lasting dead minority";
+  if (fault in lastingLinkFaults) lastingLinkFaults[fault](stage);
+  else if (await scheduler.until(isWhole(nemesis), mendedMsMax)) killMinority(stage, 1);
+  else return;
+  note(nemesis.table, fault);
+  nemesis.note("nemesis", fault);
+  await scheduler.run(noticedMs);
+  const easing = scheduler.after(mendedMsMax / 4, () => rareWays[Symbol.dispose]());
+  await expectProgress(stage, { fault, withinMs: mendedMsMax });
+  mendCluster(nemesis);
+  await scheduler.until(serving(run), mendedMsMax);
+  // The keeper may have begun to replace the replicas of a dead member.
+  if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
+  easing.cancel();
 }
 
 /** Ends nodes that were removed though nobody was told so, and has others join through those left. */

@@ -1,0 +1,58 @@
+/**
+ * Checks that write-ahead logs stay near their bound while all nodes are up and most groups are quiet.
+ *
+ * @module
+ */
+import { deepEqual, ok } from "node:assert/strict";
+import type { Scheduler } from "../scheduler.ts";
+import { keyPerShard } from "./lasting_faults.ts";
+import type { SimMember } from "./sim_member.ts";
+
+/** Longer than any drawn `quietAfterMs`. */
+const asleepMs = 11_000;
+const settledMsMax = 30_000;
+const value = { bytes: new Uint8Array(4_000), contentType: "application/octet-stream" };
+
+/**
+ * Leaves an entry in every shard, lets the groups fall asleep, and then writes twice the largest allowed size to one
+ * key. @throws if a log then stays more than two segments above its bound.
+ */
+export async function judgeLogSizes(
+  members: readonly SimMember[],
+  scheduler: Scheduler,
+): Promise<void> {
+  const writer = members.find(({ node }) => node?.cluster.holdsData === true);
+  ok(writer !== undefined, "Nobody holds data");
+  const write = async (key: string, isPut: boolean) => {
+    const command = isPut ? { kind: "put", key, value } as const : { kind: "delete", key } as const;
+    for (;;) {
+      const result = await writer.node?.database.run(command, writer.deadline(2_000))
+        .catch(() => undefined);
+      if (result?.outcome === "committed") return;
+      await new Promise<void>((resolve) => scheduler.after(50, resolve));
+    }
+  };
+  const keys = keyPerShard(writer, "log_bound/");
+  for (const key of keys) await scheduler.until(write(key, false), settledMsMax);
+  await scheduler.run(asleepMs);
+  const count = 2 * Math.max(...members.map(allowedBytes)) / value.bytes.length;
+  for (let done = 0; done < count; done++) {
+    await scheduler.until(write(keys[0], true), settledMsMax);
+  }
+  await scheduler.until(write(keys[0], false), settledMsMax);
+  const oversized = () =>
+    members.flatMap((member) => {
+      const sizeBytes = member.node?.statistics().log.sizeBytes ?? 0;
+      const bytesMax = allowedBytes(member);
+      return sizeBytes > bytesMax ? [`${member.name} has ${sizeBytes} of ${bytesMax} bytes`] : [];
+    });
+  const endMs = scheduler.nowMs + settledMsMax;
+  while (oversized().length > 0 && scheduler.nowMs < endMs) await scheduler.run(200);
+  deepEqual(oversized(), [], `Logs exceed their bound: ${oversized().join(", ")}`);
+}
+
+/** The bound is checked when a segment begins, and the next segment is allocated in advance. */
+function allowedBytes({ options: { log } }: SimMember): number {
+  ok(log?.logSizeBytesMax !== undefined && log.segmentSizeBytes !== undefined);
+  return log.logSizeBytesMax + 2 * log.segmentSizeBytes;
+}
