@@ -269,6 +269,8 @@ export class Node {
       const ids = Object.keys(tree.statistics().bytesByKeyId);
       if (ids.some((id) => id !== firstId)) await tree.vacuum(request);
     }
+    // Before protocol 15 a witness cannot ask for flushes, and learns of them only while its group is awake.
+    for (const { group } of this.#parts.shards) if (group.isLeader) group.wake();
   }
 
   /** Checks that this node has something to vacuum. @throws {ShardError} `no_shard`. */
