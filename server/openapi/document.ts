@@ -16,6 +16,7 @@ import { responseHeaders, tags } from "./vocabulary.ts";
 export interface OpenApiDocument {
   readonly openapi: string;
   readonly info: { readonly title: string; readonly version: string };
+  readonly servers: readonly { readonly url: string }[];
   readonly tags: readonly object[];
   readonly security: readonly object[];
   readonly paths: Readonly<Record<string, Readonly<Record<string, unknown>>>>;
@@ -33,6 +34,7 @@ export function openApiDocument(routes: readonly Route[]): OpenApiDocument {
   return {
     openapi: "3.1.0",
     info: { title: "Ankylo", version: "1" },
+    servers: [{ url: "/" }],
     tags: Object.entries(tags).map(([name, description]) => ({ name, description })),
     // The empty requirement is for a node without access tokens.
     security: [{ accessToken: [] }, {}],
@@ -100,7 +102,10 @@ function operationOf(route: Route): object {
     summary,
     ...route.access === undefined && { description: "Requires the admin permission on all keys" },
     ...(needsToken(route) ? {} : { security: [] }),
-    parameters: parametersOf(route).map((one) => ({ ...one, example: values.get(one.name) })),
+    parameters: parametersOf(route).map((one) => ({
+      ...one,
+      example: typedExample(values.get(one.name), one.schema),
+    })),
     ...(body === undefined ? {} : {
       requestBody: {
         content: body === "bytes"
@@ -123,6 +128,13 @@ function exampleValues({ path }: Route, url: string): ReadonlyMap<string, string
   const [before, name, after] = path.split(/[{}]/);
   if (name !== undefined) values.set(name, given.slice(before.length, given.length - after.length));
   return values;
+}
+
+/** A URL spells every value as text, but an example must have the type of its schema. */
+function typedExample(text: string | undefined, { type }: JsonSchema): unknown {
+  if (text === undefined || typeof type !== "string" || type === "string") return text;
+  if (type === "array") return [text];
+  return type === "boolean" ? text !== "false" : Number(text);
 }
 
 function headersOf(route: Route, status: number): object {

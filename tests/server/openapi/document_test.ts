@@ -25,7 +25,8 @@ interface Operation {
     name: string;
     description?: string;
     required?: true;
-    example?: string;
+    schema: { $ref: string };
+    example?: unknown;
   }[];
   readonly requestBody?: Message;
   readonly responses: Record<string, Message>;
@@ -66,10 +67,14 @@ Deno.test("every operation has a tag, parameter descriptions and response header
 });
 
 Deno.test("every operation has an example that fits its path and schemas", async () => {
-  const { operations, validate } = await readDocument();
+  const { document, operations, validate } = await readDocument();
   deepEqual(Object.keys(examples).sort(), operations.map((one) => one.operationId).sort());
   const patternOf = patternFinder(operations);
-  for (const { operationId, path, requestBody, responses } of operations) {
+  deepEqual(document.servers, [{ url: "/" }]);
+  for (const { operationId, path, parameters, requestBody, responses } of operations) {
+    for (const { schema, example } of parameters) {
+      if (example !== undefined) validate(schema, example);
+    }
     equal(patternOf(examples[operationId].url.split("?")[0]), path);
     for (const message of [requestBody, responses[202] ?? responses[200]]) {
       const { schema, example } = message?.content?.["application/json"] ?? {};
