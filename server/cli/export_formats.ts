@@ -13,6 +13,8 @@ export interface ExportFormat {
   readonly head: string;
   readonly tail: string;
   entry(line: string, index: number): string;
+  /** Returns what the user should know about the entries so far. */
+  remarks?(): readonly string[];
 }
 
 /** The formats by the value of `--format`. */
@@ -32,7 +34,7 @@ export const exportFormats: Readonly<Record<string, ExportFormat>> = {
 
 const encoder = new TextEncoder();
 /** A spreadsheet that splits at semicolons or tabs also starts cells inside our quoted ones. */
-const formula = /^\s*[-=+@－＝＋＠]|^[\t\r\n]|[;\t\r\n]"*[-=+@]/;
+export const formula: RegExp = /^\s*[-=+@－＝＋＠]|^[\t\r\n]|[;\t\r\n]"*[-=+@]/;
 const negativeNumber = /^-\d+(\.\d+)?([eE][-+]?\d+)?$/;
 const unprintable = /(?![\t\r\n])[\p{Cc}\ufeff]/u;
 

@@ -6,7 +6,9 @@
  * @module
  */
 import { type Command, Option } from "commander";
+import { usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
+import { columnFormat } from "./export_columns.ts";
 import { type ExportFormat, exportFormats } from "./export_formats.ts";
 import {
   keyBytes,
@@ -30,7 +32,9 @@ import {
 interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
   readonly file?: string;
   readonly at?: string;
-  readonly format: string;
+  readonly format?: string;
+  readonly where?: string[];
+  readonly columns?: string;
 }
 
 const encoder = new TextEncoder();
@@ -43,15 +47,25 @@ export function addExport(program: Command, io: CliIo): void {
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--at <version>", atHelp, moment)
+    .option(
+      "-w, --where <condition>",
+      "only values that match, as in list; repeated filters must all match",
+      (condition: string, before: string[] = []) => [...before, condition],
+    )
     .addOption(
-      new Option("--format <format>", "file format").choices(Object.keys(exportFormats)).default(
-        "ndjson",
+      new Option("--format <format>", "file format; csv for a .csv file, otherwise ndjson").choices(
+        Object.keys(exportFormats),
       ),
+    )
+    .option(
+      "--columns <fields>",
+      "write the key and these fields as CSV columns, such as name,address.city",
     )
     .option("-f, --file <path>", "write to a file instead of stdout");
   withExamples(withServer(command), [
     "export city/ --file cities.ndjson",
     "export city/ --format csv --file cities.csv",
+    "export city/ --where country=AT --columns name,lat --file austria.csv",
     "export > all.ndjson",
     "export --at 2026-11-23T08:00:00Z > yesterday.ndjson",
   ]);
@@ -65,17 +79,23 @@ async function runExport(
   text: string | undefined,
   options: ExportOptions,
 ): Promise<void> {
+  const format = formatOf(options);
+  const { where, columns } = options;
   const client = rangeClientOf(io, options).retryOverload(io);
   const prefix = text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
   const range = { prefix, end: tupleEnd(prefix, options), at: options.at };
   // The total is only for the progress bar, and not worth a second pass over a large range.
-  const found = io.isErrorTerminal ? await countBriefly(client, range) : undefined;
+  const found = io.isErrorTerminal && where === undefined
+    ? await countBriefly(client, range)
+    : undefined;
   const progress = new Progress(io, { unit: "entries", total: found?.count });
   const source = {
     client,
-    path: `/v1/kv${queryOf({ ...range, exact: "true" })}`,
+    path: `/v1/kv${
+      queryOf({ ...range, where, exact: columns === undefined ? "true" : undefined })
+    }`,
     progress,
-    format: exportFormats[options.format],
+    format,
   };
   let entryCount: number;
   try {
@@ -85,7 +105,16 @@ async function runExport(
   } finally {
     progress.stop();
   }
+  for (const remark of format.remarks?.() ?? []) io.writeError(`${remark}\n`);
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
+}
+
+function formatOf({ format, columns, file = "" }: ExportOptions): ExportFormat {
+  if (columns === undefined) {
+    return exportFormats[format ?? (/\.csv$/i.test(file) ? "csv" : "ndjson")];
+  }
+  if ((format ?? "csv") !== "csv") throw usageError("--columns applies only to --format csv");
+  return columnFormat(columns);
 }
 
 interface Source {

@@ -13,6 +13,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { parseUserJson } from "../../storage/env/mod.ts";
 import { durationText, parseDurationMs, parseTime } from "../wire/times.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -32,8 +33,7 @@ export interface ImportOperation {
 /** The longest duration that the API accepts in milliseconds. */
 const exactMsMax = 999_999_999;
 const exportedTail = /^,"contentType":".*","versionstamp":"/;
-const encoder = new TextEncoder();
-const known: ReadonlySet<string> = new Set([
+export const entryFields: ReadonlySet<string> = new Set([
   "key",
   "keyBase64",
   "value",
@@ -59,6 +59,8 @@ export function readImportLine(line: string, nowMicros: number): ImportOperation
 export interface ExportedEntry {
   readonly operation: ImportOperation;
   readonly isExpired: boolean;
+  /** Whether `valueBase64` was copied from the line without validation. */
+  readonly hasGivenBase64: boolean;
   /** Set if the `ttl` of the operation was derived from a time. */
   readonly expiresAtMs?: number;
 }
@@ -67,7 +69,7 @@ export interface ExportedEntry {
 export function readExportedEntry(line: string, nowMicros: number): ExportedEntry {
   const fields = parseObject(line);
   for (const name of Object.keys(fields)) {
-    if (!known.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
+    if (!entryFields.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
   }
   const { key, keyBase64 } = fields;
   if (typeof (key ?? keyBase64) !== "string" || (key !== undefined && keyBase64 !== undefined)) {
@@ -85,6 +87,7 @@ export function readExportedEntry(line: string, nowMicros: number): ExportedEntr
       ...(ttl === undefined || isExpired ? {} : { ttl }),
     },
     isExpired,
+    hasGivenBase64: fields.valueBase64 !== undefined,
     expiresAtMs: typeof fields.expiresAt === "string"
       ? Number(parseTime(fields.expiresAt)) / 1_000
       : undefined,
@@ -109,7 +112,7 @@ function readValue(
   const type = contentType ?? (typeof value === "string" ? "text/plain" : "application/json");
   const bytes = valueForm(type) === "v8"
     ? v8Bytes(value)
-    : encoder.encode(valueText(line, value, type));
+    : Buffer.from(valueText(line, value, type));
   return { valueBase64: bytes.toBase64(), contentType: type };
 }
 
@@ -186,7 +189,8 @@ export function rawField(json: string, name: string): string | undefined {
     const nameEnd = endOfString(json, nameStart);
     const valueStart = json.indexOf(":", nameEnd) + 1;
     const valueEnd = endOfValue(json, valueStart);
-    if (JSON.parse(json.slice(nameStart, nameEnd)) === name) {
+    const spelled = json.slice(nameStart + 1, nameEnd - 1);
+    if ((spelled.includes("\\") ? JSON.parse(`"${spelled}"`) : spelled) === name) {
       found = json.slice(valueStart, valueEnd);
       // The server adds no spaces to an entry, so any around its value are stored bytes.
       const trimmed = found.trim();

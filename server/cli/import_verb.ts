@@ -6,18 +6,30 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { batchOperationCountMax, batchSizeBytesMax } from "../wire/limits.ts";
 import type { CliIo } from "./cli_io.ts";
-import { type ColumnType, columnTypes, fileFormats, type ImportOptions } from "./import/options.ts";
+import {
+  type ColumnType,
+  columnTypes,
+  fileFormats,
+  type ImportOptions,
+  valueTypes,
+} from "./import/options.ts";
 import { size, wholeNumber, withExamples, withServer } from "./verb_options.ts";
 
 export function addImport(program: Command, io: CliIo): void {
   const command = program
     .command("import")
     .description("import keys and values from a file or another database")
-    .argument("<source>", "a file (optionally gzipped), - for stdin, or an etcd:// or redis:// URL")
+    .argument(
+      "<source...>",
+      "files (optionally gzipped), - for stdin, or an etcd://, redis:// or valkey:// URL",
+    )
     .addOption(
       new Option("--format <format>", "file format; detected if omitted").choices(fileFormats),
     )
-    .option("--key <template>", "build keys from the fields of records, such as 'user/{id}'")
+    .option(
+      "--key <template>",
+      "build keys from the fields of records, such as 'user/{id}'; {#} is the record's number, and {#key} its name in a JSON object",
+    )
     .option("--key-prefix <text>", "prepend this text to every key")
     .option("--prefix <prefix>", "etcd and Redis servers: read only keys with this prefix")
     .addOption(
@@ -26,11 +38,20 @@ export function addImport(program: Command, io: CliIo): void {
         "verify",
       ]),
     )
-    .option("--dry-run", "show the first keys and the counts without writing")
+    .option("--dry-run", "show the first keys, the counts and invalid records without writing")
     .addOption(
       new Option("--verify", "compare the source with the cluster without writing").conflicts(
         "dryRun",
       ),
+    )
+    .option(
+      "--ignore <kinds>",
+      "let --verify pass without these kinds of data, such as stream,queue",
+      (text: string, before: string[] = []) => [...before, ...text.split(",")],
+    )
+    .addOption(
+      new Option("--value-type <type>", "type of values that have none, such as Redis strings")
+        .choices(valueTypes),
     )
     .option("--resume <position>", "continue at the position that an interrupted import printed")
     .addOption(
@@ -42,7 +63,12 @@ export function addImport(program: Command, io: CliIo): void {
       "text encoding, such as windows-1250; detected if omitted",
       encoding,
     )
-    .option("--records <field>", "JSON: the top-level field that contains the array of records")
+    .option(
+      "--records <path>",
+      "JSON: the array or object of records, such as hits.hits; . is the top level",
+    )
+    .option("--no-unwrap", "JSON: keep the type wrappers of MongoDB and DynamoDB exports")
+    .option("--comment <prefix>", "NDJSON and CSV: skip lines that start with this", commentPrefix)
     .option("--delimiter <character>", "CSV: field delimiter; detected if omitted", delimiter)
     .addOption(
       new Option("--decimal <separator>", "CSV: decimal separator").choices(["point", "comma"]),
@@ -50,6 +76,13 @@ export function addImport(program: Command, io: CliIo): void {
     .option("--header-line <n>", "CSV: line of the header; detected if omitted", wholeNumber(1))
     .option("--columns <names>", "CSV: comma-separated column names for a file without a header")
     .option("--pad-rows", "CSV: treat fields missing at the end of a row as empty")
+    .option(
+      "--null <text>",
+      "CSV: an unquoted cell that means null, such as '' or NA; repeatable",
+      (text: string, before?: string[] | false) => [...before || [], text],
+    )
+    .option("--no-null", "CSV: infer no null markers")
+    .option("--quotes", "CSV: accept quoted fields that look like whole rows")
     .option("--no-quotes", "CSV: treat quotes as ordinary characters")
     .option(
       "--types <list>",
@@ -75,9 +108,9 @@ export function addImport(program: Command, io: CliIo): void {
     "import redis://127.0.0.1:6379/0 --prefix session:",
     "export --url http://old:4512 | ankylo import - --url http://new:4512",
   ]);
-  command.action(async (source: string, options: ImportOptions) => {
+  command.action(async (sources: string[], options: ImportOptions) => {
     const { runImport } = await import("./import/run.ts");
-    await runImport(io, source, options);
+    await runImport(io, sources, options);
   });
 }
 
@@ -88,6 +121,11 @@ function encoding(label: string): string {
   } catch {
     throw new InvalidArgumentError("Use an encoding such as utf-8, utf-16le or windows-1252");
   }
+}
+
+function commentPrefix(text: string): string {
+  if (/^[^"\r\n]+$/.test(text)) return text;
+  throw new InvalidArgumentError("Use the characters that start a comment, such as '#'");
 }
 
 function delimiter(text: string): string {

@@ -221,6 +221,7 @@ export {
   type SurveyedPast,
   unrelatedTimelines,
   type VacuumReport,
+  valueSizeBytesDefault,
   verifyArchive,
   versionMax,
   withoutForeignObjects,

@@ -15,13 +15,15 @@ export interface ByteInput {
   readonly chunks: AsyncGenerator<Uint8Array>;
   /** Set for a regular, uncompressed file. */
   readonly path?: string;
+  /** Set for a regular file, which can be opened again. */
+  readonly filePath?: string;
   /** The size before decompression, or 0 if unknown. */
   readonly sizeBytes: number;
   readBytes(): number;
   close(): Promise<void>;
 }
 
-const headSizeBytesMin = 16;
+const headSizeBytesMin = 20;
 const chunkSizeBytes = 65_536;
 
 export async function openBytes(
@@ -35,7 +37,10 @@ export async function openBytes(
   }
   const reader = (path === undefined ? io.stdin : (await Deno.open(path)).readable).getReader();
   // Cancelling fails only if reading has failed, which is reported there.
-  const close = () => reader.cancel().catch(() => {});
+  const close = () => {
+    signal.removeEventListener("abort", close);
+    return reader.cancel().catch(() => {});
+  };
   signal.addEventListener("abort", close);
   let readBytes = 0;
   async function* read(): AsyncGenerator<Uint8Array> {
@@ -59,6 +64,8 @@ export async function openBytes(
       head: Buffer.concat(seen),
       chunks,
       path: info?.isFile && !isGzip ? path : undefined,
+      // Opening /dev/stdin can share the position of the first reader.
+      filePath: info?.isFile && !/^\/dev\/(stdin|fd\/)/.test(path ?? "") ? path : undefined,
       sizeBytes: info?.size ?? 0,
       readBytes: () => readBytes,
       close,

@@ -6,10 +6,11 @@
 import { Buffer } from "node:buffer";
 import { formatTuple } from "../../dashboard/core/tuples.js";
 import { utf8Text } from "../../node/mod.ts";
-import { keySizeBytesMax } from "../../wire/limits.ts";
-import { durationText } from "../../wire/times.ts";
+import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
+import { durationText, parseDurationMs } from "../../wire/times.ts";
 import type { ExportedEntry, ImportOperation } from "../import_line.ts";
 import type { ImportEntry, ImportRecord, ImportRejection } from "./source.ts";
+import type { ContentTypeOf } from "./value_types.ts";
 
 export type InputRecord = ImportRecord | ExportedEntry & { readonly line: number };
 
@@ -23,28 +24,31 @@ export interface Change {
   /** Whether the record has expired, so that its operation must not be applied. */
   readonly isExpired?: boolean;
   readonly expiresAtMs?: number;
+  /** Whether the value is base64 as a file spelled it, which may be invalid. */
+  readonly hasGivenBase64?: boolean;
   readonly operation: ImportOperation | KeyFields & { readonly op: "delete" };
 }
 
+export interface ChangeContext {
+  readonly keyPrefix: string;
+  readonly nowMs: number;
+  readonly contentTypeOf: ContentTypeOf;
+  note(text: string): void;
+}
+
 const nonAscii = /[\x80-\uffff]/;
-/** Control characters other than whitespace and terminal colors indicate binary data. */
-const binary = /[^\t-\r -\uffff]/;
-/** Avoids the cost of a failed `JSON.parse` for most text. */
-const jsonStart = /^\s*(?:[{["]|(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?)\s*$)/;
 
 /** Returns the change for a record. */
-export function changeOf(
-  record: InputRecord,
-  { keyPrefix, nowMs }: { readonly keyPrefix: string; readonly nowMs: number },
-): Change | ImportRejection {
+export function changeOf(record: InputRecord, context: ChangeContext): Change | ImportRejection {
+  const { keyPrefix, nowMs } = context;
   if ("reason" in record) return record;
   const { line } = record;
   let operation: Change["operation"] = "operation" in record
     ? record.operation
     : "isDeleted" in record
     ? { op: "delete", ...keyFields(record.key) }
-    : setOperation(record, nowMs);
-  const expiresAtMs = "isDeleted" in record ? undefined : record.expiresAtMs;
+    : setOperation(record, context);
+  let expiresAtMs = "isDeleted" in record ? undefined : record.expiresAtMs;
   const isExpired = "operation" in record ? record.isExpired : (expiresAtMs ?? Infinity) <= nowMs;
   let id: string;
   try {
@@ -65,7 +69,24 @@ export function changeOf(
     const reason = `key_too_large: the key has ${id.length} bytes; the limit is ${keySizeBytesMax}`;
     return { line, key: keyLabel(id), reason };
   }
-  return { id, line, operation, isExpired, expiresAtMs };
+  if (id === "") {
+    return {
+      line,
+      key: '""',
+      reason: "invalid_request: the key is empty; --key-prefix gives it a name",
+    };
+  }
+  if (operation.op === "set" && operation.ttl !== undefined) {
+    const leftMs = expiresAtMs === undefined
+      ? parseDurationMs(operation.ttl) ?? 0
+      : expiresAtMs - nowMs;
+    if (leftMs > ttlMsMax) {
+      context.note(`keys whose TTL was shortened to the limit of ${durationText(ttlMsMax)}`);
+      [operation, expiresAtMs] = [{ ...operation, ttl: durationText(ttlMsMax) }, undefined];
+    }
+  }
+  const hasGivenBase64 = "operation" in record && record.hasGivenBase64;
+  return { id, line, operation, isExpired, expiresAtMs, hasGivenBase64 };
 }
 
 /** Returns the `id` of a change, or the bytes of a key, for display. */
@@ -74,28 +95,17 @@ export function keyLabel(id: string | Uint8Array): string {
   return formatTuple(bytes) ?? utf8Text(bytes) ?? `base64:${bytes.toBase64()}`;
 }
 
-/** Returns the content type for a value that has none. */
-export function detectContentType(value: string | Uint8Array): string {
-  const text = typeof value === "string" ? value : utf8Text(value);
-  if (text === undefined || binary.test(text.replaceAll("\x1b[", ""))) {
-    return "application/octet-stream";
-  }
-  if (!jsonStart.test(text)) return "text/plain";
-  try {
-    JSON.parse(text.startsWith("\ufeff") ? text.slice(1) : text);
-    return "application/json";
-  } catch {
-    return "text/plain";
-  }
-}
-
-function setOperation(entry: ImportEntry, nowMs: number): ImportOperation {
-  const { value, expiresAtMs } = entry;
+function setOperation(
+  entry: ImportEntry,
+  { nowMs, contentTypeOf }: ChangeContext,
+): ImportOperation {
+  const { key, value, expiresAtMs } = entry;
   return {
     op: "set",
-    ...keyFields(entry.key),
+    key: typeof key === "string" ? key : undefined,
+    keyBase64: typeof key === "string" ? undefined : key.toBase64(),
     valueBase64: typeof value === "string" ? Buffer.from(value).toBase64() : value.toBase64(),
-    contentType: entry.contentType ?? detectContentType(value),
+    contentType: entry.contentType ?? contentTypeOf(value),
     ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(Math.max(1, expiresAtMs - nowMs)),
   };
 }

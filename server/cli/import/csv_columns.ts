@@ -1,181 +1,253 @@
 /**
- * Infers the type of each column from a sample of rows, and converts cells to JSON.
- *
- * Numbers are rewritten as text and never pass through a double, so they keep all their digits.
+ * Decides the type of each column from all rows of a table, and explains each decision.
  *
  * @module
  */
 import { usageError } from "../cli_error.ts";
 import { shellWord, shorten } from "../output.ts";
+import { copyNull } from "./copy_text.ts";
+import { ambiguity, type Column, typesFlag } from "./csv_cells.ts";
+import { ColumnEvidence, type Example, type NullRules } from "./csv_evidence.ts";
 import { columnIndex, type Layout } from "./csv_layout.ts";
+import { type Decimal, numberJson } from "./csv_numbers.ts";
 import type { Row } from "./csv_rows.ts";
-import { lineError } from "./input_error.ts";
-import { compactJson } from "./json_split.ts";
+import { InputError, lineError } from "./input_error.ts";
 import type { ColumnType } from "./options.ts";
-import type { SourceContext } from "./source.ts";
 import type { TextInput } from "./text_input.ts";
 
-type Decimal = "point" | "comma";
-
-export interface Column {
-  readonly name: string;
-  readonly type: ColumnType;
-  /** Whether `--types` gave the type. */
-  readonly isDeclared: boolean;
-  /** Unset if nothing shows which separator the column uses. */
-  readonly decimal?: Decimal;
-  /** `comma` if the file's delimiter is one that locales with decimal commas use. */
-  readonly usualDecimal: Decimal;
+interface Table {
+  readonly layout: Layout;
+  readonly input: TextInput;
 }
 
-const integer = /^-?(?:0|[1-9]\d*)$/;
-const boolean = /^(?:true|false)$/i;
-/** Placeholders for missing data do not make a column textual. */
-const placeholder = /^(?:|-|#?n\/?a|nan|null|none|\\N|-?inf(?:inity)?|#[a-z/0]+[!?])$/i;
-/** The label of a spreadsheet's summary row. */
-export const totalLabel: RegExp = /^(?:(?:grand |sub)?totals?|sum|summe|gesamt):?$/i;
-const withUnit = /^-?\p{Sc}\s?-?[\d.,]+$|^-?[\d.,]+\s?[\p{Sc}%]$/u;
-/** Captures the sign, integer part, fraction and exponent. */
-const numberPatterns: Readonly<Record<Decimal, RegExp>> = {
-  point: /^([-−+]?)(0?|[1-9]\d*|[1-9]\d{0,2}(?:[,'’\s]\d{3})+)(?:\.(\d+))?([eE][-+]?\d+)?$/,
-  comma: /^([-−+]?)(0?|[1-9]\d*|[1-9]\d{0,2}(?:[.'’\s]\d{3})+)(?:,(\d+))?([eE][-+]?\d+)?$/,
-};
-/** Phone numbers, IP addresses and hexadecimal IDs that also match those patterns. */
-const identifier = /^(?:\+[\d\s]+|\d+(?: \d+){2,}|\d+(?:\.\d+){3}|\d+[eE]\d+)$/;
+/** What all columns together show. */
+interface Conventions {
+  readonly delimiter: string;
+  readonly isExact: boolean;
+  readonly decimal: Decimal | undefined;
+  /** Whether some numbers are unquoted, so that quotes mark text. */
+  readonly hasBare: boolean;
+  readonly hasDecimalPoints: boolean;
+  readonly hasDecimalCommas: boolean;
+}
 
-/** @throws {CliError} for an unknown column in `--types`, or an ambiguous number in the sample. */
-export function inferColumns(
-  sample: readonly Row[],
-  { layout: { names, dialect }, input: { options, context } }: {
-    readonly layout: Layout;
-    readonly input: TextInput;
-  },
-): Column[] {
-  const declared = new Map<number, ColumnType>();
-  for (const [name, type] of options.types ?? []) {
-    if (name === "*") continue;
-    const index = columnIndex(names, name);
-    if (index < 0) throw usageError(`Invalid --types: there is no column "${name}"`);
-    declared.set(index, type);
-  }
-  const usualDecimal = dialect.delimiter === "," ? "point" : "comma";
-  const found = names.map((name, index): Column => {
-    const cells = sample.map(({ cells }) => cells[index]?.trim() ?? "").filter((cell) =>
-      !placeholder.test(cell) && !totalLabel.test(cell)
+interface Decision {
+  readonly type: ColumnType;
+  readonly remark?: string;
+}
+
+/** Among this many lists, some would have more than two items. */
+const pairCountMax = 20;
+
+/**
+ * @param rows Read only if the options leave something to infer.
+ * @throws {CliError} for an unknown column in `--types`, or an ambiguous number.
+ */
+export async function inferColumns(
+  rows: AsyncIterable<readonly Row[]>,
+  table: Table,
+): Promise<Column[]> {
+  const { layout: { dialect, names: given }, input: { options, context } } = table;
+  const names = given.map((name, index) => name || `column${index + 1}`);
+  const declared = declaredTypes(table);
+  const rules = nullRules(table);
+  const { isExact } = rules;
+  const evidence = declared.map((type) => new ColumnEvidence(rules, type === "number"));
+  const needsRows = (!isExact && options.null === undefined) ||
+    declared.some((type) =>
+      type === undefined || (type === "number" && !isExact && !options.decimal)
     );
-    const given = declared.get(index) ?? options.types?.get("*");
-    const type = given ?? inferType(cells);
-    const fitting = (["point", "comma"] as const).filter((one) =>
-      cells.every((cell) => numberJson(cell, one) !== undefined)
-    );
-    const decimal = type === "number" && fitting.length === 1 ? fitting[0] : undefined;
-    if (
-      given === undefined && type === "string" && cells.length > 0 &&
-      cells.filter((cell) => isNumber(cell) || withUnit.test(cell)).length >= cells.length / 2
-    ) {
-      const example = shorten(cells.find((cell) => !isNumber(cell)) ?? "", 40);
-      context.log(`column "${name}" is imported as text because of "${example}" (see --types)`);
-    }
-    return {
-      name: name || `column${index + 1}`,
-      type,
-      isDeclared: given !== undefined,
-      decimal,
-      usualDecimal,
-    };
+  if (needsRows) await collect(rows, evidence);
+  const conventions = conventionsOf(evidence, table);
+  const decisions = evidence.map((one, index): Decision => {
+    const type = declared[index];
+    return type === undefined ? decide(one, { name: names[index], conventions }) : { type };
   });
+  const numbers = evidence.filter((_, index) => decisions[index].type === "number");
+  const seen = new Set(numbers.flatMap((one) => ownDecimal(one) ?? []));
+  const usualDecimal = dialect.delimiter === "," ? "point" : "comma";
   // Other columns are evidence only if they agree with each other.
-  const seen = new Set(found.flatMap(({ decimal }) => decimal ?? []));
   const shared = seen.size === 1 && (usualDecimal === "comma" || seen.has("point"))
     ? [...seen][0]
     : undefined;
-  return found.map((column, index) => {
-    const decimal = options.decimal ?? column.decimal ?? shared;
-    if (column.type !== "number" || decimal !== undefined) return { ...column, decimal };
-    const row = sample.find(({ cells }) =>
-      isAmbiguous(cells[index]?.trim() ?? "", seen.has("comma") ? "comma" : usualDecimal)
-    );
-    if (row !== undefined) throw lineError(row.line, ambiguity(row.cells[index], column));
-    return column;
-  });
-}
-
-/** Returns a cell as JSON text. @throws {TypeError} if it is ambiguous or not of the declared type. */
-export function cellJson(
-  cell: string,
-  column: Column,
-  context: Pick<SourceContext, "note">,
-): string {
-  const { type, name } = column;
-  if (type === "string") return JSON.stringify(cell);
-  const text = cell.trim();
-  if (text === "") return "null";
-  const json = typedJson(text, column);
-  if (json !== undefined) return json;
-  if (column.isDeclared) {
-    if (placeholder.test(text)) return "null";
-    throw new TypeError(
-      `"${
-        shorten(cell, 40)
-      }" in column "${name}" is not of type ${type}; check --types and --decimal`,
-    );
-  }
-  context.note(`values kept as text in the ${type} column "${name}" (see --types)`);
-  return JSON.stringify(cell);
-}
-
-function typedJson(text: string, column: Column): string | undefined {
-  const { type, decimal, isDeclared } = column;
-  if (type === "boolean") return boolean.test(text) ? text.toLowerCase() : undefined;
-  if (type === "json") {
-    try {
-      JSON.parse(text);
-      return compactJson(text);
-    } catch {
-      return undefined;
+  const markers = nullMarkers(evidence, { ...table, rules, decisions });
+  const columns = evidence.map((one, index): Column => {
+    const { type } = decisions[index];
+    const name = names[index];
+    const decimal = conventions.decimal ?? ownDecimal(one) ?? shared;
+    const unclear = seen.has("comma") || usualDecimal === "comma"
+      ? one.ambiguousWithPoint
+      : one.ambiguous;
+    if (type === "number" && decimal === undefined && unclear !== undefined) {
+      throw lineError(unclear.line, ambiguity(unclear.cell, name));
     }
+    const isDeclared = declared[index] !== undefined;
+    const isWhole = needsRows && !one.hasFraction && decimal !== "comma";
+    return { ...rules, markers, name, type, isDeclared, decimal, usualDecimal, isWhole };
+  });
+  const inferred = columns.filter(({ isDeclared }) => !isDeclared);
+  if (inferred.length > 0) {
+    const list = inferred.map(({ name, type }) => `${name}=${type}`).join(",");
+    context.explain(`inferred column types: --types ${shellWord(list)}`);
   }
-  if (integer.test(text)) return text;
-  if (!isDeclared && identifier.test(text)) return undefined;
-  const number = isDeclared ? text.replace(/^0+(?=\d)/, "") : text;
-  if (decimal !== undefined) return numberJson(number, decimal);
-  if (isAmbiguous(number, column.usualDecimal)) throw new TypeError(ambiguity(text, column));
-  return numberJson(number, "point") ?? numberJson(number, "comma");
+  columns.forEach((column, index) => {
+    const remark = decisions[index].remark ?? numberRemark(evidence[index], column);
+    if (remark !== undefined) context.explain(`column "${column.name}" ${remark}`);
+  });
+  return columns;
 }
 
-function inferType(cells: readonly string[]): ColumnType {
-  if (cells.length === 0) return "string";
-  if (cells.every(isNumber)) return "number";
-  return cells.every((cell) => boolean.test(cell)) ? "boolean" : "string";
+/** Returns the rules that the format and the options give. */
+export function nullRules({ layout: { dialect }, input: { options } }: Table): NullRules {
+  const isExact = dialect.copy !== undefined;
+  const markers = options.null === false
+    ? []
+    : options.null ?? [dialect.copy === "csv" ? "" : copyNull];
+  return { markers, isExact, hasPlaceholders: !isExact && options.null === undefined };
 }
 
-function isNumber(text: string): boolean {
-  return !identifier.test(text) &&
-    (numberJson(text, "point") ?? numberJson(text, "comma")) !== undefined;
+function declaredTypes(
+  { layout: { names }, input: { options } }: Table,
+): (ColumnType | undefined)[] {
+  const declared = names.map(() => options.types?.get("*"));
+  for (const [name, type] of options.types ?? []) {
+    if (name === "*") continue;
+    const index = columnIndex(names.map((one, at) => one || `column${at + 1}`), name);
+    if (index < 0) throw usageError(`Invalid --types: there is no column "${name}"`);
+    declared[index] = type;
+  }
+  return declared;
 }
 
-function numberJson(text: string, decimal: Decimal): string | undefined {
-  const match = numberPatterns[decimal].exec(plainNumber(text));
-  if (match === null) return undefined;
-  const [, sign, whole, fraction, exponent = ""] = match;
-  if (whole === "" && fraction === undefined) return undefined;
-  return (sign === "" || sign === "+" ? "" : "-") + (whole.replaceAll(/\D/g, "") || "0") +
-    (fraction === undefined ? "" : `.${fraction}`) + exponent;
+async function collect(
+  chunks: AsyncIterable<readonly Row[]>,
+  evidence: readonly ColumnEvidence[],
+): Promise<void> {
+  try {
+    for await (const rows of chunks) {
+      for (const { cells, quoted, line } of rows) {
+        for (let index = 0; index < evidence.length && index < cells.length; index++) {
+          evidence[index].add(cells[index], quoted?.[index] === true, line);
+        }
+      }
+    }
+  } catch (error) {
+    // The import reports it, after the rows that precede it.
+    if (!(error instanceof InputError)) throw error;
+  }
 }
 
-/** Rewrites full-width digits, and accounting negatives such as (7.25) and 7.25-. */
-function plainNumber(text: string): string {
-  if (!/[)\-０-９]$/.test(text)) return text;
-  return text.normalize("NFKC").replace(/^\((\d+[.,][\d.,]+)\)$|^(\d+[.,][\d.,]+)-$/, "-$1$2");
+function conventionsOf(evidence: readonly ColumnEvidence[], { layout, input }: Table): Conventions {
+  const { delimiter, copy } = layout.dialect;
+  const numbers = evidence.filter(({ other }) => other === undefined);
+  const commas = numbers.filter((one) => ownDecimal(one) === "comma");
+  return {
+    delimiter,
+    isExact: copy !== undefined,
+    decimal: copy === undefined ? input.options.decimal : "point",
+    hasBare: numbers.some(({ hasBare }) => hasBare),
+    hasDecimalPoints: numbers.some((one) => ownDecimal(one) === "point"),
+    hasDecimalCommas: commas.some((one) => provesDecimalComma(one, delimiter)),
+  };
 }
 
-/** 1,234 always has two readings. 1.234 has two where decimal commas are customary. */
-function isAmbiguous(text: string, usualDecimal: Decimal): boolean {
-  return /^[-−+]?[1-9]\d{0,2}[.,]\d{3}$/.test(plainNumber(text)) &&
-    (usualDecimal === "comma" || text.includes(","));
+function ownDecimal({ notPoint, notComma }: ColumnEvidence): Decimal | undefined {
+  if ((notPoint === undefined) === (notComma === undefined)) return undefined;
+  return notPoint === undefined ? "point" : "comma";
 }
 
-function ambiguity(cell: string, { name }: Column): string {
-  return `"${cell}" in column "${name}" could have a decimal or a thousands separator; ` +
-    `use --decimal comma, --decimal point or --types ${shellWord(`${name}=string`)}`;
+/** 3,7 is also a list of two integers, especially in a file whose locale separates with commas. */
+function provesDecimalComma(one: ColumnEvidence, delimiter: string): boolean {
+  if (delimiter === ",") return one.hasBothSeparators;
+  return one.unlikeListCount > 0 || one.commaCount >= pairCountMax ||
+    (one.centsCount === one.numberCount && one.centsCount > 1);
+}
+
+function decide(
+  one: ColumnEvidence,
+  { name, conventions }: { readonly name: string; readonly conventions: Conventions },
+): Decision {
+  const { valueCount, other, notPoint, notComma } = one;
+  const text = (reason: string, flag = typesFlag(name, "number")): Decision => ({
+    type: "string",
+    remark: `is imported as text because ${reason}; to convert it, use ${flag}`,
+  });
+  const isBoolean = one.wordCount === valueCount ||
+    (one.letterCount === valueCount && (conventions.isExact || one.letters.size === 2));
+  if (valueCount === 0) return { type: "string" };
+  if (other !== undefined && !isBoolean) {
+    if (one.jsonCount === valueCount) return text("JSON is not inferred", typesFlag(name, "json"));
+    if (one.letterCount === valueCount) return text("it has one value", typesFlag(name, "boolean"));
+    if (one.numberCount + one.unitCount < valueCount / 2) return { type: "string" };
+    // No flag converts a cell with a unit or a word.
+    if (!/^\d+$/.test(other.cell)) {
+      return { type: "string", remark: `is imported as text because of ${shown(other)}` };
+    }
+    return text(`of ${shown(other)}`);
+  }
+  if (conventions.hasBare && one.hasQuoted && !one.hasBare) {
+    return text("its values are quoted", typesFlag(name, isBoolean ? "boolean" : "number"));
+  }
+  if (isBoolean) return { type: "boolean" };
+  const { decimal, delimiter } = conventions;
+  const misfit = decimal === "comma"
+    ? notComma
+    : decimal === "point"
+    ? notPoint
+    : notPoint && notComma;
+  if (misfit !== undefined) {
+    const remark = `is imported as text because ${shown(misfit)} has another decimal separator`;
+    return { type: "string", remark };
+  }
+  if (decimal !== undefined) return { type: "number" };
+  const hasCommas = provesDecimalComma(one, delimiter) || (!conventions.hasDecimalPoints &&
+    (delimiter === ";" || (delimiter !== "," && conventions.hasDecimalCommas)));
+  if (notPoint !== undefined && !hasCommas) {
+    return text(`${shown(notPoint)} may be a list`, typesFlag(name, "number"));
+  }
+  const isList = notComma?.cell.includes(",") === true && one.unlikeListCount === 0;
+  return isList ? text(`${shown(notComma)} may be a list`) : { type: "number" };
+}
+
+function numberRemark(one: ColumnEvidence, column: Column): string | undefined {
+  if (column.type !== "number" || column.isDeclared) return undefined;
+  const { name, decimal = "point" } = column;
+  const keep = `to keep it as text, use ${typesFlag(name, "string")}`;
+  const example = one.formatted ?? (decimal === "comma" ? one.ambiguousWithPoint : undefined);
+  if (example !== undefined) {
+    return `has formatted numbers: ${shown(example)} becomes ${
+      numberJson(example.cell, decimal)
+    }; ${keep}`;
+  }
+  return one.unsafe &&
+    `has integers that JavaScript clients round, such as ${one.unsafe.cell}; ${keep}`;
+}
+
+/** Adds the empty cell to the markers if the file distinguishes it from a quoted empty string. */
+function nullMarkers(
+  evidence: readonly ColumnEvidence[],
+  { input: { options, context }, rules, decisions }: Table & {
+    readonly rules: NullRules;
+    readonly decisions: readonly Decision[];
+  },
+): readonly string[] {
+  if (options.null !== undefined || rules.isExact) return rules.markers;
+  if (evidence.some(({ hasMarker }) => hasMarker)) {
+    context.explain(`${copyNull} is imported as null; to keep it, use --no-null`);
+    return rules.markers;
+  }
+  const texts = evidence.filter((_, index) => decisions[index].type === "string");
+  if (!texts.some(({ hasBareEmpty }) => hasBareEmpty)) return rules.markers;
+  if (!texts.some(({ hasQuotedEmpty }) => hasQuotedEmpty)) {
+    context.explain(`empty text cells are imported as ""; if they mean NULL, use --null ''`);
+    return rules.markers;
+  }
+  context.explain(
+    'unquoted empty cells are imported as null, because the file also has ""; to keep them, use --no-null',
+  );
+  return [...rules.markers, ""];
+}
+
+function shown({ cell, line }: Example): string {
+  return `"${shorten(cell, 40)}" on line ${line}`;
 }

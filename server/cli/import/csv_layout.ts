@@ -7,9 +7,11 @@
  * @module
  */
 import { shorten } from "../output.ts";
-import { type Dialect, readRows, type Row } from "./csv_rows.ts";
+import { isCopyText } from "./copy_text.ts";
+import type { Dialect, Row } from "./csv_rows.ts";
 import { InputError, lineError } from "./input_error.ts";
-import { keyRequired } from "./key_template.ts";
+import { keyRequired, suggestKey } from "./key_advice.ts";
+import { readTable } from "./table_rows.ts";
 import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
 
 export interface Layout {
@@ -24,7 +26,8 @@ interface Candidate {
   readonly dialect: Dialect;
   readonly rows: readonly Row[];
   readonly header: Row;
-  readonly isMatch: boolean;
+  /** 1 if the header fits the options. With `--columns`, the number of rows that do. */
+  readonly matchCount: number;
 }
 
 /** The columns that `ankylo export` writes, and `ttl`. */
@@ -42,32 +45,29 @@ const searchedRowCount = 100;
 
 /** @throws {InputError} if there is no usable header. */
 export async function findLayout(input: TextInput): Promise<Layout> {
-  const { head, format, options, template, context } = input;
-  const declared = options.delimiter ?? /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
-  const candidates: Candidate[] = [];
-  for (const delimiter of declared ?? (format === "tsv" ? "\t,;|" : ",;\t|")) {
-    const dialect = { delimiter, isPadded: false, hasQuotes: options.quotes };
-    const found = await tryDialect(dialect, input);
-    const isPadded = found !== undefined && found.header.cells.length > 1 &&
-      found.header.cells.slice(1).every((cell, index) =>
-        cell.startsWith(" ") || found.header.cells[index].endsWith(" ")
-      );
-    if (found === undefined) continue;
-    candidates.push(isPadded && await tryDialect({ ...dialect, isPadded }, input) || found);
+  const { format, options, template, context } = input;
+  let found = await bestCandidate(input);
+  const mayBeCopy = options.format === undefined && options.null === undefined &&
+    (found?.dialect.delimiter ?? (format === "tsv" ? "\t" : "")) === "\t";
+  if (mayBeCopy && await isCopyText(input)) {
+    found = await bestCandidate({ ...input, format: "pg-text" });
   }
-  candidates.sort((a, b) =>
-    Number(b.isMatch) - Number(a.isMatch) || width(b.header) - width(a.header)
-  );
-  if (candidates.length === 0) {
+  if (found === undefined) {
     throw lineError(options.headerLine ?? 1, "no header found; check the quotes and --header-line");
   }
-  const [{ dialect, header, rows }] = candidates;
+  const { dialect, header, rows } = found;
   const names = (options.columns?.split(",") ?? header.cells).map((name) => name.trim());
   while (names.at(-1) === "") names.pop();
   if (names.join().includes(undecodable)) throw lineError(header.line, undecodableReason);
   if (!isHeader(names, input)) {
-    if (template === undefined) throw keyRequired(header.line, names);
-    const missing = template.fields.find((field) => columnIndex(names, field) < 0);
+    if (template === undefined) {
+      const records = rows.filter(({ line, cells }) =>
+        line > header.line && cells.length >= names.length
+      )
+        .map(({ cells }) => Object.fromEntries(names.map((name, index) => [name, cells[index]])));
+      throw keyRequired(header.line, { key: suggestKey(records), fields: names });
+    }
+    const missing = template.namedFields.find((field) => columnIndex(names, field) < 0);
     throw lineError(
       header.line,
       `--key needs a column "${missing}", but the columns are: ${
@@ -84,6 +84,13 @@ export async function findLayout(input: TextInput): Promise<Layout> {
     );
   }
   const headerLine = options.headerLine ?? (options.columns === undefined ? header.line : 0);
+  const isGuess = template?.namedFields.length === 0 &&
+    (options.headerLine ?? options.columns) === undefined;
+  if (isGuess) {
+    context.log(
+      `line ${headerLine} is read as the header; if it is data, name the columns with --columns`,
+    );
+  }
   context.note(
     "rows skipped above the header",
     rows.filter(({ line }) => line < headerLine).length,
@@ -97,12 +104,38 @@ export function columnIndex(names: readonly string[], name: string): number {
   return names.includes(name) ? names.indexOf(name) : names.map(fold).indexOf(fold(name));
 }
 
+async function bestCandidate(input: TextInput): Promise<Candidate | undefined> {
+  const { head, format, options } = input;
+  const { comment } = options;
+  const hasQuotes = options.quotes !== false;
+  if (format === "pg-text" || format === "pg-csv") {
+    const copy = format === "pg-text" ? "text" : "csv";
+    const delimiter = options.delimiter ?? (copy === "text" ? "\t" : ",");
+    return await tryDialect({ delimiter, isPadded: false, hasQuotes, copy }, input);
+  }
+  const declared = options.delimiter ?? /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
+  const candidates: Candidate[] = [];
+  for (const delimiter of declared ?? (format === "tsv" ? "\t,;|" : ",;\t|")) {
+    const dialect = { delimiter, isPadded: false, hasQuotes, comment };
+    const found = await tryDialect(dialect, input);
+    const isPadded = found !== undefined && found.header.cells.length > 1 &&
+      found.header.cells.slice(1).every((cell, index) =>
+        cell.startsWith(" ") || found.header.cells[index].endsWith(" ")
+      );
+    if (found === undefined) continue;
+    candidates.push(isPadded && await tryDialect({ ...dialect, isPadded }, input) || found);
+  }
+  return candidates.sort((a, b) =>
+    b.matchCount - a.matchCount || width(b.header) - width(a.header)
+  )[0];
+}
+
 async function tryDialect(dialect: Dialect, input: TextInput): Promise<Candidate | undefined> {
   const { headerLine, columns } = input.options;
   const rows: Row[] = [];
   try {
     for await (
-      const found of readRows(input.head.match(/[^]{1,4096}/gu) ?? [], {
+      const found of readTable(input.head.match(/[^]{1,4096}/gu) ?? [], {
         dialect,
         sizeBytesMax: Infinity,
       })
@@ -121,12 +154,13 @@ async function tryDialect(dialect: Dialect, input: TextInput): Promise<Candidate
     columns === undefined ? isHeader(cells, input) : cells.length === columns.split(",").length
   );
   const header = matches.find(isWide) ?? matches.at(0) ?? eligible.find(isWide);
-  return header && { dialect, rows, header, isMatch: matches.length > 0 };
+  const matchCount = columns === undefined ? Math.min(1, matches.length) : matches.length;
+  return header && { dialect, rows, header, matchCount };
 }
 
 function isHeader(cells: readonly string[], { template }: TextInput): boolean {
   const has = (name: string) => columnIndex(cells, name) >= 0;
-  if (template !== undefined) return template.fields.every(has);
+  if (template !== undefined) return template.namedFields.every(has);
   return (has("key") || has("keyBase64")) && (has("value") || has("valueBase64")) &&
     cells.every((cell) => cell.trim() === "" || columnIndex(entryColumns, cell) >= 0);
 }

@@ -6,47 +6,61 @@
  */
 import { Buffer } from "node:buffer";
 import { readExportedEntry } from "../import_line.ts";
-import { peek } from "./byte_input.ts";
-import { detectContentType, type InputRecord } from "./changes.ts";
-import { cellJson, type Column, inferColumns, totalLabel } from "./csv_columns.ts";
+import { usageError } from "../cli_error.ts";
+import type { InputRecord } from "./changes.ts";
+import { cellConverter, type Column, keyPartConverter } from "./csv_cells.ts";
+import { inferColumns, nullRules } from "./csv_columns.ts";
 import { columnIndex, entryColumns, findLayout, type Layout } from "./csv_layout.ts";
-import { readRows, type Row } from "./csv_rows.ts";
-import type { KeyTemplate } from "./key_template.ts";
+import type { Row } from "./csv_rows.ts";
+import { type KeyTemplate, rowNumberField } from "./key_template.ts";
 import type { ImportChunk, SourceContext } from "./source.ts";
+import { readTable } from "./table_rows.ts";
 import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
+import { type ContentTypeOf, valueTyper } from "./value_types.ts";
 
 type ConvertRow = (row: Row) => InputRecord;
 
-const sampleRowCount = 1_000;
-const sampleLengthMax = 8_388_608;
+const swallowAdvice = "a quoted field contains what look like whole rows; " +
+  "use --no-quotes if quotes are ordinary characters, or --quotes if the field is right";
 
 export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
   const { template, skipCount, options, context } = input;
   if (input.head.trim() === "" && input.head.length < 65_536) return;
   const layout = await findLayout(input);
-  const { names } = layout;
-  const misfitOf = ({ cells }: Row) =>
-    misfit(cells, { count: names.length, padRows: options.padRows });
-  // The sample includes skipped rows, so that a resumed import infers the same types.
-  const sample: Row[] = [];
-  const keyIndexes = template?.fields.map((field) => columnIndex(names, field)) ?? [];
-  let rowCount = 0;
-  let length = 0;
-  const [, chunks] = await peek(
-    dataRows(input, layout),
-    (seen) =>
-      seen[seen.length - 1].some((row) => {
-        const hasKey = keyIndexes.every((index) => row.cells[index]);
-        if (hasKey && misfitOf(row) === undefined) sample.push(row);
-        length += row.cells.join().length;
-        return ++rowCount >= sampleRowCount || length >= sampleLengthMax;
-      }),
+  const { names, dialect } = layout;
+  const shape = { count: names.length, padRows: options.padRows };
+  const mayHaveSwallowed = (row: Row) => options.quotes === undefined && hasWholeRows(row, layout);
+  /** A text field rarely has tabs, but an address can have any number of commas and lines. */
+  const misfitOf = (row: Row): string | undefined => {
+    const reason = misfit(row.cells, shape);
+    if ((reason !== undefined || dialect.delimiter === "\t") && mayHaveSwallowed(row)) {
+      return swallowAdvice;
+    }
+    if (reason === undefined || !row.cells[0].startsWith("#")) return reason;
+    return "it looks like a comment; skip such lines with --comment '#'";
+  };
+  // This includes skipped rows, so that a resumed import infers the same types.
+  async function* usableRows(fields: readonly string[]): AsyncGenerator<Row[]> {
+    const indexes = fields.map((field) => columnIndex(names, field));
+    for await (const rows of dataRows(input.scan(), { input, layout, onHeader() {} })) {
+      yield rows.filter((row) =>
+        indexes.every((index) => row.cells[index]) &&
+        ((row.cells.length === names.length && row.quoted === undefined) ||
+          misfitOf(row) === undefined)
+      );
+    }
+  }
+  const convert = template === undefined ? entryConverter(layout, input) : recordConverter(
+    await inferColumns(usableRows(template.namedFields), { layout, input }),
+    { template, context },
   );
-  const convert = template === undefined
-    ? entryConverter(names)
-    : recordConverter(inferColumns(sample, { layout, input }), { template, context });
+  let suspectCount = 0;
   const recordOf = (row: Row): InputRecord => {
     let reason = misfitOf(row);
+    if (reason === undefined && mayHaveSwallowed(row)) {
+      if (suspectCount++ === 0) context.log(`line ${row.line}: ${swallowAdvice}`);
+      context.note("rows with a quoted field that may contain other rows");
+    }
     try {
       if (reason === undefined) return convert(row);
     } catch (error) {
@@ -54,30 +68,49 @@ export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<Inp
     }
     return { line: row.line, reason: `Invalid row: ${reason}` };
   };
-  for await (const rows of chunks) {
-    const records = rows.filter(({ line }) => line > skipCount).map(recordOf);
-    const skipped = template === undefined
-      ? rows.filter(({ line }) => line <= skipCount).map(recordOf)
-      : [];
+  const onHeader = () => context.note("rows skipped because they repeat the header");
+  for await (const rows of dataRows(input.texts, { input, layout, onHeader })) {
+    const records: InputRecord[] = [];
+    const skipped: InputRecord[] = [];
+    for (const row of rows) {
+      template?.countRow();
+      if (row.line > skipCount) records.push(recordOf(row));
+      else if (template === undefined) skipped.push(recordOf(row));
+    }
     yield { records, skipped, position: records.at(-1)?.line?.toString() };
   }
 }
 
 async function* dataRows(
-  input: TextInput,
-  { dialect, names, headerLine }: Layout,
+  texts: AsyncIterable<string>,
+  { input, layout: { dialect, names, headerLine }, onHeader }: {
+    readonly input: TextInput;
+    readonly layout: Layout;
+    onHeader(): void;
+  },
 ): AsyncGenerator<Row[]> {
+  const mayRepeat = names.length > 1 && dialect.copy === undefined;
   for await (
-    const rows of readRows(input.texts, { dialect, sizeBytesMax: input.options.maxRecordSize })
+    const rows of readTable(texts, { dialect, sizeBytesMax: input.options.maxRecordSize })
   ) {
     yield rows.filter(({ line, cells }) => {
       if (line <= headerLine) return false;
-      const isHeader = names.length > 1 &&
-        names.every((name, index) => cells[index]?.trim() === name);
-      if (isHeader) input.context.note("rows skipped because they repeat the header");
+      const isHeader = mayRepeat && names.every((name, index) => cells[index]?.trim() === name);
+      if (isHeader) onHeader();
       return !isHeader;
     });
   }
+}
+
+/** Returns whether a row spans lines that would each be a complete row without the quotes. */
+function hasWholeRows(
+  { cells, quoted }: Row,
+  { names, dialect: { delimiter, copy } }: Layout,
+): boolean {
+  if (quoted === undefined || copy !== undefined || names.length < 2) return false;
+  if (!cells.some((cell, index) => quoted[index] && /[\r\n]/.test(cell))) return false;
+  const lines = cells.join(delimiter).split(/[\r\n]+/);
+  return lines.every((line) => line.split(delimiter).length === names.length);
 }
 
 function misfit(
@@ -101,42 +134,65 @@ function recordConverter(
   const names = columns.map(({ name }) => name);
   const keyIndexes = template.fields.map((field) => columnIndex(names, field));
   const labels = names.map((name) => `${JSON.stringify(name)}:`);
+  const laterLabels = labels.map((label) => `,${label}`);
   const isUnnamed = names.map((name, index) => name === `column${index + 1}`);
-  const keyPart = (cell = "", { type, name }: Column) => {
-    if (type === "string") return cell;
-    if (totalLabel.test(cell.trim())) {
-      throw new TypeError(
-        `"${cell}" looks like a summary row; remove it, or declare "${name}" as a string with --types`,
-      );
-    }
-    if (!/^\d[.,]\d+E\+\d\d$/.test(cell)) return cell.trim();
-    throw new TypeError(
-      `${cell} in key column "${name}" looks like an ID that a spreadsheet rounded; ` +
-        "export the column as text, or declare it as a string with --types",
+  const values = columns.map((column) => cellConverter(column, context));
+  const keyParts = keyIndexes.map((index) =>
+    index < 0 ? undefined : keyPartConverter(columns[index], context)
+  );
+  return ({ cells, line, quoted }) => {
+    const key = template.build(
+      keyIndexes.map((index, at) =>
+        keyParts[at]?.(cells[index] ?? "", quoted?.[index] === true) ??
+          (template.fields[at] === rowNumberField ? template.rowCount : undefined)
+      ),
     );
-  };
-  return ({ cells, line }) => {
     let fields = "";
     for (let index = 0; index < columns.length; index++) {
       const cell = cells[index] ?? "";
       if (cell === "" && isUnnamed[index]) continue;
-      fields += (fields === "" ? "" : ",") + labels[index] +
-        cellJson(cell, columns[index], context);
+      fields += (fields === "" ? labels[index] : laterLabels[index]) +
+        values[index](cell, quoted?.[index] === true);
     }
-    const key = template.build(keyIndexes.map((index) => keyPart(cells[index], columns[index])));
     return { line, key, value: `{${fields}}`, contentType: "application/json" };
   };
 }
 
-function entryConverter(names: readonly string[]): ConvertRow {
-  const indexes = entryColumns.map((name) => columnIndex(names, name));
-  return ({ cells, line }) => {
+/** `--types value=TYPE` is another spelling of `--value-type`. */
+function entryTyper({ options, context }: TextInput): ContentTypeOf {
+  let { valueType } = options;
+  for (const [name, type] of options.types ?? []) {
+    if (name === "*" || name.toLowerCase() === "value") {
+      valueType ??= type === "string" ? "text" : "json";
+    } else if (type !== "string") {
+      throw usageError("Invalid --types: without --key, only the column value has a type");
+    }
+  }
+  return valueTyper(valueType, context.note);
+}
+
+function entryConverter(layout: Layout, input: TextInput): ConvertRow {
+  const indexes = entryColumns.map((name) => columnIndex(layout.names, name));
+  const contentTypeOf = entryTyper(input);
+  const { markers, isExact } = nullRules({ layout, input });
+  const hasNulls = isExact || input.options.null !== undefined;
+  return ({ cells, line, quoted }) => {
+    const isNull = (index: number) =>
+      hasNulls && !quoted?.[index] && markers.includes(cells[index]);
     const [key, keyBase64, value, valueBase64, type, _versionstamp, expiresAt, ttl] = indexes.map((
       index,
-    ) => cells[index] || undefined);
+    ) => isNull(index) ? undefined : cells[index] || undefined);
     const contentType = unguarded(type);
+    if (isNull(indexes[entryColumns.indexOf("value")]) && valueBase64 === undefined) {
+      input.context.note("NULL values imported as empty values");
+    }
     if (key !== undefined && (keyBase64 ?? valueBase64 ?? expiresAt ?? ttl) === undefined) {
-      return { line, key, value: value ?? "", contentType };
+      return {
+        line,
+        key,
+        value: value ?? "",
+        contentType: contentType ?? contentTypeOf(value ?? ""),
+      };
     }
     if (value !== undefined && valueBase64 !== undefined) {
       throw new TypeError("value and valueBase64 are mutually exclusive");
@@ -146,7 +202,7 @@ function entryConverter(names: readonly string[]): ConvertRow {
       key,
       keyBase64: unguarded(keyBase64),
       valueBase64: base64,
-      contentType: contentType ?? detectContentType(Buffer.from(base64, "base64")),
+      contentType: contentType ?? contentTypeOf(Buffer.from(base64, "base64")),
       expiresAt,
       ttl: ttl?.replace(/^\d+$/, "$&s"),
     };

@@ -14,6 +14,8 @@ export interface Row {
   readonly cells: readonly string[];
   /** The line on which the row starts. */
   readonly line: number;
+  /** True at the index of each quoted cell. Undefined if there is none. */
+  readonly quoted: readonly boolean[] | undefined;
 }
 
 export interface Dialect {
@@ -21,9 +23,13 @@ export interface Dialect {
   /** Whether spaces around delimiters are padding instead of data. */
   readonly isPadded: boolean;
   readonly hasQuotes: boolean;
+  /** The start of lines to skip. */
+  readonly comment?: string;
+  /** The format of PostgreSQL's COPY, in which even a blank row is data. */
+  readonly copy?: "text" | "csv";
 }
 
-interface RowOptions {
+export interface RowOptions {
   readonly dialect: Dialect;
   readonly sizeBytesMax: number;
 }
@@ -37,10 +43,12 @@ export async function* readRows(
   texts: AsyncIterable<string> | Iterable<string>,
   options: RowOptions,
 ): AsyncGenerator<Row[]> {
+  const { dialect, sizeBytesMax } = options;
+  const { comment, copy } = dialect;
   const input = (async function* () {
     yield* texts;
   })();
-  const splitRow = rowSplitter(options.dialect);
+  const splitRow = rowSplitter(dialect);
   let line = 1;
   let rest = "";
   for (let isSimple = true; isSimple;) {
@@ -50,20 +58,23 @@ export async function* readRows(
     const rows: Row[] = [];
     let start = 0;
     for (;;) {
-      const cells: string[] = [];
-      const end = splitRow(text, start, cells);
+      const row: SplitCells = { cells: [], line, quoted: undefined };
+      const isComment = comment !== undefined && text.startsWith(comment, start);
+      const end = isComment ? endOfLine(text, start) : splitRow(text, start, row);
       if (end === "incomplete") break;
-      if (end === "malformed" || exceeds(text.slice(start, end), options.sizeBytesMax)) {
+      if (
+        end === "malformed" ||
+        ((end - start) * 3 > sizeBytesMax && exceeds(text.slice(start, end), sizeBytesMax))
+      ) {
         isSimple = false;
         break;
       }
-      const isEndMark = cells.length === 1 && cells[0] === "\x1a";
-      if (!isEndMark && cells.some((cell) => cell.trim() !== "")) rows.push({ cells, line });
-      line += 1 + countLineFeeds(text.slice(start, end));
+      if (!isComment && (copy !== undefined || !isBlank(row.cells))) rows.push(row);
+      line += row.quoted === undefined ? 1 : 1 + countLineFeeds(text.slice(start, end));
       start = end + (text.startsWith("\r\n", end) ? 2 : 1);
     }
     rest = text.slice(start);
-    isSimple &&= rest.length <= Math.min(options.sizeBytesMax, simpleLineLengthMax);
+    isSimple &&= rest.length <= Math.min(sizeBytesMax, simpleLineLengthMax);
     yield rows;
   }
   async function* remaining(): AsyncGenerator<string> {
@@ -73,22 +84,41 @@ export async function* readRows(
   yield* parseRows(remaining(), { ...options, line });
 }
 
+interface SplitCells {
+  readonly cells: string[];
+  readonly line: number;
+  quoted: boolean[] | undefined;
+}
+
 /** Appends the cells of the row at `start`, and returns the index of its line ending. */
 type SplitRow = (
   text: string,
   start: number,
-  cells: string[],
+  row: SplitCells,
 ) => number | "incomplete" | "malformed";
 
+function isBlank(cells: readonly string[]): boolean {
+  if (cells[0].charCodeAt(0) > 0x20 && cells[0].charCodeAt(0) < 0x7f) return false;
+  return (cells.length === 1 && cells[0] === "\x1a") || cells.every((cell) => cell.trim() === "");
+}
+
+function endOfLine(text: string, start: number): number | "incomplete" {
+  const length = text.slice(start).search(/\n|\r[^]/);
+  return length < 0 ? "incomplete" : start + length;
+}
+
 function rowSplitter({ delimiter, hasQuotes, isPadded }: Dialect): SplitRow {
-  const unquoted = new RegExp(`[^${RegExp.escape(delimiter)}\\r\\n]*`, "y");
+  const delimiterCode = delimiter.charCodeAt(0);
   const endOfCell = (text: string, start: number): number => {
-    unquoted.lastIndex = start;
-    unquoted.test(text);
-    return unquoted.lastIndex;
+    for (let at = start; at < text.length; at++) {
+      const code = text.charCodeAt(at);
+      if (code === delimiterCode || code === 0x0a || code === 0x0d) return at;
+    }
+    return text.length;
   };
-  return (text, start, cells) => {
+  return (text, start, row) => {
     if (delimiter.length !== 1) return "malformed";
+    const { cells } = row;
     for (let end: number;; start = end + 1) {
       while (isPadded && text[start] !== delimiter && /[^\S\r\n]/.test(text.charAt(start))) start++;
       if (hasQuotes && text[start] === '"') {
@@ -96,7 +126,9 @@ function rowSplitter({ delimiter, hasQuotes, isPadded }: Dialect): SplitRow {
         while (closed > 0 && text[closed] === '"') closed = text.indexOf('"', closed + 1) + 1;
         if (closed === 0) return "incomplete";
         end = endOfCell(text, closed);
-        const cell = text.slice(start + 1, closed - 1).replaceAll('""', '"');
+        const inner = text.slice(start + 1, closed - 1);
+        const cell = inner.includes('"') ? inner.replaceAll('""', '"') : inner;
+        (row.quoted ??= [])[cells.length] = true;
         const tail = text.slice(closed, end);
         if ((isPadded ? tail.trim() : tail) === "") cells.push(cell);
         else if (isPadded || /[\r\n]/.test(cell)) return "malformed";
@@ -118,7 +150,15 @@ export async function* parseRows(
   { dialect, sizeBytesMax, line }: RowOptions & { readonly line: number },
 ): AsyncGenerator<Row[]> {
   const { Parser }: typeof Csv = await import("npm:csv-parse@7.0.3" as string);
+  let quoted: boolean[] | undefined;
+  let commentCount = 0;
   const parser = new Parser({
+    comment: dialect.comment,
+    comment_no_infix: true,
+    cast(cell, { quoting, index }) {
+      if (quoting) (quoted ??= [])[index] = true;
+      return cell;
+    },
     delimiter: dialect.delimiter,
     record_delimiter: ["\r\n", "\n", "\r"],
     quote: dialect.hasQuotes ? '"' : false,
@@ -134,11 +174,14 @@ export async function* parseRows(
   // Taking rows here bypasses the stream's buffer, which would discard them on an error.
   parser.push = (cells: string[] | null) => {
     if (cells === null || error !== undefined) return true;
+    line += parser.info.comment_lines - commentCount;
+    commentCount = parser.info.comment_lines;
     const joined = cells.join(" ");
     const breakCount = countLineFeeds(joined);
     if (exceeds(joined, sizeBytesMax)) error = sizeError(line, sizeBytesMax);
     else if (hasRunawayQuote(cells, recent)) error = lineError(line, quoteAdvice);
-    else if (joined.trim() !== "" && joined !== "\x1a") rows.push({ cells, line });
+    else if (dialect.copy !== undefined || !isBlank(cells)) rows.push({ cells, line, quoted });
+    quoted = undefined;
     line += 1 + breakCount;
     return true;
   };

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { existsSync } from "node:fs";
+import { existsSync, realpathSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { setImmediate } from "node:timers/promises";
@@ -25,6 +25,9 @@ interface Row {
 
 /** Deno limits a value to 64 KiB, which bounds the size of a page. */
 const pageRowCount = 250;
+/** From the header of the SQLite file format. */
+const writeVersionOffset = 18;
+const walVersion = 2;
 
 export async function openDenoKv(input: ByteInput, context: SourceContext): Promise<ImportSource> {
   if (!/^([\da-f]{2})*$/.test(context.resume ?? "")) {
@@ -33,6 +36,7 @@ export async function openDenoKv(input: ByteInput, context: SourceContext): Prom
   const start = Uint8Array.fromHex(context.resume ?? "00");
   using stack = new DisposableStack();
   try {
+    checkLog(input, context);
     const database = await openDatabase(input, stack);
     await input.close();
     const count = (from: string, ...values: Uint8Array[]) =>
@@ -42,7 +46,7 @@ export async function openDenoKv(input: ByteInput, context: SourceContext): Prom
     }
     for (const table of ["queue", "queue_running"]) {
       if (count(`pragma_table_info('${table}')`) === 0) continue;
-      context.note("undelivered queue messages that were not imported", count(table));
+      context.omit("queue", "undelivered queue messages that were not imported", count(table));
     }
     const total = count("kv WHERE k > ?", start);
     const resources = stack.move();
@@ -58,6 +62,29 @@ export async function openDenoKv(input: ByteInput, context: SourceContext): Prom
     const message = `Cannot import the SQLite file: ${(cause as Error).message}. ` +
       "A copy of a Deno KV file is complete only with its -wal file, if it has one";
     throw new InputError("unsupported_format", message, { cause });
+  }
+}
+
+/** In WAL mode, the newest commits are only in the `-wal` file until the database is closed. */
+function checkLog({ head, path, filePath }: ByteInput, context: SourceContext): void {
+  if (head[writeVersionOffset] !== walVersion || (path !== undefined && hasLog(path))) return;
+  if (filePath !== undefined && hasLog(filePath.replace(/\.gz$/i, ""))) {
+    context.omit(
+      "wal",
+      "databases compressed without their write-ahead log (import the original file)",
+    );
+  }
+  context.log(
+    "There is no write-ahead log (-wal file) to read. Unless the database was closed cleanly, its " +
+      "newest writes are missing: import the original file in place, or a copy made with VACUUM INTO",
+  );
+}
+
+function hasLog(path: string): boolean {
+  try {
+    return statSync(`${realpathSync(path)}-wal`).size > 0;
+  } catch {
+    return false;
   }
 }
 

@@ -25,6 +25,8 @@ const unsupported: readonly (readonly [RegExp, string])[] = [
     /^(28b52ffd|fd377a585a|425a683\d3141)/,
     "compressed with zstd, xz or bzip2. Decompress it into `ankylo import -`",
   ],
+  [/^5047434f50590aff/, "in the binary format of PostgreSQL's COPY. Use its text or CSV format"],
+  [/^5047444d50/, "a pg_dump archive. Export each table with COPY"],
   [/^5041523115/, "a Parquet file. Convert it to CSV or NDJSON"],
   [/^(fffe0000|0000feff)/, "encoded in UTF-32. Save it as UTF-8"],
 ];
@@ -52,6 +54,10 @@ export function detectTextFormat(
   { name, options }: { readonly name: string; readonly options: ImportOptions },
 ): FileFormat {
   if (options.records !== undefined) return "json";
+  const { comment } = options;
+  if (comment !== undefined) {
+    head = head.split("\n").filter((line) => !line.startsWith(comment)).join("\n");
+  }
   const text = head.trimStart();
   const extension = /\.(csv|tsv)(\.gz)?$/i.exec(name)?.[1].toLowerCase();
   const table = extension === "tsv" ? "tsv" : "csv";

@@ -8,6 +8,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { backoffMs } from "../backoff.ts";
 import { CliError, usageError } from "../cli_error.ts";
+import { certificateAdvice } from "../network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
 
@@ -33,6 +34,8 @@ export interface EtcdPage {
 export interface EtcdWatchResult {
   readonly header: { readonly revision: string };
   readonly created?: boolean;
+  /** Whether the next result continues this one. */
+  readonly fragment?: boolean;
   readonly events?: readonly { readonly type?: string; readonly kv: EtcdPair }[];
 }
 
@@ -48,7 +51,8 @@ export function isTransient(error: unknown): error is CliError {
 }
 
 export class EtcdGateway {
-  readonly #origin: string;
+  /** The members. The first is in use, and moves to the end when it fails. */
+  readonly #origins: string[];
   readonly #credentials: { readonly name: string; readonly password: string };
   readonly #client: Deno.HttpClient;
   readonly #closed = new AbortController();
@@ -57,12 +61,11 @@ export class EtcdGateway {
   /** A server that has never responded is probably the wrong one, so nothing is retried before. */
   #hasResponded = false;
 
-  constructor(url: URL, context: SourceContext) {
+  constructor(urls: readonly URL[], context: SourceContext) {
+    const [url] = urls;
     const setting = (name: string) => context.environment(`ETCDCTL_${name.toUpperCase()}`);
-    const { host, port, user, password, tls } = serverAddressOf(url, {
-      port: 2379,
-      pathOf: setting,
-    });
+    const addresses = urls.map((one) => serverAddressOf(one, { port: 2379, pathOf: setting }));
+    const [{ user, password, tls }] = addresses;
     if (url.pathname.length > 1) {
       throw usageError("An etcd URL has no path: select keys with --prefix");
     }
@@ -71,7 +74,9 @@ export class EtcdGateway {
       name: user || name,
       password: password || setting("password") || inlinePassword,
     };
-    this.#origin = `${tls === undefined ? "http" : "https"}://${host}:${port}`;
+    this.#origins = addresses.map(({ host, port }) =>
+      `${tls === undefined ? "http" : "https"}://${host}:${port}`
+    );
     this.#signal = AbortSignal.any([context.signal, this.#closed.signal]);
     try {
       const caCerts = tls?.ca === undefined ? [] : [tls.ca];
@@ -82,17 +87,25 @@ export class EtcdGateway {
         http2: false,
       });
     } catch (error) {
-      throw usageError(`Cannot use the source's TLS files: ${rootCauseOf(error)}`);
+      const cause = rootCauseOf(error);
+      throw usageError(`Cannot use the source's TLS files: ${certificateAdvice(cause) ?? cause}`);
     }
+  }
+
+  get #origin(): string {
+    return this.#origins[0];
   }
 
   /** Sends a request. Renews an expired token, and retries through a leader election. */
   async call<Result>(path: string, body: object): Promise<Result> {
     for (let attempt = 1, isRenewed = false;; attempt++) {
+      const origin = this.#origin;
       try {
         this.#token ??= await this.#authenticate();
         return await this.#exchange<Result>(path, body, this.#token);
       } catch (error) {
+        if (isTransient(error)) this.#failOver(origin);
+        if (isTransient(error) && attempt < this.#origins.length) continue;
         if (error instanceof CliError && error.code === "source_denied" && !isRenewed) {
           if (!this.#hasResponded) throw error;
           isRenewed = true;
@@ -136,7 +149,13 @@ export class EtcdGateway {
     revision: bigint,
     stop: AbortSignal,
   ): AsyncGenerator<EtcdWatchResult, never> {
-    const request = { ...range, start_revision: String(revision), progress_notify: true };
+    const request = {
+      ...range,
+      start_revision: String(revision),
+      progress_notify: true,
+      fragment: true,
+    };
+    const origin = this.#origin;
     try {
       const token = await this.#authenticate();
       const response = await this.#post("watch", { create_request: request }, { token, stop });
@@ -157,15 +176,24 @@ export class EtcdGateway {
           yield result;
         }
       }
+      // etcd does not end the line of its final error.
+      if (rest.startsWith('{"error"')) throw this.#refusalOf(503, rest);
       throw new Error("the watch ended");
     } catch (error) {
-      throw this.#failureOf(error);
+      const failure = this.#failureOf(error);
+      if (isTransient(failure)) this.#failOver(origin);
+      throw failure;
     }
   }
 
   close(): void {
     this.#closed.abort();
     this.#client.close();
+  }
+
+  /** Concurrent requests can report the same member. */
+  #failOver(failed: string): void {
+    if (failed === this.#origin) this.#origins.push(...this.#origins.splice(0, 1));
   }
 
   /** Returns a token, or an empty string if none is needed. */
@@ -254,7 +282,7 @@ export class EtcdGateway {
     const cause = rootCauseOf(error).replace(/^.*client error \(\w+\): /, "");
     return new CliError(
       "source_unavailable",
-      `Cannot reach etcd at ${this.#origin}: ${cause}${hint}`,
+      `Cannot reach etcd at ${this.#origin}: ${certificateAdvice(cause) ?? cause + hint}`,
     );
   }
 }

@@ -19,12 +19,17 @@ import { EtcdLeases } from "./etcd_leases.ts";
 import type { ImportChunk, ImportSource, SourceContext } from "./source.ts";
 
 const leasePollMs = 1_000;
+const stableMs = 10_000;
 /** By default, etcd reports the progress of an idle watch at least every 22 minutes. */
 const silenceMsMax = 25 * 60_000;
 
 /** Opens `etcd://` or `etcds://`. */
-export async function openEtcdServer(url: URL, context: SourceContext): Promise<ImportSource> {
-  const source = new EtcdSource(new EtcdGateway(url, context), context);
+export async function openEtcdServer(
+  url: URL,
+  context: SourceContext,
+  others: readonly URL[] = [],
+): Promise<ImportSource> {
+  const source = new EtcdSource(new EtcdGateway([url, ...others], context), context);
   try {
     await source.locate();
     return source;
@@ -45,6 +50,8 @@ class EtcdSource implements ImportSource {
   /** The part of the snapshot that earlier runs have not copied. */
   #remaining: EtcdRange | undefined;
   #revision = 0n;
+  /** The number of keys in the whole range at the first revision. */
+  #keyCount = 0;
 
   constructor(gateway: EtcdGateway, context: SourceContext) {
     this.#gateway = gateway;
@@ -71,16 +78,25 @@ class EtcdSource implements ImportSource {
         ? undefined
         : { ...this.#range, key: Uint8Array.fromHex(nextKey).toBase64() };
     }
-    const request = { ...this.#remaining ?? this.#range, revision, count_only: true };
-    const { header, count = 0 } = await this.#gateway.call<EtcdPage>("kv/range", request);
+    const { header, count = 0 } = await this.#count(this.#range, revision);
     this.#revision = BigInt(revision ?? header.revision);
-    if (this.#remaining !== undefined) this.total = Number(count);
+    this.#keyCount = Number(count);
+    if (this.#remaining === undefined) return;
+    this.total = resume === undefined
+      ? this.#keyCount
+      : Number((await this.#count(this.#remaining, revision)).count ?? 0);
   }
 
   async *chunks(): AsyncGenerator<ImportChunk> {
     try {
       if (this.#remaining !== undefined) yield* this.#snapshot(this.#remaining);
       if (this.#context.follow) yield* this.#follow();
+      else if (await this.#hasChanged()) {
+        this.#context.omit(
+          "changes",
+          `snapshots that are stale, because etcd has changed since revision ${this.#revision} (stop its writers, or use --follow)`,
+        );
+      }
     } catch (error) {
       if (!this.#context.signal.aborted) throw error;
     }
@@ -88,6 +104,10 @@ class EtcdSource implements ImportSource {
 
   close(): void {
     this.#gateway.close();
+  }
+
+  #count(range: EtcdRange, revision?: string): Promise<EtcdPage> {
+    return this.#gateway.call("kv/range", { ...range, revision, count_only: true });
   }
 
   async *#snapshot(range: EtcdRange): AsyncGenerator<ImportChunk> {
@@ -102,6 +122,17 @@ class EtcdSource implements ImportSource {
     }
   }
 
+  /** Returns whether a key in the range was written or deleted after the snapshot. */
+  async #hasChanged(): Promise<boolean> {
+    const now = await this.#count(this.#range);
+    if (BigInt(now.header.revision) === this.#revision) return false;
+    if (!this.#context.prefix || Number(now.count ?? 0) !== this.#keyCount) return true;
+    for await (const { pairs } of this.#gateway.pages({ ...this.#range, keys_only: true })) {
+      if (pairs.some(({ mod_revision }) => BigInt(mod_revision) > this.#revision)) return true;
+    }
+    return false;
+  }
+
   async *#follow(): AsyncGenerator<ImportChunk> {
     const { resume, signal } = this.#context;
     yield { records: [], position: String(this.#revision), flush: true };
@@ -111,13 +142,13 @@ class EtcdSource implements ImportSource {
       }
     }
     for (let failureCount = 0;;) {
+      const [revision, startMs] = [this.#revision, Date.now()];
       try {
-        for await (const chunk of this.#changes()) {
-          failureCount = 0;
-          yield chunk;
-        }
+        yield* this.#changes();
       } catch (error) {
         if (!isTransient(error)) throw error;
+        // A connection that fails at once, without progress, is no recovery.
+        if (this.#revision > revision || Date.now() - startMs > stableMs) failureCount = 0;
         this.#context.log(`${error.message}; reconnecting`);
         await delay(backoffMs(++failureCount), undefined, { signal });
       }
@@ -147,7 +178,9 @@ class EtcdSource implements ImportSource {
     }
   }
 
-  async #chunkOf({ header, created, events = [] }: EtcdWatchResult): Promise<ImportChunk> {
+  async #chunkOf(
+    { header, created, fragment, events = [] }: EtcdWatchResult,
+  ): Promise<ImportChunk> {
     if (created) {
       this.#context.log(`Following etcd from revision ${this.#revision}; press Ctrl-C to stop`);
       return { records: [] };
@@ -159,6 +192,8 @@ class EtcdSource implements ImportSource {
         ? { key: entry.key, isDeleted: true as const }
         : entry
     );
+    // The next fragment may continue the last revision.
+    if (fragment) return { records };
     // While a watch catches up, the header is ahead of the events.
     const revision = BigInt(events.at(-1)?.kv.mod_revision ?? header.revision);
     if (revision > this.#revision) this.#revision = revision;

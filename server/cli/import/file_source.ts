@@ -9,22 +9,30 @@ import { openBytes, peek } from "./byte_input.ts";
 import type { InputRecord } from "./changes.ts";
 import { detectTextFormat, isEnoughToDetect, isSqlite, refuseUnsupported } from "./detect.ts";
 import { readJson } from "./json_records.ts";
-import { KeyTemplate } from "./key_template.ts";
-import { type ImportOptions, refuseOtherOptions } from "./options.ts";
+import { type KeyTemplate, memberNameField } from "./key_template.ts";
+import { type ImportOptions, refuseOtherOptions, tables } from "./options.ts";
+import { Replay } from "./replay.ts";
 import type { ImportSource, SourceContext } from "./source.ts";
 import { decodeText } from "./text_input.ts";
 
 /** The formats whose position is a line number. In other text formats, it is a record count. */
-export const lineFormats: ReadonlySet<string> = new Set(["ndjson", "csv", "tsv"]);
+export const lineFormats: ReadonlySet<string> = new Set(["ndjson", ...tables]);
+
+export interface FileSourceOptions {
+  readonly io: CliIo;
+  readonly options: ImportOptions;
+  readonly context: SourceContext;
+  readonly template: KeyTemplate | undefined;
+  /** Whether an earlier run imported the whole file. */
+  readonly isFinished?: boolean;
+}
 
 export async function openFileSource(
   name: string,
-  { io, options, context }: {
-    readonly io: CliIo;
-    readonly options: ImportOptions;
-    readonly context: SourceContext;
-  },
+  { io, options: given, context, template, isFinished }: FileSourceOptions,
 ): Promise<ImportSource<InputRecord>> {
+  const isKeyed = template?.fields.includes(memberNameField) === true;
+  const options = isKeyed ? { ...given, records: given.records ?? "." } : given;
   const input = await openBytes(name, { io, signal: context.signal });
   try {
     refuseUnsupported(input.head);
@@ -40,23 +48,47 @@ export async function openFileSource(
     if (!/^\d+$/.test(options.resume ?? "0")) {
       throw usageError("Invalid --resume: use the number that the interrupted import printed");
     }
-    const skipCount = Number(options.resume ?? options.skipLines);
-    const read = format === "csv" || format === "tsv"
-      ? (await import("./csv_records.ts")).readCsv
-      : readJson;
-    const template = options.key === undefined ? undefined : new KeyTemplate(options.key);
+    const skipCount = isFinished ? Infinity : Number(options.resume ?? options.skipLines);
+    const read = tables.includes(format) ? (await import("./csv_records.ts")).readCsv : readJson;
+    const replay = new Replay(texts, () =>
+      context.log(
+        "cannot write to TMPDIR, so column types come from the start of the input; " +
+          "import a file, or declare them with --types",
+      ));
+    const scan = async function* (): AsyncGenerator<string> {
+      if (input.filePath === undefined) return yield* replay.scan();
+      const again = await openBytes(name, { io, signal: context.signal });
+      try {
+        yield* decodeText(again, { encoding: options.encoding, log() {} });
+      } finally {
+        await again.close();
+      }
+    };
+    const text = {
+      texts: replay.finish(),
+      scan,
+      head,
+      format,
+      template,
+      skipCount,
+      options,
+      context,
+    };
     return {
       format,
       unit: "bytes",
       total: input.sizeBytes,
       async *chunks() {
         for await (
-          const chunk of read({ texts, head, format, template, skipCount, options, context })
+          const chunk of read(text)
         ) {
           yield { ...chunk, progress: input.readBytes() };
         }
       },
-      close: input.close,
+      close() {
+        replay.close();
+        return input.close();
+      },
     };
   } catch (error) {
     await input.close();

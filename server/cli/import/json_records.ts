@@ -4,11 +4,18 @@
  * @module
  */
 import { parseUserJson } from "../../../storage/env/mod.ts";
-import { parseExactJson } from "../../wire/exact_json.ts";
 import { readExportedEntry } from "../import_line.ts";
 import { shellWord } from "../output.ts";
 import type { InputRecord } from "./changes.ts";
 import { InputError, lineError } from "./input_error.ts";
+import {
+  checkLayout,
+  documentEntry,
+  envelopeAdvice,
+  headAdvice,
+  requireKeys,
+} from "./json_documents.ts";
+import { JsonPathSplitter } from "./json_path_split.ts";
 import {
   compactJson,
   JsonSplitter,
@@ -16,47 +23,76 @@ import {
   type RecordText,
   type Splitter,
 } from "./json_split.ts";
-import { keyRequired, type KeyTemplate } from "./key_template.ts";
+import { type Fields, isObject } from "./json_wrappers.ts";
+import { fieldAt } from "./key_template.ts";
 import type { ImportChunk, ImportEntry, SourceContext } from "./source.ts";
 import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
 
-type Fields = Readonly<Record<string, unknown>>;
+/** The fields with which common APIs announce a further page. */
+const nextPage = /^(has_?more|LastEvaluatedKey|next|next_?(page|page_?token|token|cursor|link))$/i;
 
 export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
-  const { format, template, skipCount } = input;
-  const mayExpire = template === undefined && format.endsWith("json");
+  const { format, template, skipCount, options, context } = input;
+  const hasEntries = template === undefined && format.endsWith("json");
+  if (format.endsWith("json")) checkLayout(input);
+  const convert = converterOf(input);
   let count = 0;
+  let recordCount = 0;
+  let firstText = "";
   for await (const texts of split(input)) {
-    if (count === 0 && template === undefined && format.endsWith("json")) requireKeys(texts);
+    if (count === 0 && hasEntries && texts.length > 0) requireKeys(texts, input);
     const records: InputRecord[] = [];
     const skipped: InputRecord[] = [];
-    for (const { text: untrimmed, line } of texts) {
+    for (const { text: untrimmed, line, name } of texts) {
       const text = untrimmed.trim();
       const isSkipped = ++count <= skipCount;
+      if (text === "" || text === "\x1a" || (options.comment && text.startsWith(options.comment))) {
+        continue;
+      }
+      firstText = ++recordCount === 1 ? text : "";
+      template?.countRow();
+      if (isSkipped && !hasEntries) continue;
       const list = isSkipped ? skipped : records;
-      if ((isSkipped && !mayExpire) || text === "" || text === "\x1a") continue;
       try {
-        list.push(convert({ text, line }, input));
+        if (text.includes(undecodable) || name?.includes(undecodable)) {
+          throw new TypeError(undecodableReason);
+        }
+        list.push(convert({ text, line, name }));
       } catch (error) {
         const subject = format === "ndjson" ? "entry" : `record ${count}`;
-        list.push({ line, reason: `Invalid ${subject}: ${(error as Error).message}` });
+        const comment = /^(#|\/\/)/.exec(text)?.[0];
+        const reason = comment === undefined
+          ? (error as Error).message
+          : `it looks like a comment; skip such lines with --comment ${shellWord(comment)}`;
+        list.push({ line, reason: `Invalid ${subject}: ${reason}` });
       }
     }
     yield { records, skipped, position: String(Math.max(count, skipCount)) };
   }
+  const advice = template && options.records === undefined && envelopeAdvice(firstText, template);
+  if (advice) context.log(advice);
 }
 
 async function* split(input: TextInput): AsyncGenerator<RecordText[]> {
-  const { format, head, options } = input;
+  const { format, head, options, context } = input;
+  const path = format === "etcd" ? "kvs" : options.records;
+  let nextField: string | undefined;
   const splitter: Splitter = format === "ndjson"
     ? new LineSplitter(
       !head.includes("\n") && /\}\r+\{/.test(head) ? "\r" : "\n",
       options.maxRecordSize,
     )
-    : new JsonSplitter({
+    : path === undefined
+    ? new JsonSplitter(options.maxRecordSize)
+    : new JsonPathSplitter({
       sizeBytesMax: options.maxRecordSize,
-      field: format === "etcd" ? "kvs" : options.records,
-      onEnvelope: (envelope) => checkEnvelope(envelope, input),
+      path: path.replace(/^\$?\.|^\$$/, ""),
+      onEnvelope(envelope, isFound) {
+        const value = checkEnvelope(envelope, { ...input, isFound });
+        const last = Array.isArray(value) ? value.findLast(isObject) : value;
+        nextField = Object.entries(last ?? {}).find(([name, item]) => item && nextPage.test(name))
+          ?.[0];
+      },
     });
   const records: RecordText[] = [];
   try {
@@ -66,61 +102,56 @@ async function* split(input: TextInput): AsyncGenerator<RecordText[]> {
     }
     splitter.end(records);
   } catch (error) {
-    if (error instanceof InputError) yield records;
-    throw error;
+    if (!(error instanceof InputError)) throw error;
+    yield records;
+    const advice = path === undefined && error.message.includes("--max-record-size") &&
+      headAdvice(input);
+    throw advice ? new InputError(error.code, `${error.message}; ${advice}`) : error;
+  }
+  if (nextField !== undefined) {
+    context.omit(
+      "pages",
+      `responses that may be incomplete, because "${nextField}" announces another page`,
+    );
   }
   yield records;
 }
 
-function checkEnvelope({ text, line }: RecordText, { format, options, context }: TextInput): void {
-  let fields: Fields;
+function checkEnvelope(
+  { text, line }: RecordText,
+  input: TextInput & { readonly isFound: boolean },
+): unknown {
+  const { format, options, context, isFound } = input;
+  let value: unknown;
   try {
-    fields = parseObject(text);
+    value = parseUserJson(text);
   } catch (error) {
     throw lineError(line, `the enclosing object is invalid: ${(error as Error).message}`);
   }
   if (format !== "etcd") {
-    if (Array.isArray(fields[options.records ?? ""])) return;
-    throw lineError(line, `the object has no array "${options.records}"; check --records`);
+    if (isFound) return value;
+    const advice = headAdvice(input) ?? "check --records";
+    throw lineError(line, `there is no array or object "${options.records}"; ${advice}`);
   }
-  const isEtcd = "kvs" in fields || fieldAt(fields, "header.revision") !== undefined;
-  if (!isEtcd) {
+  if (!isFound && fieldAt(value, "header.revision") === undefined) {
     throw lineError(line, "expected the output of `etcdctl get -w json`; other records need --key");
   }
-  if (fields.more === true) context.log("the etcd export was cut off by --limit and is incomplete");
-}
-
-/** Stops with one message if none of the first records is an entry, instead of rejecting each. */
-function requireKeys(texts: readonly RecordText[]): void {
-  let error: InputError | undefined;
-  for (const { text, line } of texts) {
-    let fields: Fields;
-    try {
-      fields = parseObject(text);
-    } catch {
-      continue;
-    }
-    if (["key", "keyBase64", "valueBase64"].some((name) => name in fields)) return;
-    error ??= keyRequired(line, Object.keys(fields), recordsHint(fields));
+  if (fieldAt(value, "more") === true) {
+    context.omit("pages", "etcd exports that --limit cut off and that are incomplete");
   }
-  if (error !== undefined) throw error;
+  return value;
 }
 
-function recordsHint(fields: Fields): string {
-  const found = Object.entries(fields).find(([, value]) =>
-    Array.isArray(value) && typeof value[0] === "object"
-  );
-  return found === undefined
-    ? ""
-    : `; to import the items of an array, use --records ${shellWord(found[0])}`;
+function converterOf(input: TextInput): (record: RecordText) => InputRecord {
+  const { format, template, context } = input;
+  if (format === "etcd") return (record) => etcdEntry(record, context);
+  if (format === "consul") return (record) => consulEntry(record, context);
+  if (template === undefined) return exportedEntry;
+  const keyed = { ...input, template };
+  return (record) => documentEntry(record, keyed);
 }
 
-function convert(record: RecordText, { format, template, context }: TextInput): InputRecord {
-  const { text, line } = record;
-  if (text.includes(undecodable)) throw new TypeError(undecodableReason);
-  if (format === "etcd") return etcdEntry(record, context);
-  if (format === "consul") return consulEntry(record, context);
-  if (template !== undefined) return templateEntry(record, template);
+function exportedEntry({ text, line }: RecordText): InputRecord {
   const isIndented = text.includes("\n");
   if (isIndented) parseObject(text);
   try {
@@ -158,35 +189,6 @@ function consulEntry({ text, line }: RecordText, context: SourceContext): Import
     context.note("keys whose Consul namespace or partition was dropped (see --key-prefix)");
   }
   return entry;
-}
-
-function templateEntry({ text, line }: RecordText, template: KeyTemplate): ImportEntry {
-  const fields = parseObject(text);
-  const values = template.fields.map((name) => {
-    const value = fieldAt(fields, name);
-    if (value === undefined) {
-      const names = Object.keys(fields).slice(0, 20).join(", ");
-      throw new TypeError(
-        `the field "${name}" of --key is missing; the fields are: ${names}${recordsHint(fields)}`,
-      );
-    }
-    const mayBeRounded = typeof value === "number" && !Number.isSafeInteger(value);
-    return mayBeRounded ? fieldAt(parseExactJson(text), name) : value;
-  });
-  return {
-    line,
-    key: template.build(values),
-    value: compactJson(text),
-    contentType: "application/json",
-  };
-}
-
-/** A field whose name contains dots takes precedence over a nested field. */
-function fieldAt(value: unknown, path: string): unknown {
-  if (typeof value !== "object" || value === null) return undefined;
-  if (Object.hasOwn(value, path)) return (value as Fields)[path];
-  const dot = path.indexOf(".");
-  return dot < 0 ? undefined : fieldAt(fieldAt(value, path.slice(0, dot)), path.slice(dot + 1));
 }
 
 function parseObject(text: string): Fields {

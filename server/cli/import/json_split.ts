@@ -11,6 +11,8 @@ import { exceeds, lineError, sizeError } from "./input_error.ts";
 export interface RecordText {
   readonly text: string;
   readonly line: number;
+  /** Set for a member of an object of records. */
+  readonly name?: string;
 }
 
 export interface Splitter {
@@ -47,102 +49,85 @@ export class LineSplitter implements Splitter {
   }
 }
 
-interface JsonSplitOptions {
-  readonly sizeBytesMax: number;
-  /** The field of a top-level object that contains the records. */
-  readonly field?: string;
-  /** Receives each such object, with an empty array in that field. */
-  onEnvelope(envelope: RecordText): void;
-}
-
-/** Yields the objects in top-level arrays, top-level objects, or the objects in one of their fields. */
+/** Yields top-level objects, and the objects in top-level arrays. */
 export class JsonSplitter implements Splitter {
-  readonly #options: JsonSplitOptions;
-  readonly #fieldPattern: RegExp;
-  #line = 1;
+  readonly #sizeBytesMax: number;
+  readonly #scanner = new ValueScanner();
   #isInArray = false;
-  /** The nesting depth in the current object; 0 between objects. */
-  #depth = 0;
-  #isInString = false;
-  #isEscaped = false;
   /** The part of the current object that earlier chunks contained. */
   #partial = "";
   #startLine = 1;
-  /** The enclosing object, up to the array that is being read. */
-  #envelope = "";
 
-  constructor(options: JsonSplitOptions) {
-    this.#options = options;
-    this.#fieldPattern = new RegExp(
-      `${RegExp.escape(JSON.stringify(options.field ?? ""))}\\s*:\\s*\\[$`,
-    );
+  constructor(sizeBytesMax: number) {
+    this.#sizeBytesMax = sizeBytesMax;
   }
 
   push(text: string, records: RecordText[]): void {
-    const { sizeBytesMax, field, onEnvelope } = this.#options;
+    const sizeBytesMax = this.#sizeBytesMax;
     for (let at = 0; at < text.length;) {
-      if (this.#depth === 0) {
-        this.#readBetween(text[at++]);
-        continue;
+      if (this.#scanner.isDone) {
+        if (text[at] !== "{") {
+          this.#readBetween(text[at++]);
+          continue;
+        }
+        [this.#partial, this.#startLine] = ["", this.#scanner.line];
       }
-      const isEnvelope = field !== undefined && !this.#isInArray;
       const start = at;
-      at = this.#scan(text, at, isEnvelope);
+      at = this.#scanner.scan(text, at);
       this.#partial += text.slice(start, at);
       if (this.#partial.length > sizeBytesMax) throw sizeError(this.#startLine, sizeBytesMax);
-      if (this.#depth === 0) {
-        if (exceeds(this.#partial, sizeBytesMax)) throw sizeError(this.#startLine, sizeBytesMax);
-        const record = { text: this.#partial, line: this.#startLine };
-        if (isEnvelope) onEnvelope(record);
-        else records.push(record);
-      } else if (isEnvelope && this.#depth === 2 && this.#fieldPattern.test(this.#partial)) {
-        this.#envelope = this.#partial;
-        this.#isInArray = true;
-        this.#depth = 0;
-      }
+      if (!this.#scanner.isDone) continue;
+      if (exceeds(this.#partial, sizeBytesMax)) throw sizeError(this.#startLine, sizeBytesMax);
+      records.push({ text: this.#partial, line: this.#startLine });
     }
   }
 
   end(): void {
-    if (this.#depth === 0 && !this.#isInArray) return;
-    const line = this.#depth === 0 ? this.#line : this.#startLine;
+    if (this.#scanner.isDone && !this.#isInArray) return;
+    const line = this.#scanner.isDone ? this.#scanner.line : this.#startLine;
     throw lineError(line, "the JSON ends before its closing bracket; the file may be truncated");
   }
 
   #readBetween(character: string): void {
-    if (character === "{") {
-      this.#partial = character;
-      this.#startLine = this.#line;
-      this.#depth = 1;
-    } else if (character === "\n") this.#line++;
+    if (character === "\n") this.#scanner.line++;
     else if (character === "[" && !this.#isInArray) this.#isInArray = true;
-    else if (character === "]" && this.#isInArray) {
-      this.#isInArray = false;
-      if (this.#envelope === "") return;
-      this.#partial = `${this.#envelope}]`;
-      this.#envelope = "";
-      this.#depth = 1;
-    } else if (!", \t\r\ufeff\x1a".includes(character)) {
+    else if (character === "]" && this.#isInArray) this.#isInArray = false;
+    else if (!", \t\r\ufeff\x1a".includes(character)) {
       const found = "/#".includes(character) ? "a comment" : JSON.stringify(character);
-      throw lineError(this.#line, `expected a JSON object but found ${found}`);
+      throw lineError(this.#scanner.line, `expected a JSON object but found ${found}`);
     }
   }
+}
 
-  /** Returns the index after the object, after the start of an envelope's array, or the end. */
-  #scan(text: string, start: number, isEnvelope: boolean): number {
+/** Finds the end of a JSON value that may span chunks, and counts lines. */
+export class ValueScanner {
+  line = 1;
+  /** Whether the last value has ended, so that `scan` starts a new one. */
+  isDone = true;
+  #depth = 0;
+  #isInString = false;
+  #isEscaped = false;
+
+  /** Returns the index after the value, or the end of the text. */
+  scan(text: string, start: number): number {
+    this.isDone = true;
     for (let at = start; at < text.length; at++) {
       const character = text[at];
       if (this.#isInString) {
         if (this.#isEscaped) this.#isEscaped = false;
         else if (character === "\\") this.#isEscaped = true;
-        else if (character === '"') this.#isInString = false;
-        else if (character === "\n") throw lineError(this.#line, "a JSON string is not closed");
+        else if (character === '"') {
+          this.#isInString = false;
+          if (this.#depth === 0) return at + 1;
+        } else if (character === "\n") throw lineError(this.line, "a JSON string is not closed");
       } else if (character === '"') this.#isInString = true;
-      else if (character === "\n") this.#line++;
-      else if (character === "{" || character === "[") {
-        if (++this.#depth === 2 && isEnvelope) return at + 1;
-      } else if ((character === "}" || character === "]") && --this.#depth === 0) return at + 1;
+      else if (character === "{" || character === "[") this.#depth++;
+      else if (this.#depth === 0) {
+        if (",]} \t\r\n".includes(character)) return at;
+      } else if (character === "\n") this.line++;
+      else if ((character === "}" || character === "]") && --this.#depth === 0) return at + 1;
     }
+    this.isDone = false;
     return text.length;
   }
 }
@@ -152,9 +137,10 @@ export function compactJson(json: string): string {
   let compact = "";
   let start = 0;
   for (let at = 0; at < json.length; at++) {
-    if (json[at] === '"') {
-      while (json[++at] !== '"') if (json[at] === "\\") at++;
-    } else if (json.charCodeAt(at) <= 0x20) {
+    let code = json.charCodeAt(at);
+    if (code === 0x22) {
+      while ((code = json.charCodeAt(++at)) !== 0x22) if (code === 0x5c) at++;
+    } else if (code <= 0x20) {
       compact += json.slice(start, at);
       start = at + 1;
     }

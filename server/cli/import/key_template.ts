@@ -5,11 +5,18 @@
  */
 import { isRawNumber } from "../../wire/exact_json.ts";
 import { usageError } from "../cli_error.ts";
-import { shellWord, shorten } from "../output.ts";
-import { InputError } from "./input_error.ts";
+
+/** Stands for the number of a record, from 1, unless the record has a field of that name. */
+export const rowNumberField = "#";
+/** Stands for the name of a record in an object of records. */
+export const memberNameField = "#key";
 
 export class KeyTemplate {
   readonly fields: string[] = [];
+  /** The fields that records must have. */
+  readonly namedFields: readonly string[];
+  /** The number of the current record. It continues from one file to the next. */
+  rowCount = 0;
   /** The text before each field, and after the last. */
   readonly #texts: string[] = [""];
 
@@ -26,6 +33,13 @@ export class KeyTemplate {
     if (this.fields.length === 0) {
       throw usageError("Invalid --key: name at least one field in braces, as in 'user/{id}'");
     }
+    this.namedFields = this.fields.filter((name) =>
+      name !== rowNumberField && name !== memberNameField
+    );
+  }
+
+  countRow(): void {
+    this.rowCount++;
   }
 
   /** Returns the key for the values of `fields`. @throws {TypeError} for an unusable value. */
@@ -43,14 +57,10 @@ export class KeyTemplate {
   }
 }
 
-/** Returns the error for records that have no keys. */
-export function keyRequired(line: number, fields: readonly string[], hint = ""): InputError {
-  const example = shellWord(
-    `item/{${fields.find((name) => /id$/i.test(name)) ?? fields[0] ?? "id"}}`,
-  );
-  return new InputError(
-    "import_failed",
-    `line ${line}: these records need a key template, such as --key ${example}. ` +
-      `The fields are: ${shorten(fields.join(", "), 300)}${hint}`,
-  );
+/** Returns a nested field. A field whose name contains dots takes precedence. */
+export function fieldAt(value: unknown, path: string): unknown {
+  if (typeof value !== "object" || value === null) return undefined;
+  if (Object.hasOwn(value, path)) return (value as Record<string, unknown>)[path];
+  const dot = path.indexOf(".");
+  return dot < 0 ? undefined : fieldAt(fieldAt(value, path.slice(0, dot)), path.slice(dot + 1));
 }

@@ -6,11 +6,27 @@
 import { usageError } from "../cli_error.ts";
 import type { ServerVerbOptions } from "../verb_options.ts";
 
-export const fileFormats = ["ndjson", "json", "csv", "tsv", "etcd", "consul", "deno-kv"] as const;
+export const fileFormats = [
+  "ndjson",
+  "json",
+  "csv",
+  "tsv",
+  "pg-text",
+  "pg-csv",
+  "etcd",
+  "consul",
+  "deno-kv",
+] as const;
 export type FileFormat = typeof fileFormats[number];
 
 export const columnTypes = ["string", "number", "boolean", "json"] as const;
 export type ColumnType = typeof columnTypes[number];
+
+export const valueTypes = ["auto", "text", "json", "binary"] as const;
+export type ValueType = typeof valueTypes[number];
+
+/** The formats with columns. */
+export const tables: readonly string[] = ["csv", "tsv", "pg-text", "pg-csv"];
 
 export interface ImportOptions extends ServerVerbOptions {
   readonly format?: FileFormat;
@@ -24,7 +40,13 @@ export interface ImportOptions extends ServerVerbOptions {
   readonly columns?: string;
   readonly types?: ReadonlyMap<string, ColumnType>;
   readonly padRows?: boolean;
-  readonly quotes: boolean;
+  readonly quotes?: boolean;
+  /** False if no cell is a null marker. */
+  readonly null?: readonly string[] | false;
+  readonly comment?: string;
+  readonly valueType?: ValueType;
+  readonly unwrap?: boolean;
+  readonly ignore?: readonly string[];
   readonly prefix?: string;
   readonly follow?: boolean;
   readonly dryRun?: boolean;
@@ -36,7 +58,6 @@ export interface ImportOptions extends ServerVerbOptions {
   readonly concurrency: number;
 }
 
-const tables = ["csv", "tsv"];
 /** The options that apply to some kinds of source only. */
 const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
   format: fileFormats,
@@ -45,17 +66,23 @@ const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
   skipLines: ["ndjson", ...tables],
   records: ["json"],
   delimiter: tables,
-  decimal: tables,
+  decimal: ["csv", "tsv"],
   headerLine: tables,
   columns: tables,
   types: tables,
   padRows: tables,
+  null: tables,
+  comment: ["ndjson", "csv", "tsv"],
+  valueType: [...tables, "etcd", "consul", "server"],
   prefix: ["server"],
   follow: ["server"],
 };
 
 /** @throws {CliError} for an option that this kind of source would ignore. */
 export function refuseOtherOptions(options: ImportOptions, kind: FileFormat | "server"): void {
+  if (options.valueType !== undefined && options.key !== undefined) {
+    throw usageError("--value-type does not apply with --key, which stores JSON; use --types");
+  }
   for (const [name, kinds] of Object.entries(scopes)) {
     if (!options[name as keyof ImportOptions] || kinds.includes(kind)) continue;
     const flag = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);

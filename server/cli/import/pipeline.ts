@@ -7,13 +7,16 @@
  * @module
  */
 import { type Change, changeOf, type InputRecord } from "./changes.ts";
+import type { ValueType } from "./options.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportChunk } from "./source.ts";
+import { valueTyper } from "./value_types.ts";
 
 export interface PipelineOptions {
   readonly batchSize: number;
   readonly concurrency: number;
   readonly keyPrefix: string;
+  readonly valueType?: ValueType;
   readonly report: ImportReport;
   /** Collects the keys of the input. An expired record deletes only these, not existing data. */
   readonly seen?: { add(id: string): void; has(id: string): boolean };
@@ -53,10 +56,17 @@ export class ImportPipeline {
 
   /** Adds a chunk. Waits while the maximum number of batches is running. */
   async add(chunk: ImportChunk<InputRecord>): Promise<void> {
-    const { report, keyPrefix, batchSize } = this.#options;
-    const context = { keyPrefix, nowMs: Date.now() };
+    const { report, keyPrefix, batchSize, valueType } = this.#options;
+    const note = (text: string) => report.note(text);
+    const context = {
+      keyPrefix,
+      nowMs: Date.now(),
+      note,
+      contentTypeOf: valueTyper(valueType, note),
+    };
+    const unreported = { ...context, note() {} };
     for (const record of chunk.skipped ?? []) {
-      const change = changeOf(record, context);
+      const change = changeOf(record, unreported);
       if (!("reason" in change) && !change.isExpired) this.#track(change);
     }
     for (const record of chunk.records) {

@@ -1,5 +1,5 @@
 /**
- * Reads Redis hashes, lists and sets as JSON.
+ * Reads Redis hashes, lists, sets and sorted sets as JSON.
  *
  * Fields and members are sorted, so that `--verify` sees the same bytes whatever order Redis uses.
  *
@@ -8,7 +8,7 @@
 import { Buffer, isUtf8 } from "node:buffer";
 import type { RedisConnection } from "./redis_connection.ts";
 
-/** An element, or a field and its value. */
+/** An element, or a field and its value, or a member and its score. */
 type Item = readonly Buffer[];
 
 const pageCount = 500;
@@ -20,7 +20,7 @@ export async function readCollection(
 ): Promise<{ json: string; isEmpty: boolean; hasBinary: boolean } | undefined> {
   // A scan may return a member more than once.
   const found = new Map<string | number, Item>();
-  const width = type === "hash" ? 2 : 1;
+  const width = type === "hash" || type === "zset" ? 2 : 1;
   let sizeBytes = 0;
   for await (const page of pagesOf(redis, key, type)) {
     for (let index = 0; index < page.length; index += width) {
@@ -34,6 +34,8 @@ export async function readCollection(
   }
   const items = [...found.values()];
   if (type !== "list") items.sort(([left], [right]) => Buffer.compare(left, right));
+  // The sort is stable, which gives the order of ZRANGE.
+  if (type === "zset") items.sort(([, left], [, right]) => scoreOf(left) - scoreOf(right) || 0);
   const json = jsonOf(items, type);
   if (Buffer.byteLength(json) > sizeBytesMax) return undefined;
   return {
@@ -60,7 +62,7 @@ async function* pagesOf(
       if (page.length < pageCount) return;
     }
   }
-  const name = type === "hash" ? "HSCAN" : "SSCAN";
+  const name = type === "hash" ? "HSCAN" : type === "zset" ? "ZSCAN" : "SSCAN";
   let cursor = "0";
   do {
     const [next, page] = await redis.command<[Buffer, Buffer[]]>(
@@ -75,10 +77,20 @@ async function* pagesOf(
   } while (cursor !== "0");
 }
 
+function scoreOf(bytes: Buffer): number {
+  return Number(bytes.toString().replace("inf", "Infinity"));
+}
+
 function jsonOf(items: readonly Item[], type: string): string {
   const rows = items.map((item) =>
     item.map((bytes) => isUtf8(bytes) ? bytes.toString() : { base64: bytes.toString("base64") })
   );
+  if (type === "zset") {
+    return JSON.stringify(rows.map(([member], index) => {
+      const score = scoreOf(items[index][1]);
+      return { member, score: Number.isFinite(score) ? score : String(score) };
+    }));
+  }
   if (type !== "hash") return JSON.stringify(rows.flat());
   // A binary field name cannot be the name of a property.
   return JSON.stringify(

@@ -7,6 +7,7 @@ import { Buffer } from "node:buffer";
 import { isIP } from "node:net";
 import type * as Redis from "npm:@redis/client@6.4.0";
 import { CliError, usageError } from "../cli_error.ts";
+import { certificateAdvice } from "../network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
 
@@ -20,7 +21,7 @@ const timeoutMs = 30_000;
 
 /** Connects, authenticates and selects the database. */
 export async function connectRedis(url: URL, context: SourceContext): Promise<RedisConnection> {
-  const address = serverAddressOf(url, { port: 6379 });
+  const address = serverAddressOf(url, { port: 6379, hasServerName: true });
   const { port, user, tls } = address;
   const database = /^\/?(\d*)\/?$/.exec(url.pathname)?.[1];
   if (database === undefined) {
@@ -35,7 +36,7 @@ export async function connectRedis(url: URL, context: SourceContext): Promise<Re
   );
   // No reconnection: a SCAN cursor means nothing to a restarted or promoted server.
   const socket = { host, port, connectTimeout: timeoutMs, reconnectStrategy: false as const };
-  const servername = isIP(host) === 0 ? host : undefined;
+  const servername = address.serverName ?? (isIP(host) === 0 ? host : undefined);
   const client = createClient({
     RESP: 2,
     disableClientInfo: true,
@@ -63,11 +64,13 @@ export async function connectRedis(url: URL, context: SourceContext): Promise<Re
         // The reply to an unknown command quotes its arguments.
         throw refusalOf(start, name === "AUTH" ? "AUTH was rejected" : error.message);
       }
+      const cause = rootCauseOf(failure ?? error);
+      const hint = /altnames|not valid for name|NotValidForName/i.test(cause)
+        ? "If this is the right server, add the name in its certificate to the URL: ?servername=NAME"
+        : "Check the address; for TLS, use rediss:// with the parameters cacert, cert and key";
       throw new CliError(
         "source_unavailable",
-        `${start}: ${
-          rootCauseOf(failure ?? error)
-        }. Check the address; for TLS, use rediss:// with the parameters cacert, cert and key`,
+        `${start}: ${certificateAdvice(cause) ?? `${cause}. ${hint}`}`,
       );
     } finally {
       clearTimeout(timer);
@@ -97,7 +100,11 @@ export function clusterModeError(): CliError {
 function refusalOf(start: string, reply: string): CliError {
   if (/^(MOVED|ASK|CLUSTERDOWN) |in cluster mode/.test(reply)) return clusterModeError();
   if (/^(AUTH|NOAUTH|NOPERM) /.test(reply)) {
-    const hint = "Check the user, and the password in REDISCLI_AUTH or the URL";
+    const hint = !reply.startsWith("NOPERM")
+      ? "Check the user, and the password in REDISCLI_AUTH or the URL"
+      : /permissions to access/.test(reply)
+      ? "Select the keys that the user may read with --prefix"
+      : "Allow the user +@read and +@connection";
     return new CliError("source_denied", `${start}: ${reply.replace(/\.$/, "")}. ${hint}`);
   }
   const isBusy = /^(LOADING|BUSY|MASTERDOWN) /.test(reply);

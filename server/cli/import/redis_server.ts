@@ -28,7 +28,7 @@ export async function openRedisServer(url: URL, context: SourceContext): Promise
   if (context.follow) throw usageError("--follow works only with etcd");
   const source = new RedisSource(await connectRedis(url, context), context);
   try {
-    await source.locate(Number(url.pathname.replaceAll("/", "")));
+    await source.locate(url.pathname.replaceAll("/", ""));
     return source;
   } catch (error) {
     source.close();
@@ -52,7 +52,8 @@ class RedisSource implements ImportSource {
   }
 
   /** Checks the kind of server, and finds where to start. */
-  async locate(database: number): Promise<void> {
+  async locate(path: string): Promise<void> {
+    const database = Number(path);
     const { resume, prefix } = this.#context;
     // Read-only users may not run INFO, but HELLO also reports the mode. Other failures recur in SCAN.
     const info = String(
@@ -67,10 +68,20 @@ class RedisSource implements ImportSource {
         "This is a Redis Sentinel: import from the primary that it monitors",
       );
     }
+    if (/^master_link_status:down/m.test(info)) {
+      this.#context.omit(
+        "replica",
+        "Redis replicas that have lost their primary, and may be stale",
+      );
+    } else if (/role[:,](slave|replica)/.test(info)) {
+      this.#context.log("This Redis is a replica, which may lag behind its primary");
+    }
     this.#runId = /^run_id:(\w{8})/m.exec(info)?.[1].concat(`-${database}`);
     for (const [, number, count] of info.matchAll(/^db(\d+):keys=(\d+)/gm)) {
       if (Number(number) !== database) {
-        this.#context.note(`keys left in database ${number} (URL path /${number})`, Number(count));
+        const text = `keys left in database ${number} (URL path /${number})`;
+        if (path === "") this.#context.omit("databases", text, Number(count));
+        else this.#context.note(text, Number(count));
       } else if (!prefix && resume === undefined) this.total = Number(count);
     }
     if (resume === undefined) return;
@@ -135,11 +146,14 @@ class RedisSource implements ImportSource {
       const value = await this.#redis.command<Buffer | null>("GET", key);
       if (value === null) return [];
       content = { value };
-    } else if (["hash", "list", "set"].includes(type)) {
+    } else if (["hash", "list", "set", "zset"].includes(type)) {
       const collection = await readCollection(this.#redis, { key, type, sizeBytesMax });
       if (collection === undefined) return tooLarge;
       if (collection.isEmpty) return [];
       if (collection.hasBinary) this.#context.note("collections with binary elements in base64");
+      if (type === "zset") {
+        this.#context.note("sorted sets imported as arrays of members and scores");
+      }
       content = { value: collection.json, contentType: "application/json" };
     } else {
       if (type !== "none") this.#skip(key, type);
@@ -153,7 +167,7 @@ class RedisSource implements ImportSource {
   }
 
   #skip(key: Buffer, type: string): void {
-    this.#context.note(`skipped keys of type ${type}`);
+    this.#context.omit(type, `skipped keys of type ${type}`);
     const count = (this.#skippedCounts.get(type) ?? 0) + 1;
     this.#skippedCounts.set(type, count);
     if (count <= namedKeyCountMax) {

@@ -15,23 +15,36 @@ export class ImportReport {
   failedCount = 0;
   expiredCount = 0;
   readonly notes: Map<string, number> = new Map();
+  /** The kinds of data that the source has or may have, but that were not read. */
+  readonly omittedKinds: Set<string> = new Set();
+  /** The file being read, if there are several, as a prefix for messages. */
+  where = "";
   readonly #failures: string[] = [];
+  readonly #explanations: string[] = [];
 
   note(text: string, count = 1): void {
     if (count > 0) this.notes.set(text, (this.notes.get(text) ?? 0) + count);
+  }
+
+  explain(text: string): void {
+    this.#explanations.push(this.where + text);
   }
 
   fail({ line, key = "", reason }: ImportRejection): void {
     if (++this.failedCount > failuresShownMax) return;
     const label = shorten(typeof key === "string" ? key : keyLabel(key), 100);
     const text = shorten(reason, 600);
-    if (line === undefined) this.#failures.push(`key ${label}: ${text}`);
-    else this.#failures.push(`line ${line}: ${text}${label === "" ? "" : ` (key ${label})`}`);
+    if (line === undefined) this.#failures.push(`${this.where}key ${label}: ${text}`);
+    else {this.#failures.push(
+        `${this.where}line ${line}: ${text}${label === "" ? "" : ` (key ${label})`}`,
+      );}
   }
 
-  /** Returns the failures since the last call, for stderr. */
+  /** Returns the failures and explanations since the last call, for stderr. */
   takeFailures(): string {
-    return this.#failures.splice(0).map((text) => `${visible(text)}\n`).join("");
+    return [...this.#failures.splice(0), ...this.#explanations.splice(0)].map((text) =>
+      `${visible(text)}\n`
+    ).join("");
   }
 
   /** Returns the remaining failures and the notes, for stderr. */

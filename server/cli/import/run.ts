@@ -11,15 +11,18 @@ import { countRange } from "../range_reads.ts";
 import { clientOf, rangeClientOf } from "../verb_options.ts";
 import type { InputRecord } from "./changes.ts";
 import { openEtcdServer } from "./etcd_server.ts";
+import { openFileList } from "./file_list.ts";
 import { lineFormats, openFileSource } from "./file_source.ts";
 import { heapBound } from "./heap_bound.ts";
 import { InputError } from "./input_error.ts";
 import { KeySet } from "./key_set.ts";
+import { KeyTemplate } from "./key_template.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
 import { ImportPipeline } from "./pipeline.ts";
 import { openRedisServer } from "./redis_server.ts";
 import { ImportReport } from "./report.ts";
 import { ImportSender } from "./sender.ts";
+import { endpointsOf } from "./server_address.ts";
 import type { ImportSource, OpenServerSource, SourceContext } from "./source.ts";
 import { type ImportTarget, previewTarget, writingTarget } from "./targets.ts";
 
@@ -34,27 +37,40 @@ interface Run {
 const checkpointMs = 10_000;
 
 /** The live sources by URL scheme, without the colon. */
-const serverSources: ReadonlyMap<string, OpenServerSource> = new Map([
+const serverSources: ReadonlyMap<string, OpenServerSource> = new Map<string, OpenServerSource>([
   ["etcd", openEtcdServer],
   ["etcds", openEtcdServer],
   ["redis", openRedisServer],
   ["rediss", openRedisServer],
+  ["valkey", openRedisServer],
+  ["valkeys", openRedisServer],
 ]);
 
-export async function runImport(io: CliIo, name: string, options: ImportOptions): Promise<void> {
+export async function runImport(
+  io: CliIo,
+  names: readonly string[],
+  options: ImportOptions,
+): Promise<void> {
   const sender = new ImportSender(clientOf(io, options).retryOverload(io));
   const report = new ImportReport();
   const run = { io, options, report, stop: new AbortController() };
-  const source = await openSource(name, run);
+  const source = await openSource(names, run);
   try {
     const target = options.dryRun === true
-      ? previewTarget(source.format, report)
+      ? previewTarget(source.format, {
+        report,
+        client: clientOf(io, options),
+        isNamed: Boolean(options.url ?? io.environment("ANKYLO_URL")),
+        log: (text) => log(io, text),
+      })
       : options.verify === true
       ? (await import("./verify.ts")).verifyingTarget(sender, report, () => countKeys(run))
       : writingTarget(sender, report);
     const fatal = await transfer(source, target, run);
     if (fatal === undefined && options.resume === undefined && !options.skipLines) {
       await target.complete?.();
+    } else if (fatal === undefined && options.verify === true) {
+      log(io, "only the records after the given position were compared");
     }
     const { text, json, error } = target.finish();
     const { failedCount: failed, expiredCount: expired } = report;
@@ -73,9 +89,24 @@ export async function runImport(io: CliIo, name: string, options: ImportOptions)
       const action = options.verify === true ? "verify" : "import";
       throw new CliError("import_failed", `Cannot ${action} ${failed} of the ${unit}`);
     }
+    if (options.verify === true) requireComplete(run);
   } finally {
     await source.close();
   }
+}
+
+function requireComplete({ options: { ignore = [] }, report }: Run): void {
+  const kinds = [...report.omittedKinds];
+  if (kinds.every((kind) => ignore.includes(kind))) return;
+  throw new CliError(
+    "verify_failed",
+    "The entries that were read match, but the source has or may have other data, as listed above. " +
+      `To accept that, use --ignore ${shellWord(kinds.join(","))}`,
+  );
+}
+
+function log(io: CliIo, text: string): void {
+  io.writeError(`${io.isErrorTerminal ? "\r\x1b[K" : ""}${visible(text)}\n`);
 }
 
 /** Counts the keys of the cluster under the prefix that all imported keys have. */
@@ -86,7 +117,7 @@ async function countKeys({ io, options }: Run): Promise<number> {
 }
 
 async function openSource(
-  name: string,
+  names: readonly string[],
   { io, options, report, stop }: Run,
 ): Promise<ImportSource<InputRecord>> {
   const context: SourceContext = {
@@ -96,11 +127,30 @@ async function openSource(
     signal: stop.signal,
     recordSizeBytesMax: options.maxRecordSize,
     note: (text, count) => report.note(text, count),
-    log: (text) => io.writeError(`${io.isErrorTerminal ? "\r\x1b[K" : ""}${visible(text)}\n`),
+    omit(kind, text, count = 1) {
+      report.note(text, count);
+      if (count > 0) report.omittedKinds.add(kind);
+    },
+    explain(text) {
+      if (io.isErrorTerminal) log(io, report.where + text);
+      else report.explain(text);
+    },
+    log: (text) => log(io, report.where + text),
     environment: (variable) => io.environment(variable),
   };
-  const scheme = /^([a-z][a-z\d+]+):\/\//i.exec(name)?.[1].toLowerCase();
-  if (scheme === undefined) return await openFileSource(name, { io, options, context });
+  const [name] = names;
+  const scheme = schemeOf(name);
+  if (names.length > 1 && names.some(schemeOf)) {
+    throw usageError(
+      "Import one server at a time; separate the members of an etcd cluster with commas",
+    );
+  }
+  if (scheme === undefined) {
+    const template = options.key === undefined ? undefined : new KeyTemplate(options.key);
+    const given = { io, options, context, template };
+    if (names.length === 1) return await openFileSource(name, given);
+    return await openFileList(names, { ...given, onFile: (file) => report.where = `${file}: ` });
+  }
   const open = serverSources.get(scheme);
   // The URL may contain a password, so messages do not repeat it.
   if (open === undefined) {
@@ -108,13 +158,19 @@ async function openSource(
       `Cannot import from ${scheme}:// URLs; use etcd://, redis://, a file or stdin`,
     );
   }
-  if (!URL.canParse(name)) {
+  const urls = scheme.startsWith("etcd") ? endpointsOf(name) : [name];
+  if (!urls.every((url) => URL.canParse(url))) {
     throw usageError(
       `Invalid source: expected ${scheme}://HOST:PORT, with any password percent-encoded`,
     );
   }
   refuseOtherOptions(options, "server");
-  return await open(new URL(name), context);
+  const [url, ...others] = urls.map((text) => new URL(text));
+  return await open(url, context, others);
+}
+
+function schemeOf(name: string): string | undefined {
+  return /^([a-z][a-z\d+]+):\/\//i.exec(name)?.[1].toLowerCase();
 }
 
 /** Returns the error that stopped the import early, if any. */
@@ -132,7 +188,8 @@ async function transfer(
   let fatal: unknown;
   const bar = new Progress(io, source);
   // A followed source reports its own deletions, and would fill the set without limit.
-  const seen = options.follow === true ? undefined : new KeySet();
+  // Records under a key template never expire.
+  const seen = options.follow === true || options.key !== undefined ? undefined : new KeySet();
   const boundHeap = heapBound();
   let printed = { position, atMs: performance.now() };
   const pipeline = new ImportPipeline({
@@ -196,7 +253,8 @@ async function transfer(
   }
   const known = fatal instanceof CliError ? fatal : undefined;
   if (known?.code === "source_compacted") return known;
-  const message = visible(oneLine(fatal instanceof Error ? fatal.message : String(fatal)));
+  const where = fatal instanceof InputError ? report.where : "";
+  const message = visible(where + oneLine(fatal instanceof Error ? fatal.message : String(fatal)));
   // Resuming unchanged input would only fail at the same place.
   const advice = fatal instanceof InputError
     ? report.doneCount === 0 ? "" : hint().replace("; ", "; after correcting this, ")

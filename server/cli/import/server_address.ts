@@ -18,6 +18,8 @@ export interface ServerAddress {
   readonly password: string;
   /** PEM texts. Undefined for a cleartext connection. */
   readonly tls?: { readonly ca?: string; readonly cert?: string; readonly key?: string };
+  /** The name to expect in the certificate, if it is not the host. */
+  readonly serverName?: string;
 }
 
 const tlsParameters = ["cacert", "cert", "key"];
@@ -25,13 +27,20 @@ const tlsParameters = ["cacert", "cert", "key"];
 /** Parses a URL. Naming a TLS file also turns TLS on. */
 export function serverAddressOf(
   url: URL,
-  defaults: { readonly port: number; pathOf?(parameter: string): string | undefined },
+  defaults: {
+    readonly port: number;
+    readonly hasServerName?: boolean;
+    pathOf?(parameter: string): string | undefined;
+  },
 ): ServerAddress {
-  const hasUnknown = url.searchParams.keys().some((name) => !tlsParameters.includes(name));
+  const known = defaults.hasServerName ? ["servername", ...tlsParameters] : tlsParameters;
+  const hasUnknown = url.searchParams.keys().some((name) => !known.includes(name));
   if (url.hostname === "" || url.hash !== "" || url.pathname.includes("@") || hasUnknown) {
     throw usageError(
       `Cannot parse the source URL: expected ${url.protocol}//[USER:PASSWORD@]HOST[:PORT], with no ` +
-        "parameters except cacert, cert and key. Percent-encode /, ? and # in a password",
+        `parameters except ${
+          known.slice(0, -1).join(", ")
+        } and key. Percent-encode /, ? and # in a password`,
     );
   }
   const parameters = new URLSearchParams(url.search.replaceAll("+", "%2B"));
@@ -42,14 +51,24 @@ export function serverAddressOf(
   if ((cert === undefined) !== (key === undefined)) {
     throw usageError("A client certificate for the source needs both cert and key");
   }
-  const isSecure = ["etcds:", "rediss:"].includes(url.protocol) || (ca ?? cert) !== undefined;
+  const serverName = parameters.get("servername") || undefined;
+  const isSecure = ["etcds:", "rediss:", "valkeys:"].includes(url.protocol) ||
+    (ca ?? cert ?? serverName) !== undefined;
   return {
     host: url.hostname,
     port: Number(url.port || defaults.port),
     user: decodeCredential(url.username),
     password: decodeCredential(url.password),
     tls: isSecure ? { ca, cert, key } : undefined,
+    ...serverName !== undefined && { serverName },
   };
+}
+
+/** Splits `SCHEME://USER@A,B?QUERY` into one URL per host. A host may repeat the scheme. */
+export function endpointsOf(text: string): string[] {
+  const [, start, hosts, end] =
+    /^(\w+:\/\/(?:[^/?#]*@)?)((?:,\w+:\/\/|[^/?#])*)(.*)$/s.exec(text) ?? [];
+  return hosts?.split(",").map((host) => start + host.replace(/^\w+:\/\//, "") + end) ?? [text];
 }
 
 /** Returns the most specific message of a connection error. */

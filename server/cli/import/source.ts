@@ -64,6 +64,10 @@ export interface SourceContext {
   readonly recordSizeBytesMax: number;
   /** Adds `count` (default 1) to a note of the summary, which prints `TEXT: COUNT`. */
   note(text: string, count?: number): void;
+  /** Like `note`, for data that is or may be missing. `--verify` fails unless `--ignore` names the kind. */
+  omit(kind: string, text: string, count?: number): void;
+  /** Describes an inference: at once on a terminal, and otherwise after the failed records. */
+  explain(text: string): void;
   /** Prints a line on stderr immediately. */
   log(text: string): void;
   environment(name: string): string | undefined;
@@ -82,5 +86,9 @@ export interface ImportSource<Item = ImportRecord> {
   close(): void | Promise<void>;
 }
 
-/** Opens a server, such as `etcd://host:2379`. */
-export type OpenServerSource = (url: URL, context: SourceContext) => Promise<ImportSource>;
+/** Opens a server, such as `etcd://host:2379`. `others` are further members of its cluster. */
+export type OpenServerSource = (
+  url: URL,
+  context: SourceContext,
+  others: readonly URL[],
+) => Promise<ImportSource>;

@@ -8,6 +8,7 @@ import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/mod.ts";
 import type { CliError } from "../cli_error.ts";
 import { grouped, shorten, visible } from "../output.ts";
 import { type Change, keyLabel } from "./changes.ts";
+import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportSender } from "./sender.ts";
 
@@ -45,11 +46,21 @@ export function writingTarget(sender: ImportSender, report: ImportReport): Impor
   };
 }
 
-/** Returns a target that counts entries and shows the first few. */
-export function previewTarget(format: string, report: ImportReport): ImportTarget {
+/** Returns a target that counts entries, shows the first few, and reports those that would fail. */
+export function previewTarget(
+  format: string,
+  { report, ...limits }: LimitOptions & { readonly report: ImportReport },
+): ImportTarget {
   const first: { key: string; contentType: string; preview: string; ttl?: string }[] = [];
+  const check = rejectionChecker(limits);
   return {
-    apply(changes) {
+    async apply(given) {
+      const reasons = await check(given);
+      const changes = given.filter(({ id, line }, index) => {
+        const reason = reasons[index];
+        if (reason !== undefined) report.fail({ line, key: keyLabel(id), reason });
+        return reason === undefined;
+      });
       report.doneCount += changes.filter(({ operation }) => operation.op === "set").length;
       for (const { id, operation } of changes.slice(0, previewCountMax - first.length)) {
         if (operation.op !== "set") continue;
@@ -59,7 +70,6 @@ export function previewTarget(format: string, report: ImportReport): ImportTarge
         const preview = shorten(text ?? `(${grouped(bytes.length)} bytes)`, previewLengthMax);
         first.push({ key: keyLabel(id), contentType, preview, ttl });
       }
-      return Promise.resolve();
     },
     finish() {
       const lines = first.map(({ key, contentType, preview, ttl }) =>

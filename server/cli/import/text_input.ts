@@ -17,6 +17,8 @@ import type { SourceContext } from "./source.ts";
 /** The input of a reader for a text format. */
 export interface TextInput {
   readonly texts: AsyncIterable<string>;
+  /** Reads the same text ahead of `texts`, any number of times. */
+  scan(): AsyncIterable<string>;
   /** The start of `texts`. */
   readonly head: string;
   readonly format: FileFormat;

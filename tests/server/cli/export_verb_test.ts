@@ -37,3 +37,32 @@ Deno.test("export fails where the stream ends with a problem", async () => {
   equal(outcome.exitCode, 1);
   match(outcome.stderr, /ankylo: stopping: /);
 });
+
+Deno.test("export filters with --where, and writes fields as CSV columns that import reads back", () =>
+  withNode(async (run, _server, folder) => {
+    const documents = [
+      '{"n":9007199254740993,"zip":"1010","a":{"b":"say \\"hi\\""},"on":true}',
+      '{"n":1.50,"zip":"","a":{"b":null},"on":false}',
+      '{"n":-1,"zip":"=1+1"}',
+    ];
+    for (const [index, json] of documents.entries()) {
+      await run(["put", `c/${index}`, json, "-t", "application/json"]);
+    }
+    const file = `${folder}/out.csv`;
+    await run(["export", "c/", "--where", "n<0", "--file", file]);
+    match(await Deno.readTextFile(file), /^key,keyBase64,.*\r\nc\/2,.*\r\n$/);
+    const { stdout } = await run(["export", "c/", "--where", "n>0", "--columns", "n,zip,a.b,on"]);
+    equal(
+      stdout,
+      '"key","n","zip","a.b","on"\r\n"c/0",9007199254740993,"1010","say ""hi""",true\r\n"c/1",1.50,"",,false\r\n',
+    );
+    await run(["import", "-", "--key", "copy/{key}"], { stdin: stdout });
+    equal(
+      (await run(["export", "copy/", "--columns", "n,zip,a.b,on"])).stdout.replaceAll("copy/", ""),
+      stdout,
+    );
+    const guarded = await run(["export", "c/2", "--columns", "zip,typo"]);
+    match(guarded.stdout, /"c\/2","'=1\+1",\r\n/);
+    match(guarded.stderr, /fields: typo\n.*apostrophe to 1 cell/);
+    equal((await run(["export", "--columns", "n", "--format", "json"])).exitCode, 2);
+  }));

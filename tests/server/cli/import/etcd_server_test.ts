@@ -249,3 +249,57 @@ Deno.test(
       await expectOutcome(run(["import", etcd.tlsUrl], { environment }), 0, /imported 100 /);
     }),
 );
+
+Deno.test(
+  "import etcd:// skips a member that is down, and --verify refuses a stale snapshot",
+  needsEtcd,
+  () =>
+    withNode(async (run, _server, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await etcd.fill();
+      const revision = await etcd.put("k/", "x");
+      const members = etcd.url.replace("//", `//127.0.0.1:${freePorts(1)[0]},`);
+      await expectOutcome(run(["import", members]), 0, /imported 101 /);
+      const verify = (...flags: string[]) =>
+        run(["import", etcd.url, "--verify", "--resume", `${revision}:6b2f`, ...flags]);
+      await etcd.put("other", "x");
+      await expectOutcome(verify(), 1, /stale/, /--ignore changes/);
+      await expectOutcome(verify("--prefix", "k/"), 0, /compared 101 /);
+      await etcd.put("k/", "y");
+      await expectOutcome(verify("--prefix", "k/"), 1, /stale/);
+    }),
+);
+
+Deno.test(
+  "import etcd:// --follow reads a revision that arrives in fragments",
+  needsEtcd,
+  async () => {
+    const folder = await Deno.makeTempDir();
+    await using stack = new AsyncDisposableStack();
+    stack.defer(() => Deno.remove(folder, { recursive: true }));
+    const etcd = stack.use(await new Etcd().start(folder));
+    const first = await etcd.put("a", "x");
+    // Two keys per revision, so that fragments end inside revisions.
+    for (const number of numbersTo(8)) {
+      const puts = ["p", "q"].map((name) => ({
+        key: btoa(name + number),
+        value: btoa("x".repeat(600_000)),
+      }));
+      await etcd.call("kv/txn", { success: puts.map((put) => ({ request_put: put })) });
+    }
+    const source = await openEtcdServer(
+      new URL(etcd.url),
+      sourceContext({ follow: true, resume: first }),
+    );
+    stack.defer(() => source.close());
+    let count = 0;
+    let fragmentCount = 0;
+    for await (const { records, position } of source.chunks()) {
+      count += records.length;
+      if (position === undefined) fragmentCount += Number(records.length > 0);
+      else equal(count, 2 * (Number(position) - Number(first)));
+      if (Number(position) === Number(first) + 8) break;
+    }
+    ok(fragmentCount > 0);
+  },
+);

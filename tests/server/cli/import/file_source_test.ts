@@ -1,24 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { gzipSync } from "node:zlib";
-import { runCli } from "../../../../server/cli/program.ts";
-import { fakeIo } from "../harness.ts";
-
-type Input = string | Uint8Array;
-
-async function preview(chunks: Iterable<Uint8Array>, flags: string) {
-  const { io, outcome } = fakeIo();
-  const args = `import - --dry-run -o json ${flags}`.trim().split(" ");
-  const result = outcome(await runCli(args, { ...io, stdin: ReadableStream.from(chunks) }));
-  const first: Record<string, string>[] = JSON.parse(result.stdout || "{}").first ?? [];
-  return { ...result, first, entries: first.map(({ key, preview }) => `${key} ${preview}`) };
-}
-
-/** Tiny chunks put boundaries inside characters, escapes and line endings. */
-function* pieces(input: Input): Generator<Uint8Array> {
-  const bytes = Buffer.from(input);
-  for (let at = 0; at < bytes.length; at += 3) yield bytes.subarray(at, at + 3);
-}
+import { type Input, pieces, preview } from "./preview.ts";
 
 const latin1 = (text: string) => Buffer.from(text, "latin1");
 const byId = "--key {id}";

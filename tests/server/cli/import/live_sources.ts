@@ -17,6 +17,8 @@ export function sourceContext(overrides: Partial<SourceContext> = {}): SourceCon
     signal: new AbortController().signal,
     recordSizeBytesMax: 2 ** 26,
     note() {},
+    omit() {},
+    explain() {},
     log() {},
     environment: () => undefined,
     ...overrides,

@@ -10,6 +10,7 @@ import {
   type RedisConnection,
 } from "../../../../server/cli/import/redis_connection.ts";
 import { openRedisServer } from "../../../../server/cli/import/redis_server.ts";
+import { certificates } from "../../../certificates.ts";
 import { freePorts } from "../../../free_ports.ts";
 import { canUse, startListening } from "../../../installed_programs.ts";
 import { isLongRun, numbersTo } from "../../../share.ts";
@@ -51,28 +52,35 @@ Deno.test(
           ["RPUSH", "list", ...many, ...many],
           ["SADD", "set", ...many],
           ["EXPIRE", "set", "8640000"],
-          ["ZADD", "scores", "1", "a"],
+          ["ZADD", "scores", "10", "a", "0.1", "c", "0.1", "b", "-inf", "z"],
+          ["MSET", "version", "1.10", "id", "1541815603606036481"],
+          ["PEXPIRE", "a1", "9000000000000000"],
           ["XADD", "log", "*", "a", "b"],
         ]
       ) await redis.command(...args);
-      await expectOutcome(load("--dry-run"), 0, /would import 9 /);
-      await expectOutcome(load("--verify"), 1, /9 missing/);
+      await expectOutcome(load("--dry-run"), 0, /would import 12 /);
+      await expectOutcome(load("--verify"), 1, /12 missing/);
       await expectOutcome(load("--prefix", "a[1]*"), 0, /imported 1 /);
       equal((await stored(url, "a%5B1%5D*"))?.text, "Grüße");
-      await expectOutcome(load("--max-record-size", "4KiB"), 1, /imported 6 /, /key list: .*4096/);
+      await expectOutcome(load("--max-record-size", "4KiB"), 1, /imported 9 /, /key list: .*4096/);
       await expectOutcome(
         load(),
         0,
-        /imported 9 /,
-        /zset: 1/,
+        /imported 12 /,
+        /sorted sets.*: 1/,
+        /TTL was shortened.*: 1/,
+        /JSON numbers.*: 1/,
         /stream: 1/,
-        /"scores"/,
+        /"log"/,
         /base64: 2/,
       );
       deepEqual((await stored(url, "%FF%00"))?.bytes, [...binary]);
       for (
         const [key, value] of Object.entries({
           count: 41,
+          scores: [["z", "-Infinity"], ["b", 0.1], ["c", 0.1], ["a", 10]].map((
+            [member, score],
+          ) => ({ member, score })),
           hash: { ["__proto__"]: "\ufeffx", raw: { base64: "/wA=" }, zip: "007" },
           pairs: [[{ base64: "/wA=" }, "x"]],
           wide: Object.fromEntries(many.toSorted().map((text) => [`f${text}`, text])),
@@ -85,10 +93,16 @@ Deno.test(
       }
       const setAtMs = Number((await stored(url, "set"))?.expiresAtMs) - 8_640_000_000;
       ok(startMs - 1_000 <= setAtMs && setAtMs <= Date.now() + 1_000);
-      await expectOutcome(load("--verify"), 0, /compared 9 /);
+      for (const key of ["version", "id"]) equal((await stored(url, key))?.type, "text/plain");
+      await expectOutcome(load("--verify"), 1, /0 missing/, /--ignore stream$/m);
+      await expectOutcome(load("--verify", "--ignore", "stream"), 0, /compared 12 /);
       await redis.command("LPOP", "list");
       await redis.command("PERSIST", "set");
       await expectOutcome(load("--verify"), 1, /2 different/);
+      await expectOutcome(load("--value-type", "text"), 0);
+      equal((await stored(url, "count"))?.type, "text/plain");
+      await redis.command("REPLICAOF", "127.0.0.1", `${freePorts(1)[0]}`);
+      await expectOutcome(load("--verify", "--value-type", "text"), 1, /may be stale/);
       await expectOutcome(load("--follow"), 2, /only with etcd/);
     }),
 );
@@ -147,6 +161,16 @@ Deno.test(
         "+@read",
         "+@connection",
       );
+      await redis.command(
+        "ACL",
+        "SETUSER",
+        "part",
+        "on",
+        ">s3cret",
+        "~b*",
+        "+@read",
+        "+@connection",
+      );
       await redis.command("CONFIG", "SET", "requirepass", password);
       const login = (text: string) => redis.url.replace("//", `//${text}@`);
       const owner = login(`:${encodeURIComponent(password)}`);
@@ -165,13 +189,39 @@ Deno.test(
           [`${secure}?${files.replace("windows+ca", "cr")}`, 0, /imported 1 /],
           [`${secure}?cacert=${folder}/flat`, 2, /cacert file .* PEM/],
           [`${secure}?cert=${folder}/cert&key=${folder}/cert`, 2, /key file .* PEM/],
+          [`${secure.replace("rediss", "valkeys")}?${files}`, 0, /imported 1 /],
+          [`${secure}?${files}&servername=other.test`, 1, /servername=NAME/],
+          [`${login("part:s3cret")}/3`, 1, /source_denied.*--prefix/],
           [`${owner}/99`, 1, /out of range/],
           [redis.url, 1, /source_denied/],
           [login(":s3cret"), 1, /source_denied/],
         ] as const
       ) await expectOutcome(run(["import", url]), code, pattern);
+      await expectOutcome(run(["import", owner, "--verify"]), 1, /--ignore databases/);
+      await expectOutcome(run(["import", `${owner}/0`, "--verify"]), 0);
       const environment = { REDISCLI_AUTH: password };
       await expectOutcome(run(["import", `${redis.url}/3`], { environment }), 0, /imported 1 /);
+    }),
+);
+
+Deno.test(
+  "import rediss:// accepts a certificate for the name in servername",
+  needsRedis,
+  () =>
+    withNode(async (run, _server, folder) => {
+      for (const [name, text] of Object.entries(await certificates("source", "DNS:cache.test"))) {
+        Deno.writeTextFileSync(`${folder}/${name}`, text);
+      }
+      const [port] = freePorts(1);
+      await using redis = await startRedis(
+        folder,
+        ...["--tls-port", `${port}`, "--tls-auth-clients", "no"],
+        ...["--tls-cert-file", `${folder}/cert`, "--tls-key-file", `${folder}/key`],
+      );
+      await redis.command("SET", "a", "x");
+      const url = `rediss://127.0.0.1:${port}?cacert=${folder}/ca`;
+      await expectOutcome(run(["import", url]), 1, /servername=NAME/);
+      await expectOutcome(run(["import", `${url}&servername=cache.test`]), 0, /imported 1 /);
     }),
 );
 

@@ -50,7 +50,10 @@ Deno.test("import moves a file written by Deno KV to Deno.openKv(url)", () =>
       equal(stdout, "imported 265 entries\n", stderr);
       match(stderr, /queue messages.*: 1\n/);
     }
-    equal((await run(["import", path, "--verify"])).exitCode, 0);
+    const verified = await run(["import", path, "--verify"]);
+    equal(verified.exitCode, 1);
+    match(verified.stderr, /verify_failed: .*--ignore queue$/m);
+    equal((await run(["import", path, "--verify", "--ignore", "queue"])).exitCode, 0);
     match(
       (await run(["import", path, "--dry-run", "--resume", "026f"])).stdout,
       /import 3 entries/,
@@ -197,4 +200,88 @@ Deno.test("an expired record replaces a record from before the resume position",
       equal((await run(["list", "--count"])).stdout, "1\n");
     }
     equal((await run(["get", "b"])).exitCode, 0);
+  }));
+
+Deno.test("import names a Deno KV file that lacks its write-ahead log", () =>
+  withNode(async (run, _server, folder) => {
+    const path = `${folder}/kv.sqlite3`;
+    using local = await Deno.openKv(path);
+    await local.set(["a"], 1);
+    const database = new DatabaseSync(path);
+    database.exec("PRAGMA busy_timeout = 5000; PRAGMA wal_checkpoint");
+    await local.set(["b"], 2);
+    database.prepare("VACUUM INTO ?").run(`${folder}/whole`);
+    database.close();
+    const stdin = await Deno.readFile(path);
+    await Deno.writeFile(`${folder}/copy`, stdin);
+    await Deno.writeFile(`${path}.gz`, gzipSync(stdin));
+    for (const name of ["-", `${folder}/copy`, `${path}.gz`]) {
+      match((await run(["import", name], { stdin })).stderr, /write-ahead log/, name);
+    }
+    match(
+      (await run(["import", `${path}.gz`, "--verify"])).stderr,
+      /verify_failed: .*--ignore wal/,
+    );
+    for (const name of [path, `${folder}/whole`]) {
+      const { stdout, stderr } = await run(["import", name]);
+      deepEqual([stdout, stderr], ["imported 2 entries\n", ""]);
+    }
+  }));
+
+Deno.test("import --dry-run rejects the records that the import rejects", () =>
+  withNode(async (run) => {
+    const stdin = [
+      { key: "fits", value: "x".repeat(2_048) },
+      { key: "large", value: "x".repeat(2_049) },
+      { key: "", value: 1 },
+      { key: "type", valueBase64: "", contentType: "no type" },
+      { key: "padding", valueBase64: "YQ" },
+      { key: "bits", valueBase64: "YR==" },
+      { keyBase64: "YQ", value: 1 },
+      { key: "ttl", value: 1, ttl: "0s" },
+    ].map((entry) => JSON.stringify(entry)).join("\n");
+    for (const flags of [["--dry-run"], []]) {
+      const { exitCode, stderr } = await run(["import", "-", ...flags], { stdin });
+      const lines = [...stderr.matchAll(/^line (\d)/gm)].map(([, line]) => line);
+      deepEqual([exitCode, lines.sort().join("")], [1, "2345678"], stderr);
+      match(stderr, /^line 2: value_too_large: .*2048/m);
+    }
+  }, { valueSizeMax: "2KiB" }));
+
+Deno.test("import shortens a TTL that exceeds the limit, and says so", () =>
+  withNode(async (run) => {
+    const stdin = '{"key":"a","value":1,"expiresAt":"9999-12-31T00:00:00Z"}';
+    const { stdout, stderr } = await run(["import", "-"], { stdin });
+    equal(stdout, "imported 1 entries\n");
+    match(stderr, /TTL was shortened.*: 1\n/);
+    equal((await run(["import", "-", "--verify"], { stdin })).exitCode, 0);
+  }));
+
+Deno.test("import --verify fails for a response that announces another page", () =>
+  withNode(async (run) => {
+    const load = (pages: readonly boolean[], ...flags: string[]) =>
+      run(["import", "-", "--records", "data", "--key", "{id}", ...flags], {
+        stdin: pages.map((more, id) => JSON.stringify({ data: [{ id }], has_more: more })).join(
+          "\n",
+        ),
+      });
+    equal((await load([true, false])).stderr, "");
+    equal((await load([true, false], "--verify")).exitCode, 0);
+    match((await load([true], "--verify")).stderr, /incomplete.*verify_failed: .*--ignore pages/s);
+    equal((await load([true], "--verify", "--ignore", "pages")).exitCode, 0);
+  }));
+
+Deno.test("import reads several files as one source, and resumes among them", () =>
+  withNode(async (run, _server, folder) => {
+    const files = [`${folder}/a.csv`, `${folder}/b.ndjson`];
+    await Deno.writeTextFile(files[0], "city\nGraz\nLinz\n");
+    await Deno.writeTextFile(files[1], '{"city":"Bern"}\nno\n{"city":"Chur"}\n');
+    const load = (...flags: string[]) => run(["import", ...files, "--key", "c/{#}", ...flags]);
+    equal((await load("--resume", "2:2")).stdout, "imported 1 entries\n");
+    equal(JSON.parse((await run(["get", "c/5"])).stdout).city, "Chur");
+    const { stdout, stderr } = await load();
+    equal(stdout, "imported 4 entries\n");
+    match(stderr, /b\.ndjson: line 2: /);
+    equal((await run(["list", "--count"])).stdout, "4\n");
+    equal((await load("--resume", "3:1")).exitCode, 2);
   }));

@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { serverAddressOf } from "../../../../server/cli/import/server_address.ts";
+import { endpointsOf, serverAddressOf } from "../../../../server/cli/import/server_address.ts";
 import { withStub } from "../harness.ts";
 import { expectOutcome } from "./live_sources.ts";
 
@@ -35,3 +35,12 @@ Deno.test("import prints no password for a malformed URL or the wrong kind of se
     }
     await expectOutcome(run(["import", `etcd://me:s3cret@${host}`]), 1, /source_unsupported/);
   }));
+
+Deno.test("endpointsOf() gives each host the credentials and parameters", () => {
+  for (const hosts of ["a:1,[::1]:2", "a:1,etcd://[::1]:2"]) {
+    deepEqual(endpointsOf(`etcd://u:p,w@${hosts}?cacert=/c,a`), [
+      "etcd://u:p,w@a:1?cacert=/c,a",
+      "etcd://u:p,w@[::1]:2?cacert=/c,a",
+    ]);
+  }
+});

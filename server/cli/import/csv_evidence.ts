@@ -1,0 +1,163 @@
+/**
+ * Collects what the cells of a column reveal about its type, in constant memory.
+ *
+ * @module
+ */
+import {
+  databaseNumber,
+  identifier,
+  isAmbiguous,
+  nonFinite,
+  numberJson,
+  placeholder,
+  plainNumber,
+  totalLabel,
+} from "./csv_numbers.ts";
+
+export interface Example {
+  readonly cell: string;
+  readonly line: number;
+}
+
+export interface NullRules {
+  /** The unquoted cells that are null in every column. */
+  readonly markers: readonly string[];
+  /** Whether placeholders such as NA are null among numbers and booleans. */
+  readonly hasPlaceholders: boolean;
+  /** Whether a database wrote the file, so that no cell is padded or formatted for people. */
+  readonly isExact: boolean;
+}
+
+/** Further values of a text column would only refine the advice about it. */
+const adviceValueCount = 200;
+const withUnit = /^-?\p{Sc}\s?-?[\d.,]+$|^-?[\d.,]+\s?[\p{Sc}%]$/u;
+
+export class ColumnEvidence {
+  /** The cells that are neither empty nor null. */
+  valueCount = 0;
+  numberCount = 0;
+  /** The text cells that are numbers with a unit, or JSON objects and arrays. */
+  unitCount = 0;
+  jsonCount = 0;
+  /** The cells that are `true` or `false`, and those that are `t` or `f`. */
+  wordCount = 0;
+  letterCount = 0;
+  readonly letters: Set<string> = new Set();
+  hasBareEmpty = false;
+  hasQuotedEmpty = false;
+  hasMarker = false;
+  /** Whether a number or boolean is unquoted, and whether one is quoted without need. */
+  hasBare = false;
+  hasQuoted = false;
+  /** Whether a number is other than an integer or one such as 1.0. */
+  hasFraction = false;
+  /** The first cell that is not a number. */
+  other: Example | undefined;
+  /** The first numbers that rule out a decimal point, and a decimal comma. */
+  notPoint: Example | undefined;
+  notComma: Example | undefined;
+  /** The first numbers such as 1,234, and such as 1,234 or 1.234. */
+  ambiguous: Example | undefined;
+  ambiguousWithPoint: Example | undefined;
+  /** The first number that is not JSON as it stands. */
+  formatted: Example | undefined;
+  /** The first integer that a double cannot hold. */
+  unsafe: Example | undefined;
+  /** The numbers with a comma, and those of them that make an implausible list of integers. */
+  commaCount = 0;
+  unlikeListCount = 0;
+  centsCount = 0;
+  hasBothSeparators = false;
+  readonly #rules: NullRules;
+  /** A column that is declared as a number needs its separator, whatever else it contains. */
+  readonly #isNumber: boolean;
+  #isText = false;
+
+  constructor(rules: NullRules, isNumber: boolean) {
+    this.#rules = rules;
+    this.#isNumber = isNumber;
+  }
+
+  add(cell: string, isQuoted: boolean, line: number): void {
+    const { markers, isExact } = this.#rules;
+    if (!isQuoted && markers.includes(cell)) this.hasMarker = true;
+    else if (cell === "" && !isExact) this[isQuoted ? "hasQuotedEmpty" : "hasBareEmpty"] = true;
+    else if (this.#isText && this.valueCount >= adviceValueCount && !this.#isNumber) return;
+    else if (!(plainNumber.test(cell) ? this.#addPlain(cell, line) : this.#addOther(cell, line))) {
+      return;
+    } else if (!isQuoted) this.hasBare = true;
+    else this.hasQuoted ||= !cell.includes(",");
+  }
+
+  #addPlain(cell: string, line: number): true {
+    this.valueCount++;
+    this.numberCount++;
+    if (this.hasFraction && this.notComma !== undefined) return true;
+    if (cell.includes(".")) {
+      this.hasFraction ||= !/\.0+$/.test(cell);
+      if (isAmbiguous(cell, "comma")) this.ambiguousWithPoint ??= { cell, line };
+      else this.notComma ??= { cell, line };
+    } else if (cell.length > 15 && !Number.isSafeInteger(Number(cell))) {
+      this.unsafe ??= { cell, line };
+    }
+    return true;
+  }
+
+  /** Returns whether the cell is a number or a boolean. */
+  #addOther(untrimmed: string, line: number): boolean {
+    const { hasPlaceholders, isExact } = this.#rules;
+    const cell = isExact ? untrimmed : untrimmed.trim();
+    if (cell !== untrimmed && plainNumber.test(cell)) return this.#addPlain(cell, line);
+    if (isExact ? databaseNumber.test(cell) : this.#addFormatted(cell, line)) {
+      this.valueCount++;
+      this.numberCount++;
+      return this.hasFraction = true;
+    }
+    if (nonFinite.test(cell) || (hasPlaceholders && placeholder.test(cell))) return false;
+    if (!isExact && (cell === "" || totalLabel.test(cell))) return false;
+    this.valueCount++;
+    this.other ??= { cell, line };
+    if (cell === "t" || cell === "f") {
+      this.letterCount++;
+      this.letters.add(cell);
+      return true;
+    }
+    // A database prints a boolean as a letter, so the word is text.
+    if (!isExact && /^(?:true|false)$/i.test(cell)) return ++this.wordCount > 0;
+    this.#isText = true;
+    if (withUnit.test(cell)) this.unitCount++;
+    else if (/^(?:\{\s*["}]|\[)/.test(cell) && isJson(cell)) this.jsonCount++;
+    return false;
+  }
+
+  #addFormatted(cell: string, line: number): boolean {
+    if (identifier.test(cell)) return false;
+    const asComma = numberJson(cell, "comma");
+    const isSettled = asComma !== undefined && this.notPoint !== undefined;
+    const asPoint = isSettled ? undefined : numberJson(cell, "point");
+    if ((asPoint ?? asComma) === undefined) return false;
+    if (asPoint !== cell) this.formatted ??= { cell, line };
+    if (asPoint === undefined) this.notPoint ??= { cell, line };
+    else if (asComma === undefined) this.notComma ??= { cell, line };
+    else if (asPoint !== asComma) {
+      this.ambiguousWithPoint ??= { cell, line };
+      if (cell.includes(",")) this.ambiguous ??= { cell, line };
+    }
+    if (cell.includes(",")) {
+      this.commaCount++;
+      this.hasBothSeparators ||= cell.includes(".");
+      if (/^0,|,0\d|[^\d,]/.test(cell) || /^\d\d?,\d+,/.test(cell)) this.unlikeListCount++;
+      if (cell.at(-3) === ",") this.centsCount++;
+    }
+    return true;
+  }
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
