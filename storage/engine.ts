@@ -638,6 +638,7 @@ export class Engine {
     this.#lifecycle.check();
     const outcome = await this.#compactor.vacuum.run(request, this.#compactionLane);
     await this.#draws.finishOutdated();
+    await this.#compactor.survey.finishReading();
     await this.#files.awaitRemovals();
     return outcome;
   }
@@ -648,14 +649,23 @@ export class Engine {
     return await vacuumReport(this.#tree, request);
   }
 
-  /** Estimates how many bytes VACUUM would give back at horizons that are not in force yet. */
-  reclaimableBytes(horizons: Horizons): number {
-    return this.#compactor.reclaimableBytes(horizons);
+  /** Estimates how many bytes VACUUM would give back at some horizons: after a flush, or without one. */
+  reclaimableBytes(horizons: Horizons, { isAfterFlush = true } = {}): number {
+    return this.#compactor.reclaimableBytes(horizons, isAfterFlush ? "applied" : "flushed");
   }
 
-  /** Returns figures for metrics and status. */
-  statistics(): EngineStatistics {
+  /**
+   * Finds out how much of the tables newer entries have made dead, for autovacuum and the estimates. Call it
+   * periodically. It reads nothing unless the tables have changed. Never rejects.
+   */
+  async surveyDead(): Promise<void> {
+    if (await this.#compactor.review()) this.#compactionLane.wake();
+  }
+
+  /** Returns figures for metrics and status. @param wanted The horizons that a VACUUM would advance to first. */
+  statistics(wanted: Horizons = this.applied.horizons): EngineStatistics {
     return engineStatistics(this.#tree, {
+      wanted,
       compactor: this.#compactor,
       holders: this.#snapshots.holders(),
       failure: this.failure,
@@ -677,6 +687,7 @@ export class Engine {
     await this.#receiver.stop();
     await this.#replacing;
     for (const lane of this.#lanes) await lane.stop();
+    await this.#compactor.survey.finishReading();
     await this.#files.finish();
     this.#memtables.close();
   }

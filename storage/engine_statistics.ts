@@ -4,10 +4,10 @@
  * @module
  */
 import type { Compactor } from "./compaction/compactor.ts";
-import { estimateDead } from "./compaction/dead_estimate.ts";
 import { compactionDebtBytes } from "./compaction/picker.ts";
 import type { DurationStatistics } from "./env/mod.ts";
 import type { StorageError, StorageErrorCode } from "./errors.ts";
+import type { Horizons } from "./key_space.ts";
 import type { TableMeta } from "./lsm/table_footer.ts";
 import type { SnapshotHolder } from "./mvcc/snapshot.ts";
 import type { EngineCounters, Tree } from "./tree.ts";
@@ -67,7 +67,8 @@ export interface EngineStatistics extends Readonly<EngineCounters> {
 /** Returns the figures as of now. */
 export function engineStatistics(
   { files, memtables, blockCache, counters, options }: Tree,
-  { compactor, holders, failure }: {
+  { compactor, holders, failure, wanted }: {
+    wanted: Horizons;
     compactor: Compactor;
     holders: readonly SnapshotHolder[];
     failure: StorageError | undefined;
@@ -77,7 +78,7 @@ export function engineStatistics(
   const { metas } = files;
   // User entries are dead once superseded, although somebody may still read them.
   const horizons = { ...applied.horizons, rules: [], userVersion: Number.MAX_SAFE_INTEGER };
-  const dead = estimateDead(metas.flat(), horizons, compactor.merger.memory);
+  const dead = compactor.survey.estimateDead(metas.flat(), horizons);
   const unflushedLiveBytes = memtables.all.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
   const flushedBytes = metas.flat().reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
   return {
@@ -96,7 +97,7 @@ export function engineStatistics(
     blockCacheMissCount: blockCache.missCount,
     deadEntryCount: Math.round(dead.entryCount),
     deadBytes: Math.round(dead.sizeBytes),
-    reclaimableBytes: compactor.reclaimableBytes(files.applied.horizons),
+    reclaimableBytes: compactor.reclaimableBytes(wanted, "applied"),
     installWait: files.installWaits.statistics(),
     isVacuuming: compactor.isVacuuming,
     compactionDebtBytes: compactionDebtBytes(metas, options),

@@ -126,7 +126,7 @@ export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } fr
 export { type CompactionExecutor, InlineCompactionExecutor } from "./compaction/executor.ts";
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";
 export type { VacuumOutcome, VacuumProgress } from "./compaction/vacuum.ts";
-export type { VacuumFigures, VacuumReport } from "./compaction/vacuum_report.ts";
+export { bloatOf, type VacuumFigures, type VacuumReport } from "./compaction/vacuum_report.ts";
 export {
   byPrefix,
   type Catalog,

@@ -216,7 +216,10 @@ function totalPairs(report: VacuumReportView): [string, string][] {
   const pairs: [string, string][] = figureHead.map((name, index) => [name, cells[index]]);
   if (sizeBytes !== undefined) pairs.push(["SSTable files", sizeText(sizeBytes)]);
   if (folderBytes !== undefined) pairs.push(["SSTable directories", sizeText(folderBytes)]);
-  if (typeof bloat === "number") pairs.push(["bloat", `${bloat.toFixed(2)} times the live size`]);
+  if (typeof bloat !== "number") return pairs;
+  const isAllDead = bloat > 0 && bloat === sizeBytes;
+  const ratio = `${bloat.toFixed(2)} times the live size`;
+  pairs.push(["bloat", isAllDead ? "the files hold no live data" : ratio]);
   return pairs;
 }
 

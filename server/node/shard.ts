@@ -246,6 +246,7 @@ function openUpkeep(
     clock,
     logger,
     upkeepMs: options.upkeepMs,
+    surveyDead: () => void engine.surveyDead(),
     // The other shards wait for this one before they forget what all have settled.
     isWatched: () =>
       holdsData && group.leaderId !== undefined && !replica.isFollowing && replica.isServing &&

@@ -196,7 +196,10 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
   const indexes = joinedCatalog(shards.map(({ replica }) => replica.catalog))?.indexes ?? [];
   // Bytes by key have a figure of their own, for the whole node.
   const withoutKeys = { bytesByKeyId: {} };
-  const treeFigures = shards.map(({ engine }) => ({ ...engine.statistics(), ...withoutKeys }));
+  const treeFigures = shards.map(({ engine, replica, upkeep }) => ({
+    ...engine.statistics(replica.isLeading ? upkeep.wantedHorizons() : undefined),
+    ...withoutKeys,
+  }));
   return {
     clusterId: identity.clusterId,
     nodeName: identity.nodeName,

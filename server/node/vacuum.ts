@@ -3,11 +3,12 @@
  *
  * @module
  */
-import type {
-  VacuumFigures,
-  VacuumOutcome,
-  VacuumProgress,
-  VacuumReport,
+import {
+  bloatOf,
+  type VacuumFigures,
+  type VacuumOutcome,
+  type VacuumProgress,
+  type VacuumReport,
 } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { prefixRange, treeRange } from "../../sharding/shard/model/key_codec.ts";
@@ -69,14 +70,16 @@ async function vacuumShard(
 
 /** Counts live, held and dead versions exactly, by reading all of them. */
 export async function vacuumReport(
-  shards: readonly Pick<ShardParts, "engine">[],
+  shards: readonly (Pick<Vacuumed, "engine"> & Partial<Vacuumed>)[],
   request: Pick<VacuumRequest, "prefix" | "onProgress">,
 ): Promise<VacuumReport> {
   checkAny(shards);
   const reports: VacuumReport[] = [];
   for (const [place, onProgress] of progressOf(shards, request).entries()) {
-    const options = { ...rangeOf(request.prefix), onProgress };
-    reports.push(await shards[place].engine.vacuumReport(options));
+    const { engine, replica, upkeep } = shards[place];
+    // The applied horizons of an idle shard stand still.
+    const horizons = replica?.isLeading ? upkeep?.wantedHorizons() : undefined;
+    reports.push(await engine.vacuumReport({ ...rangeOf(request.prefix), horizons, onProgress }));
   }
   return joinedReports(reports);
 }
@@ -93,7 +96,7 @@ export function joinedReports(reports: readonly VacuumReport[]): VacuumReport {
     horizons: reports[0].horizons,
     prefixes: prefixesOf(reports),
     sizeBytes,
-    bloat: storedLiveBytes === 0 ? 0 : sizeBytes / storedLiveBytes,
+    bloat: bloatOf(sizeBytes, storedLiveBytes),
   };
 }
 

@@ -105,6 +105,7 @@ interface SizeStatistics {
   readonly tree?: {
     readonly levels: readonly { readonly sizeBytes: number; readonly entryCount: number }[];
     readonly deadEntryCount: number;
+    readonly deadBytes?: number;
     readonly unflushedBytes?: number;
     readonly unflushedLiveBytes?: number;
     readonly logicalBytes?: number;
@@ -119,10 +120,12 @@ export function diskFigures({ disk, log, tree: known }: SizeStatistics): DiskFig
   const tree = known ?? { levels: [], deadEntryCount: 0, reclaimableBytes: 0 };
   const sizeBytes = tree.levels.reduce((sum, level) => sum + level.sizeBytes, 0);
   const entryCount = tree.levels.reduce((sum, level) => sum + level.entryCount, 0);
-  const deadPart = Math.min(1, tree.deadEntryCount / Math.max(1, entryCount));
-  const historyBytes = Math.round(sizeBytes * deadPart);
   // Replicas flush independently, so one may have all of its data in memtables.
-  const { unflushedBytes = 0, unflushedLiveBytes = 0, logicalBytes = 0 } = tree;
+  const { unflushedBytes = 0, unflushedLiveBytes = 0, logicalBytes = 0, deadBytes } = tree;
+  const deadPart = deadBytes === undefined
+    ? tree.deadEntryCount / Math.max(1, entryCount)
+    : deadBytes / Math.max(1, deadBytes + logicalBytes - unflushedLiveBytes);
+  const historyBytes = Math.round(sizeBytes * Math.min(1, deadPart));
   return {
     totalBytes: disk?.totalBytes ?? null,
     freeBytes: disk?.freeBytes ?? null,

@@ -15,7 +15,8 @@
  * fiftieth.
  *
  * How much a table hides in the tables below is estimated from a few of its blocks and from the bloom
- * filters of those tables, which are in memory.
+ * filters of those tables, which are in memory. That assumes entries of equal size. What these rules miss
+ * is left to `space_bound.ts`.
  *
  * Invariant: at fixed horizons the merges come to an end. A rewrite in its level leaves nothing to drop
  * (`dead_estimate.ts`), and every other merge takes a table one level down.
@@ -32,6 +33,7 @@ import type { TableSet } from "../lsm/version_set.ts";
 import type { TreeOptions } from "../options.ts";
 import type { Tree } from "../tree.ts";
 import { isSettled, type ReclaimMemory } from "./dead_estimate.ts";
+import { type DeadSurvey, locate } from "./dead_survey.ts";
 import type { Merger } from "./merger.ts";
 import {
   type CompactionPlan,
@@ -42,6 +44,7 @@ import {
   planDownInPieces,
   planInPlace,
 } from "./picker.ts";
+import { pickForSpace, type SpaceWork } from "./space_bound.ts";
 
 /** The threshold when space runs out. */
 const deadRatioMin = 0.05;
@@ -51,17 +54,21 @@ const pressureEnd = 0.02;
 /** Blocks that are sampled, evenly over a table: one read of the disk each. */
 const blockCountMax = 8;
 const keysPerBlock = 32;
+/** The pause after a merge has run out of space, if no flush ends it earlier. */
+const retryMs = 30_000;
 
 export class Autovacuum {
   readonly #tree: Tree;
   readonly #merger: Merger;
+  readonly #survey: DeadSurvey;
   /** Results of `shadowShare`. They hold as long as the table stays in its level: older entries only leave. */
   readonly #shadowShares = new WeakMap<TableMeta, { level: number; share: number }>();
   #isRunning = false;
-  /** Set after a failure, until the next flush. */
-  #isHeld = false;
+  /** Set after a failure, until the next flush or retry. */
+  #failedAtMs: number | undefined;
 
-  constructor(tree: Tree, merger: Merger) {
+  constructor(tree: Tree, { merger, survey }: { merger: Merger; survey: DeadSurvey }) {
+    this.#survey = survey;
     this.#tree = tree;
     this.#merger = merger;
   }
@@ -72,7 +79,14 @@ export class Autovacuum {
 
   /** Tries again after a failure: the tree has changed. */
   resume(): void {
-    this.#isHeld = false;
+    this.#failedAtMs = undefined;
+  }
+
+  /** Tries again if a failure is long enough ago: an idle tree never flushes. @returns Whether it does. */
+  retry(): boolean {
+    const isDue = this.#tree.clock.monotonicMs() - (this.#failedAtMs ?? Infinity) >= retryMs;
+    if (isDue) this.resume();
+    return isDue;
   }
 
   /**
@@ -82,31 +96,50 @@ export class Autovacuum {
    * @returns Whether there was one.
    */
   async step(overdue?: CompactionPlan): Promise<boolean> {
-    const { files, disk, directory, options, logger } = this.#tree;
-    if (this.#isHeld || (!options.isAutovacuumOn && overdue === undefined)) return false;
+    const { clock, options, logger } = this.#tree;
+    if (this.#failedAtMs !== undefined) return false;
+    if (!options.isAutovacuumOn && overdue === undefined) return false;
     try {
       if (await this.#merger.dropDead() !== undefined) return true;
-      const plan = overdue ?? await readWithoutBlocking(() =>
-        pickReclaim({
-          ...this.#merger.state,
-          horizons: files.applied.horizons,
-          memory: this.#merger.memory,
-          shadowShareOf: (level, table) => this.#shadowShareOf(level, table),
-          freeSpaceBytes: disk.freeSpaceBytes(directory),
-        })
-      );
-      if (plan === undefined) return false;
+      const work = overdue ?? await readWithoutBlocking(() => this.#pick());
+      if (work === undefined) return false;
       this.#isRunning = true;
-      await this.#merger.run(plan, options.vacuumIoBytesPerSecond);
+      const plan = "inputs" in work ? work : await this.#planPruning(work.withObsoleteExpiries);
+      if (plan !== undefined) await this.#merger.run(plan, options.vacuumIoBytesPerSecond);
     } catch (error) {
       // No write is refused because there was no room to reclaim room.
       if (!(error instanceof StorageError) || error.code !== "disk_full") throw error;
-      this.#isHeld = true;
+      this.#failedAtMs = clock.monotonicMs();
       logger.log("warn", "reclaim_failed", { code: error.code, message: error.message });
     } finally {
       this.#isRunning = false;
     }
     return true;
+  }
+
+  #pick(): SpaceWork | undefined {
+    const { files } = this.#tree;
+    const { state: tables, memory } = this.#merger;
+    const { freeSpaceBytes } = tables;
+    const state = { ...tables, freeSpaceBytes, horizons: files.applied.horizons };
+    return pickReclaim({
+      ...state,
+      memory,
+      shadowShareOf: (level, table) => this.#shadowShareOf(level, table),
+    }) ?? pickForSpace({
+      ...state,
+      threshold: thresholdOf(state),
+      sampleOf: (table) => this.#survey.sampleOf(table),
+      topmostWith: (keys, above) =>
+        locate(files.current, above)?.newer
+          .findLast((table) => keys.some((key) => table.mayContain(key)))?.meta,
+    });
+  }
+
+  async #planPruning(table: TableMeta): Promise<CompactionPlan | undefined> {
+    const plan = await this.#merger.planExpiryPruning(table, "reclaim");
+    if (plan === "none") this.#survey.forget(table);
+    return typeof plan === "string" ? undefined : plan;
   }
 
   #shadowShareOf(level: number, table: TableMeta): number {
@@ -135,11 +168,7 @@ interface Candidate {
 
 /** Returns the merge that reclaims the largest part, or undefined if none is worth it. */
 export function pickReclaim(state: ReclaimState): CompactionPlan | undefined {
-  const sizeBytes = state.levels.flat().reduce((total, table) => total + table.sizeBytes, 0);
-  const threshold = autovacuumThreshold(state.options, {
-    freeBytes: state.freeSpaceBytes,
-    sizeBytes,
-  });
+  const threshold = thresholdOf(state);
   let best: Candidate | undefined;
   for (const [level, tables] of state.levels.entries()) {
     for (const table of tables) {
@@ -162,6 +191,11 @@ export function autovacuumThreshold(
   const free = space.freeBytes / space.sizeBytes;
   const ease = Math.min(1, Math.max(0, (free - pressureEnd) / (pressureStart - pressureEnd)));
   return lowest + (autovacuumDeadRatio - lowest) * ease;
+}
+
+function thresholdOf({ levels, options, freeSpaceBytes }: CompactionState): number {
+  const sizeBytes = levels.flat().reduce((total, table) => total + table.sizeBytes, 0);
+  return autovacuumThreshold(options, { freeBytes: freeSpaceBytes, sizeBytes });
 }
 
 function candidateOf(state: ReclaimState, level: number, table: TableMeta): Candidate {

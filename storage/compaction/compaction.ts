@@ -18,7 +18,7 @@
 import { versionMax } from "../cursor.ts";
 import { type Clock, type Disk, invariant, type NamedKey } from "../env/mod.ts";
 import { StorageError } from "../errors.ts";
-import type { Horizons } from "../key_space.ts";
+import { expirySpace, type Horizons } from "../key_space.ts";
 import { BlockCache } from "../lsm/block_cache.ts";
 import { ReadAheadBuffer } from "../lsm/read_ahead_buffer.ts";
 import { type LeftOutBlocks, SstableCursor } from "../lsm/sstable_cursor.ts";
@@ -185,6 +185,7 @@ class Compaction {
   #droppedBytes = 0;
   #splitSlot = 0;
   #leftOutSlot = 0;
+  #expirySlot = 0;
   /** For each partitioning the prefix of the last key's partition, if it has one. */
   readonly #partitions: (string | undefined)[] = [];
   /** Bytes of the input files per byte of keys and values. */
@@ -213,6 +214,7 @@ class Compaction {
   step(): "more" | "table_full" | "done" {
     const merge = this.#merge;
     const { expiryFlag } = this.#job.options.table;
+    const { obsoleteExpiries } = this.#job.plan;
     const movedBytesMax = this.#movedBytes + stepBytesMax;
     for (let count = 0; count < stepEntryCount && this.#movedBytes < movedBytesMax; count++) {
       const { cursor } = merge;
@@ -229,7 +231,9 @@ class Compaction {
       const sizeBytes = key.length + valueEnd - valueStart;
       this.#movedBytes += sizeBytes;
       const expiry = expiryOf(key, kind, source, valueStart, valueEnd, expiryFlag);
-      if (isRepeated || this.#collector.drops(key, version, kind, expiry)) {
+      const isObsolete = obsoleteExpiries !== undefined && key[0] === expirySpace &&
+        obsoleteExpiries[this.#expirySlot++] === 1;
+      if (isRepeated || isObsolete || this.#collector.drops(key, version, kind, expiry)) {
         this.#droppedCount++;
         this.#droppedBytes += sizeBytes;
       } else {

@@ -10,15 +10,18 @@
 import type { Horizons } from "../key_space.ts";
 import type { Tree } from "../tree.ts";
 import { Autovacuum } from "./autovacuum.ts";
+import { DeadSurvey } from "./dead_survey.ts";
 import { MergePacing } from "./merge_pacing.ts";
 import { Merger } from "./merger.ts";
 import { pickCompaction } from "./picker.ts";
+import type { Scope } from "./table_sample.ts";
 import { Vacuum } from "./vacuum.ts";
 
 export class Compactor {
   readonly vacuum: Vacuum;
   readonly #tree: Tree;
   readonly merger: Merger;
+  readonly survey: DeadSurvey;
   readonly #autovacuum: Autovacuum;
   readonly #pacing: MergePacing;
 
@@ -26,7 +29,8 @@ export class Compactor {
     this.#tree = tree;
     this.merger = new Merger(tree);
     this.vacuum = new Vacuum(tree, this.merger);
-    this.#autovacuum = new Autovacuum(tree, this.merger);
+    this.survey = new DeadSurvey(tree, this.merger.memory);
+    this.#autovacuum = new Autovacuum(tree, { merger: this.merger, survey: this.survey });
     this.#pacing = new MergePacing(tree);
   }
 
@@ -36,9 +40,18 @@ export class Compactor {
   }
 
   /** Estimates how many bytes VACUUM would give back at some horizons. */
-  reclaimableBytes(horizons: Horizons): number {
+  reclaimableBytes(horizons: Horizons, scope: Scope): number {
+    const view = { horizons, scope };
     const tables = this.#tree.files.metas.flat();
-    return Math.round(this.merger.memory.debtOf(tables, horizons).sizeBytes);
+    return Math.round(
+      tables.reduce((sum, one) => sum + this.survey.reclaimableBytes(one, view), 0),
+    );
+  }
+
+  /** Updates the estimates of dead bytes. Resolves to whether `step` may have new work. Never rejects. */
+  async review(): Promise<boolean> {
+    const hasNews = await this.survey.run();
+    return this.#autovacuum.retry() || hasNews;
   }
 
   /** Carries out one compaction if one is due. @returns Whether there was one. @throws {StorageError} */

@@ -15,7 +15,8 @@ import type { Tree } from "../tree.ts";
 import type { CompactionJob, CompactionOutcome } from "./compaction.ts";
 import { isWhollyDead, ReclaimMemory } from "./dead_estimate.ts";
 import { DroppedEntries } from "./dropped.ts";
-import type { CompactionPlan, CompactionState } from "./picker.ts";
+import { ObsoleteExpiries } from "./obsolete_expiries.ts";
+import type { CompactionPlan, CompactionReason, CompactionState } from "./picker.ts";
 
 /** Sums over some merges. */
 export interface MergeFigures {
@@ -44,11 +45,13 @@ export class Merger {
   suspects: readonly number[] = [];
   readonly #tree: Tree;
   readonly #dropped: DroppedEntries;
+  readonly #expiries: ObsoleteExpiries;
   #job: CompactionJob | undefined;
 
   constructor(tree: Tree) {
     this.#tree = tree;
     this.#dropped = new DroppedEntries(tree);
+    this.#expiries = new ObsoleteExpiries(tree);
     this.memory = new ReclaimMemory((table, horizons) => this.#dropped.shareOf(table, horizons));
   }
 
@@ -110,6 +113,14 @@ export class Merger {
   /** Forgets the drops that hide nothing any more. @returns A merge that is due because too many are left. */
   forgetDrops(): CompactionPlan | undefined {
     return this.#dropped.forget(this.state, this.memory);
+  }
+
+  /** Continues the search for a table's obsolete expiry entries. See `ObsoleteExpiries.step`. */
+  planExpiryPruning(
+    table: TableMeta,
+    reason: CompactionReason,
+  ): Promise<CompactionPlan | "none" | "unfinished"> {
+    return this.#expiries.step(table, { reason, stateOf: () => this.state });
   }
 
   /** Lifts the limit of the running merge. */

@@ -8,7 +8,7 @@
  * 3. A table that cannot leave level 1 this way is merged with the runs of similar size below it, all in one
  *    pass. That frees the levels in between for the following runs.
  * 4. While the upper levels hold more than the bottom one, they are merged into it. This limits the space that
- *    overwritten values take to about that of the retained data, even without autovacuum.
+ *    overwritten values of equal size take to about that of the retained data, even without autovacuum.
  *
  * `autovacuum.ts` and `vacuum.ts` choose tables for other reasons and make their plans here.
  *
@@ -60,6 +60,8 @@ export interface CompactionPlan {
   readonly reason: CompactionReason;
   /** The key after which the next plan for `level` begins; "" if that does not change. */
   readonly nextPointer: string;
+  /** For a single input: 1 for each of its expiry entries, in order, that is to be dropped. */
+  readonly obsoleteExpiries?: Uint8Array;
 }
 
 type Levels = CompactionState["levels"];

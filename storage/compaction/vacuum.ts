@@ -1,6 +1,7 @@
 /**
  * VACUUM by request: one sweep over a range of a tree, a merge at a time, between the urgent ones of the
- * compaction lane. Flushes, writes and reads go on beside it. The indexes of its keys are swept afterwards.
+ * compaction lane. Flushes, writes and reads go on beside it. The indexes of its keys are swept afterwards. A
+ * request that covers the expiry index ends by dropping its obsolete entries.
  *
  * It also rewrites every table that is not under the first key of the disk: so keys are rotated.
  *
@@ -22,19 +23,21 @@
  */
 import { isBearable, type WorkLane } from "../background.ts";
 import { StorageError } from "../errors.ts";
-import type { Horizons } from "../key_space.ts";
+import { expirySpace, type Horizons } from "../key_space.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import { indexesOf } from "../mvcc/drops.ts";
 import { endOfPrefix, touchesPrefix, type TreeRange } from "../mvcc/retention.ts";
 import type { Tree } from "../tree.ts";
 import type { ReclaimMemory } from "./dead_estimate.ts";
 import { type MergeFigures, type Merger, noFigures } from "./merger.ts";
+import { hasExpiryEntries } from "./obsolete_expiries.ts";
 import {
   type CompactionPlan,
   type CompactionState,
   firstReaching,
   level0Closure,
   nextBelow,
+  overlap,
   planDown,
   planDownInPieces,
   planInPlace,
@@ -67,10 +70,16 @@ interface Run {
   readonly request: VacuumRequest;
   /** Those that have not ended. */
   readonly sweeps: VacuumSweep[];
+  /** The tables still to be searched for obsolete expiry entries; undefined until the sweeps have ended. */
+  unpruned?: TableMeta[];
+  /** Searches that other merges may still interrupt. Under constant load, a search might never finish. */
+  restartCount: number;
   readonly figures: MergeFigures;
   isEnded: boolean;
   failure?: StorageError;
 }
+
+const restartCountMax = 16;
 
 /** Requested VACUUMs of one tree. */
 export class Vacuum {
@@ -101,7 +110,13 @@ export class Vacuum {
         ofOtherKeys,
       })
     );
-    const run: Run = { request, sweeps, figures: { ...noFigures }, isEnded: false };
+    const run: Run = {
+      request,
+      sweeps,
+      figures: { ...noFigures },
+      restartCount: restartCountMax,
+      isEnded: false,
+    };
     this.#run = run;
     try {
       lane.retry();
@@ -129,7 +144,8 @@ export class Vacuum {
     return true;
   }
 
-  async #merge({ request, sweeps, figures }: Run): Promise<boolean> {
+  async #merge(run: Run): Promise<boolean> {
+    const { request, sweeps, figures } = run;
     const merger = this.#merger;
     const add = (merged: MergeFigures) => {
       for (const name of Object.keys(merged) as (keyof MergeFigures)[]) {
@@ -137,17 +153,39 @@ export class Vacuum {
       }
     };
     add(await merger.dropDead() ?? noFigures);
-    const [sweep] = sweeps;
-    const plan = sweep.next(merger.state);
+    const sweep = sweeps.at(0);
+    const plan = sweep === undefined ? await this.#nextPruning(run) : sweep.next(merger.state);
     if (plan !== undefined) {
       const { vacuumIoBytesPerSecond } = this.#tree.options;
       add(await merger.run(plan, request.ioBytesPerSecond ?? vacuumIoBytesPerSecond));
-      sweep.done(plan);
+      sweep?.done(plan);
     } else sweeps.shift();
     const doneBytes = figures.readBytes;
     const remainingBytes = sweeps.reduce((sum, one) => sum + one.remainingBytes(merger.state), 0);
     request.onProgress?.({ doneBytes, totalBytes: doneBytes + remainingBytes });
-    return sweeps.length > 0;
+    if (sweeps.length > 0) return true;
+    const { start = "", end } = request;
+    const hasIndex = touchesPrefix({ start, end }, expirySpace);
+    run.unpruned ??= hasIndex ? merger.state.levels.flat().filter(hasExpiryEntries) : [];
+    return run.unpruned.length > 0;
+  }
+
+  async #nextPruning(run: Run): Promise<CompactionPlan | undefined> {
+    const [table, ...rest] = run.unpruned ?? [];
+    const live = this.#merger.state.levels.flat();
+    if (live.includes(table)) {
+      const plan = await this.#merger.planExpiryPruning(table, reason);
+      if (plan === "unfinished") return undefined;
+      // A table of level 0 moves down first.
+      if (plan === "none" || plan.obsoleteExpiries !== undefined) run.unpruned = rest;
+      return plan === "none" ? undefined : plan;
+    }
+    // Another merge has taken it. Flushes since the start have only newer entries.
+    const heirs = live.filter((one) =>
+      hasExpiryEntries(one) && overlap(one, table) && one.oldestVersion <= table.newestVersion
+    );
+    run.unpruned = run.restartCount-- > 0 ? [...new Set([...heirs, ...rest])] : rest;
+    return undefined;
   }
 
   /** Resolves once the lane has got on. Rejects if it waits after an urgent merge that failed. */

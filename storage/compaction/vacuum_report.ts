@@ -18,12 +18,13 @@ import type { AppliedState } from "../applied_state.ts";
 import { runInSlices } from "../background.ts";
 import type { Drop } from "../catalog.ts";
 import { type Cursor, EntryKind, versionMax } from "../cursor.ts";
-import { runsInside } from "../engine_reads.ts";
-import { type Disk, DiskError } from "../env/mod.ts";
+import { findInTables, runsInside } from "../engine_reads.ts";
+import { type Disk, DiskError, type Steps } from "../env/mod.ts";
 import { asStorageError } from "../errors.ts";
-import { hasHistory, type Horizons, userSpace } from "../key_space.ts";
+import { expirySpace, hasHistory, type Horizons, userSpace } from "../key_space.ts";
 import { CursorMover } from "../lsm/cursor_mover.ts";
 import { MergeCursor } from "../lsm/merge_cursor.ts";
+import { readWithoutBlocking } from "../lsm/read_ahead.ts";
 import { SstableCursor } from "../lsm/sstable_cursor.ts";
 import type { SstableReader } from "../lsm/sstable_reader.ts";
 import { Collector } from "../mvcc/collect.ts";
@@ -32,6 +33,7 @@ import { expiryOf } from "../mvcc/expiry.ts";
 import { PendingReads } from "../pending_reads.ts";
 import type { Tree } from "../tree.ts";
 import { folderLayouts, ownEntries } from "../own_files.ts";
+import { isObsolete, type TreeView } from "./obsolete_expiries.ts";
 
 const entriesPerStep = 256;
 const prefixCountMax = 100;
@@ -76,7 +78,7 @@ export interface VacuumReport {
   readonly totals: VacuumFigures;
   /** Estimated bytes of the range in files of tables. */
   readonly sizeBytes: number;
-  /** `sizeBytes` over the bytes of live entries in tables; 0 if there are none. */
+  /** `sizeBytes` over the bytes of live entries in tables; see `bloatOf`. */
   readonly bloat: number;
   /** Everything in the tree's folder, files that only readers hold included. */
   readonly folderBytes: number;
@@ -88,6 +90,8 @@ export interface VacuumReportRequest {
   readonly start?: string;
   /** The first tree key after the range; no end if not given. */
   readonly end?: string;
+  /** Those that a VACUUM would advance to first; the applied ones if not given. */
+  readonly horizons?: Horizons;
   /** Called between slices. Must not throw. */
   onProgress?(progress: { readonly doneBytes: number; readonly totalBytes: number }): void;
 }
@@ -95,10 +99,10 @@ export interface VacuumReportRequest {
 /** Walks a range. @throws {StorageError} `corruption`, `io`, `closed`. */
 export async function vacuumReport(
   tree: Tree,
-  { start = "", end, onProgress }: VacuumReportRequest,
+  { start = "", end, onProgress, horizons = tree.memtables.applied.horizons }: VacuumReportRequest,
 ): Promise<VacuumReport> {
   const { files, memtables, lifecycle, clock } = tree;
-  const { lastVersion, horizons } = memtables.applied;
+  const { lastVersion } = memtables.applied;
   const set = files.current.hold();
   try {
     const runs = runsInside(set, { start, end });
@@ -114,15 +118,29 @@ export async function vacuumReport(
         figures: levels[run.level],
       })),
     ];
-    const tally = new Tally(memtables.applied, tree.options.table.expiryFlag);
+    const tally = new Tally({ ...memtables.applied, horizons }, tree.options.table.expiryFlag);
     const reads = new PendingReads();
+    const unflushed = memtables.all;
+    const view: TreeView = {
+      horizons,
+      expiryFlag: tree.options.table.expiryFlag,
+      find(key, at) {
+        const version = Math.min(at, lastVersion);
+        return unflushed.values().map((one) => one.get(key, version)).find(Boolean) ??
+          findInTables(set, { key, version });
+      },
+    };
     const walk = function* () {
       const cursor = new MergeCursor(sources.map((source) => source.cursor));
       using mover = new CursorMover(cursor, reads, { end });
       yield* mover.seek(start, versionMax);
       for (let count = 1; cursor.isValid && (end === undefined || cursor.key < end); count++) {
         // A memtable that is walked may get entries that came after the report began.
-        if (cursor.version <= lastVersion) tally.add(cursor, sources[cursor.rank].figures);
+        if (cursor.version <= lastVersion) {
+          const isUnused = cursor.key[0] === expirySpace &&
+            (yield* inSteps(() => isObsolete(cursor, view), reads));
+          tally.add(cursor, sources[cursor.rank].figures, isUnused);
+        }
         yield* mover.next();
         if (count % entriesPerStep > 0) continue;
         yield;
@@ -151,12 +169,28 @@ export async function vacuumReport(
       prefixes: tally.prefixes(),
       totals: { ...new Figures([memory, stored]) },
       sizeBytes,
-      bloat: stored.liveBytes === 0 ? 0 : sizeBytes / stored.liveBytes,
+      bloat: bloatOf(sizeBytes, stored.liveBytes),
       folderBytes: folderBytes(tree),
     };
   } finally {
     set.release();
   }
+}
+
+/** Returns file bytes per live byte. Files without any live byte count as having one: they are the worst case. */
+export function bloatOf(sizeBytes: number, liveBytes: number): number {
+  return sizeBytes / Math.max(1, liveBytes);
+}
+
+/** Runs a read within a walk, which pauses instead of blocking on a slow disk. */
+function* inSteps<Result>(read: () => Result, reads: PendingReads): Steps<Result> {
+  const result = readWithoutBlocking(read);
+  if (!(result instanceof Promise)) return result;
+  let outcome: PromiseSettledResult<Result> | undefined;
+  reads.add(Promise.allSettled([result]).then(([settled]) => outcome = settled));
+  while (outcome === undefined) yield;
+  if (outcome.status === "rejected") throw outcome.reason;
+  return outcome.value;
 }
 
 class Figures implements VacuumFigures {
@@ -191,16 +225,20 @@ class Tally {
 
   readonly #drops: readonly Drop[];
   readonly #lastVersion: number;
+  readonly #expiryHorizon: number;
   readonly #expiryFlag: number | undefined;
 
   constructor({ horizons, lastVersion }: AppliedState, expiryFlag: number | undefined) {
     this.#collector = new Collector({ horizons, deeperRanges: [] });
     this.#drops = dropsOf(horizons);
     this.#lastVersion = lastVersion;
+    this.#expiryHorizon = horizons.expiryVersion;
     this.#expiryFlag = expiryFlag;
   }
 
-  add({ key, version, kind, source, valueStart, valueEnd }: Cursor, figures: Figures): void {
+  /** @param isUnused Set for an obsolete entry of the expiry index. */
+  add(cursor: Cursor, figures: Figures, isUnused: boolean): void {
+    const { key, version, kind, source, valueStart, valueEnd } = cursor;
     const isUser = key[0] === userSpace;
     const isNewest = key !== this.#key;
     if (isNewest && isUser) this.#prefixFigures = this.#figuresOf(key);
@@ -209,8 +247,9 @@ class Tally {
     const expiry = expiryOf(key, kind, source, valueStart, valueEnd, this.#expiryFlag);
     const isOver = kind === EntryKind.tombstone || expiry <= this.#lastVersion ||
       version <= hiddenThrough(this.#drops, key, versionMax);
-    const isHeld = hasHistory(key) && (!isNewest || isOver);
-    const isDead = this.#collector.drops(key, version, kind, expiry);
+    const isHeld = isUnused || hasHistory(key) && (!isNewest || isOver);
+    const isDead = this.#collector.drops(key, version, kind, expiry) ||
+      isUnused && version <= this.#expiryHorizon;
     const state = isDead ? "dead" : isHeld ? "held" : "live";
     figures.add(state, sizeBytes);
     if (isUser) this.#prefixFigures.add(state, sizeBytes);

@@ -513,6 +513,20 @@ export const nodeBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/shard/maintenance/upkeep_test.ts"],
   },
   {
+    name: "a follower never flushes for the sake of autovacuum",
+    file: "sharding/shard/maintenance/upkeep.ts",
+    find: "const isBehind = engine.applied.index > durableIndex;",
+    replace: "const isBehind = false;",
+    tests: ["tests/sim/cluster/space_test.ts"],
+  },
+  {
+    name: "the expiry entry of a value that is still being copied is dropped",
+    file: "storage/compaction/obsolete_expiries.ts",
+    find: "entry.version <= view.horizons.expiryVersion && isObsolete(entry, view)",
+    replace: "isObsolete(entry, view)",
+    tests: ["tests/storage/compaction/obsolete_expiries_test.ts"],
+  },
+  {
     name: "a watch that goes on misses the first commit",
     file: "sharding/shard/watch/catch_up.ts",
     find: "if (version <= member.request.after || !member.request.isWanted()) continue;",

@@ -28,6 +28,7 @@ import { quiet } from "./script.ts";
 import { SimClock } from "./sim_clock.ts";
 import { SimDisk } from "./sim_disk.ts";
 import { SimNode, tinyTree } from "./single_node.ts";
+import { checkSpace } from "./space_invariant.ts";
 import { Timeline } from "./timeline.ts";
 import { drawWatcher, runWatcher } from "./watchers.ts";
 import type { Watcher } from "./watchers.ts";
@@ -294,6 +295,7 @@ async function judgeLast(world: World): Promise<void> {
   const disk = new SimDisk(world.image, { clock: new SimClock(scheduler) });
   const node = await scheduler.until(SimNode.open({ disk, scheduler, random }));
   await scheduler.until(judgeLife(node, world, { life, retentionMs: 0 }));
+  await checkSpace(scheduler, () => [node.node]);
   await scheduler.until(node.node.close());
   ok(disk.openFileCount === 0, `${disk.openFileCount} files are open after close`);
 }

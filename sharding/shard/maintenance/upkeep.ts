@@ -4,7 +4,7 @@
  *
  * ```
  * a key expires  ─▶ has an entry passed that version?             no ─▶ `advance`
- * every upkeepMs ─▶ would higher horizons free enough space?     yes ─▶ `advance`, then a flush
+ * every upkeepMs ─▶ would higher horizons free enough space?     yes ─▶ `advance`, then a flush on each replica
  *                ─▶ would they pass a drop?                      yes ─▶ `advance`, then a flush on each replica
  *                ─▶ does a watch wait while nothing happens?     yes ─▶ `advance`
  * ```
@@ -34,6 +34,7 @@ import {
   type Engine,
   type Horizons,
   isPassed,
+  largestHorizon,
   readWithoutBlocking,
   standingDrops,
 } from "../../../storage/mod.ts";
@@ -43,6 +44,7 @@ import type { AppliedResult } from "../model/command_result.ts";
 import { nextDue } from "../model/expiry_index.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { ReadStore } from "../model/replica_store.ts";
+import { requestHorizon } from "../model/request_memory.ts";
 import { withAdvancedRules } from "../model/retention_rules.ts";
 
 /** Dependencies of `Upkeep`. */
@@ -71,6 +73,8 @@ export interface UpkeepConfig {
   readonly logger: Logger;
   /** Time between two looks at the horizons. */
   readonly upkeepMs: number;
+  /** Starts an update of the engine's estimates of dead bytes. */
+  surveyDead?(): void;
   /**
    * Returns true while a watch is open. Then the closed version rises even if nothing happens: otherwise
    * the position of a quiet watch could fall behind the watermark before its client reconnects.
@@ -89,6 +93,8 @@ const retryMsMax = 5_000;
 const waitMsMax = 1_000;
 /** The part of the tree that a flush of horizons must free. */
 const worthwhilePart = 0.1;
+/** The pause between two advances for idempotency records: an unsettled transaction can hold their horizon back. */
+const requestPauseMs = 30_000;
 /** Bounds for the lag of the closed version while a watch is open. It is half the retention otherwise. */
 const watchedLagMicrosMin = 1_000_000;
 const watchedLagMicrosMax = 60_000_000;
@@ -106,6 +112,7 @@ export class Upkeep {
   #flushedIndex = 0;
   /** The applied index at the last look at the horizons. */
   #advancedIndex = 0;
+  #advancedAtMs = -Infinity;
   #isStopped = false;
   /** Ends the waits for other nodes. */
   readonly #stopWaits = new Set<(error: ShardError) => void>();
@@ -151,8 +158,22 @@ export class Upkeep {
     this.#armExpiry();
   }
 
+  /** Returns the horizons that `advance` would set now. Only on the leader. */
+  wantedHorizons(): Horizons {
+    const { engine: { applied: { horizons } }, replica } = this.#config;
+    const watermark = replica.wantedWatermark();
+    return withAdvancedRules({
+      ...horizons,
+      userVersion: watermark,
+      changeVersion: watermark,
+      expiryVersion: Math.max(horizons.expiryVersion, watermark),
+      requestVersion: Math.max(horizons.requestVersion, requestHorizon(replica.versionNow)),
+    }, replica.wantedRuleHorizons());
+  }
+
   /** Raises all horizons as far as possible, and makes them durable. */
   async advance(): Promise<void> {
+    this.#advancedAtMs = this.#config.clock.monotonicMs();
     await this.#propose({ kind: "advance", horizons: this.#config.replica.drawRuleHorizons() });
     await this.#config.engine.flush();
   }
@@ -205,10 +226,17 @@ export class Upkeep {
   /** Raises the horizons if that helps. Never rejects. */
   async #moveHorizons(): Promise<void> {
     const { engine, replica, logger } = this.#config;
+    const { durableIndex, applied: { horizons } } = engine;
+    // While keys are written, full memtables cause flushes anyway.
+    const isIdle = durableIndex === this.#flushedIndex;
+    this.#flushedIndex = durableIndex;
     try {
-      if (replica.isLeading) await this.#advanceWhereOfUse();
-      else if (this.#passesDrop(engine.applied.horizons)) await engine.flush();
-      else if (this.#isTimeDue()) await this.#reach();
+      this.#config.surveyDead?.();
+      if (replica.isLeading) return await this.#advanceWhereOfUse(isIdle);
+      const isBehind = engine.applied.index > durableIndex;
+      if (this.#passesDrop(horizons) || (isIdle && isBehind && this.#isWorthFlushing(horizons))) {
+        await engine.flush();
+      } else if (this.#isTimeDue()) await this.#reach();
     } catch (error) {
       if (!this.#isStopped) logger.log("warn", "upkeep_failed", { error: String(error) });
     }
@@ -222,23 +250,23 @@ export class Upkeep {
     if (reach !== undefined) await this.#untilStopped(reach(version, { deadlineMs }));
   }
 
-  async #advanceWhereOfUse(): Promise<void> {
-    const { engine, replica } = this.#config;
-    const { durableIndex } = engine;
-    // While keys are written, full memtables cause flushes anyway.
-    const isIdle = durableIndex === this.#flushedIndex;
-    this.#flushedIndex = durableIndex;
-    const wanted = withAdvancedRules(
-      { ...engine.applied.horizons, userVersion: replica.wantedWatermark() },
-      replica.wantedRuleHorizons(),
-    );
-    const isOfUse = this.#gain(wanted) > 0 || this.#passesDrop(wanted);
+  async #advanceWhereOfUse(isIdle: boolean): Promise<void> {
+    const { engine, replica, clock } = this.#config;
+    let wanted = this.wantedHorizons();
+    if (clock.monotonicMs() - this.#advancedAtMs < requestPauseMs) {
+      wanted = { ...wanted, requestVersion: engine.applied.horizons.requestVersion };
+    }
     // Without new entries, raising the rules would only make an idle log grow.
     const isWritten = engine.applied.index > this.#advancedIndex;
+    // What is only in this memtable may be in the tables of a follower, which needs the horizons to free it.
+    const passed = isWritten ? wanted.userVersion : largestHorizon(wanted);
+    const unflushedBytes = passed >= replica.lastVersion ? engine.memtableSizeBytes : 0;
+    const isOfUse = isIdle &&
+      (this.#isWorthFlushing(wanted, unflushedBytes) || this.#passesDrop(wanted));
     // On a full disk, the versions that may be dropped now make room.
     const isStuck = engine.failure?.code === "disk_full" &&
       replica.wantedWatermark() > engine.durableHorizons.userVersion;
-    if (isStuck || (isOfUse && isIdle)) await this.advance();
+    if (isStuck || isOfUse) await this.advance();
     else if (this.#isTimeDue()) {
       // Among several shards a version is closed without an entry.
       if (replica.isShared) await this.#reach();
@@ -266,17 +294,12 @@ export class Upkeep {
     return Math.min(Math.max(half, watchedLagMicrosMin), watchedLagMicrosMax);
   }
 
-  /**
-   * Returns the bytes that VACUUM could free after a flush with higher horizons, or 0 if they are too few.
-   * The memtable may hide as many bytes in the tables as it has itself.
-   */
-  #gain(wanted: Horizons): number {
-    const { engine, replica } = this.#config;
-    const { userVersion } = wanted;
-    const hiding = userVersion >= replica.lastVersion ? engine.memtableSizeBytes : 0;
-    const gain = hiding + engine.reclaimableBytes(wanted) -
-      engine.reclaimableBytes(engine.durableHorizons);
-    return gain > worthwhilePart * engine.tableSizeBytes ? gain : 0;
+  /** Tells whether a flush with higher horizons would let VACUUM free enough of the tree. */
+  #isWorthFlushing(wanted: Horizons, extraBytes = 0): boolean {
+    const { engine } = this.#config;
+    const gain = extraBytes + engine.reclaimableBytes(wanted) -
+      engine.reclaimableBytes(engine.durableHorizons, { isAfterFlush: false });
+    return gain > worthwhilePart * engine.tableSizeBytes;
   }
 
   #propose(command: UpkeepCommand): Promise<AppliedResult> {

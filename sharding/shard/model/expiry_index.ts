@@ -4,7 +4,7 @@
  *
  * A value that expires needs no command for it. Its envelope names the version `due`, from which on no
  * reader sees it, and VACUUM drops it like a value that was deleted at `due`. So an expiry is an event
- * without a record: watches find it here. All replicas have the same index up to their last version,
+ * without a record: watches find it here. All replicas have the same true expiries up to their last version,
  * so each watch hears of the same expiries at the same versions, on any node and after any restart.
  *
  * ```
@@ -13,7 +13,8 @@
  * ```
  *
  * A later write of the key leaves its old entry alone, so that a put stays a blind write. So an entry
- * only says that the key may have expired; `hasExpired` asks the value.
+ * only says that the key may have expired; `hasExpired` asks the value. VACUUM drops the entries
+ * for which the answer can only be no (`storage/compaction/obsolete_expiries.ts`).
  *
  * An entry may go once the horizon of change records has passed `due`, since no watch begins before
  * that. The value stays as long as a reader or a watch may ask for a version before `due`: it is kept

@@ -30,6 +30,7 @@ import { StorageError } from "../../../storage/mod.ts";
 import { type FaultTable, note } from "../nemesis.ts";
 import { worldsFailure } from "../recovered.ts";
 import { PowerLossError, Scheduler } from "../scheduler.ts";
+import { checkSpace } from "../space_invariant.ts";
 import {
   accountKeys,
   type ClusterStage,
@@ -249,6 +250,7 @@ export async function simulateCluster(
     await judgeLogSizes(nemesis.members, scheduler);
     calming.cancel();
   }
+  await checkSpace(scheduler, () => nemesis.members.map(({ node }) => node));
   observer.stop();
   const reshardedCount = reshardedCountOf(judge);
   const movedCount = movedCountOf(judge);
