@@ -169,7 +169,9 @@ export class TcpTransport implements Transport {
   whyDisconnected(target: NodeId): string | undefined {
     const peer = this.#peers.get(target);
     if (peer === undefined || peer.connections.has("control")) return undefined;
-    if (this.#identity.nodeId < target) return peer.failure;
+    if (this.#identity.nodeId < target) {
+      return peer.failure ?? "the dial, including its DNS lookup, has not finished";
+    }
     if (peer.invalidCertificate !== undefined) return `its certificate ${peer.invalidCertificate}`;
     const found = this.#dialer.withOwnExpiry(
       "it dials this node and has not connected; if it is running, its log says why",

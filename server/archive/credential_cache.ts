@@ -61,3 +61,13 @@ export function cachedCredentials(
     return cached;
   };
 }
+
+/** Returns a function whose concurrent calls with the same key share one call of `load`. */
+export function sharedByKey<T>(load: (key: string) => Promise<T>): (key: string) => Promise<T> {
+  const running = new Map<string, Promise<T>>();
+  return (key) => {
+    const loading = running.get(key) ?? load(key).finally(() => running.delete(key));
+    running.set(key, loading);
+    return loading;
+  };
+}

@@ -37,8 +37,11 @@ import {
 import { readKeyFile } from "../config/key_file.ts";
 import { withoutSecrets } from "../config/values.ts";
 import { locateBucket } from "./bucket_location.ts";
-import { cachedCredentials, type ExpiringCredentials } from "./credential_cache.ts";
+import { cachedCredentials, type ExpiringCredentials, sharedByKey } from "./credential_cache.ts";
 import { checkChainIsAllowed, loadFromChain } from "./credential_chain.ts";
+
+/** The SDK abandons DNS lookups when it retries, so all stores of a region share one call to it. */
+const sharedLoad = sharedByKey(loadFromChain);
 
 /** The means to open a store. */
 export interface StoreAccess {
@@ -184,7 +187,7 @@ function credentialsOf(
     };
   }
   checkChainIsAllowed();
-  return cachedCredentials(() => loadFromChain(region));
+  return cachedCredentials(() => sharedLoad(region));
 }
 
 function required(environment: StoreAccess["environment"], name: string): string {

@@ -191,6 +191,27 @@ export const clusterBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/peers/transport_tcp_deno_test.ts"],
   },
   {
+    name: "a failed DNS lookup forgets the last addresses",
+    file: "consensus/peers/resolver_deno.ts",
+    find: "if (!hasFailed) name.addresses = result;",
+    replace: "name.addresses = hasFailed ? [] : result;",
+    tests: ["tests/consensus/peers/resolver_deno_test.ts"],
+  },
+  {
+    name: "an aborted request frees its slot before its DNS lookup has ended",
+    file: "storage/env/request_gate_deno.ts",
+    find: "if (signal.aborted && host.slots.has(slot)) {",
+    replace: "if (false) {",
+    tests: ["tests/storage/env/request_gate_deno_test.ts"],
+  },
+  {
+    name: "a reload trusts a CA by its name alone",
+    file: "server/config/certificate_chain.ts",
+    find: "return certificate.verify(issuer.publicKey);",
+    replace: "return true;",
+    tests: ["tests/server/credential_reloader_test.ts"],
+  },
+  {
     name: "a missing leader is logged each second",
     file: "sharding/cluster/journal.ts",
     find: " && nowMs - trouble.toldAtMs >= repeatMs",

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
 import { followCertificateFiles } from "../../server/config/certificate_files.ts";
 import { CertificateHealth } from "../../server/config/certificate_health.ts";
 import { readConfig } from "../../server/config/config.ts";
@@ -93,6 +94,9 @@ test(
     const oldRoot = await authority("old", { to: -1 });
     const underOldRoot = await issue("node", { issuer: oldRoot });
     const stranger = await issue("node", { issuer: await authority("ca") });
+    const { raw } = new X509Certificate(leaf.cert);
+    raw[raw.length - 1] ^= 1;
+    const badlySigned = new X509Certificate(raw).toString().trimEnd();
     // The last column is set if the API has no reason to reject the files.
     const cases: [Partial<Certificates>, RegExp, boolean?][] = [
       [{ cert: "" }, /not a PEM certificate/],
@@ -103,6 +107,7 @@ test(
       [await issue("node", { issuer, to: -1 }), /expired at/],
       [await issue("node", { issuer, from: 1 }), /not valid until/],
       [{ ca: good.ca + oldRoot.cert.slice(0, 200) }, /peerTlsCa.*truncated/, true],
+      [{ cert: `${badlySigned}\n${middle.cert}` }, /peers would reject|intermediate/],
       [{ ca: stranger.ca }, /peers would reject/, true],
       [{ ...stranger, ca: good.ca }, /peers would reject/, true],
       [{ ...underOldRoot, ca: good.ca + oldRoot.cert }, /CN=old expired at/, true],

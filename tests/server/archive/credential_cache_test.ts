@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { cachedCredentials } from "../../../server/archive/credential_cache.ts";
+import { cachedCredentials, sharedByKey } from "../../../server/archive/credential_cache.ts";
 
 function fixture(lifetimeMs?: number) {
   const provider = { nowMs: 0, callCount: 0, isDown: false };
@@ -34,4 +34,11 @@ Deno.test("cachedCredentials() reloads keys without an expiry, and rejected ones
   equal(await get(rejected), rejected);
   provider.nowMs += 1_000;
   equal((await get(rejected)).accessKeyId, "3");
+});
+
+Deno.test("sharedByKey() shares a call only while it runs", async () => {
+  let callCount = 0;
+  const load = sharedByKey(() => Promise.resolve(++callCount));
+  equal(String(await Promise.all([load("a"), load("a"), load("b")])), "1,1,2");
+  equal(await load("a"), 3);
 });
