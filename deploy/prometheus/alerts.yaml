@@ -22,6 +22,14 @@ groups:
           summary: "{{ $labels.member }} is unreachable from another member"
           runbook: docs/runbooks/replace_a_node.md
 
+      - alert: AnkyloMemberRelayed
+        expr: max by (member) (ankylo_member_relayed) == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.member }} has no direct connection to another member"
+          runbook: docs/runbooks/broken_link.md
+
       - alert: AnkyloNoLeader
         expr: min by (instance) (ankylo_raft_leader_known) == 0
         for: 30s

@@ -255,10 +255,11 @@ interface TreeStatistics {
 }
 
 /** Returns the statistics of the cluster; none if no view of it comes in time. */
-async function clusterStatistics({ cluster, clock }: AppContext): Promise<object> {
+async function clusterStatistics(context: AppContext): Promise<object> {
+  const { cluster, clock } = context;
   try {
     const deadlineMs = clock.monotonicMs() + viewMsMax;
-    return viewStatistics(cluster, await cluster.view({ deadlineMs }));
+    return viewStatistics(context, await cluster.view({ deadlineMs }));
   } catch (error) {
     if (error instanceof ShardError) return {};
     throw error;
@@ -320,7 +321,7 @@ function treeStatistics({ tree, time }: TreeStatistics): object {
 
 /** Returns the statistics of a cluster that `/metrics` shows with labels. */
 function viewStatistics(
-  cluster: Pick<ClusterAdmin, "isMetaLeader" | "isDataLeader">,
+  { cluster, peers }: Pick<AppContext, "cluster" | "peers">,
   { role, metaTerm, dataTerm, metaLeader, shards, members }: ClusterView,
 ): object {
   return {
@@ -332,6 +333,9 @@ function viewStatistics(
       ...(role !== "router" && { data: shards.every(({ leader }) => leader !== undefined) }),
     },
     memberAlive: Object.fromEntries(members.map(({ name, isAlive }) => [name, isAlive])),
+    memberRelayed: Object.fromEntries(
+      members.map(({ name, nodeId }) => [name, peers.relaysTo(nodeId).length > 0]),
+    ),
     memberLagEntries: Object.fromEntries(members.map(({ name, lagEntries }) => [name, lagEntries])),
   };
 }

@@ -92,6 +92,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "1 if this node knows a leader of the Raft group; for data, of every shard",
   ],
   member_alive: ["gauge", "1 if this node is connected to the member"],
+  member_relayed: ["gauge", "1 if other members relay the connection to the member"],
   member_lag_entries: ["gauge", "Replication lag of the member in log entries, if known"],
   cluster_is_leader: ["gauge", "1 if this node leads a shard"],
   cluster_clock_offset_seconds: [
@@ -543,6 +544,7 @@ export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   raft_leader: ["group"],
   raft_leader_known: ["group"],
   member_alive: ["member"],
+  member_relayed: ["member"],
   archive: ["target"],
   archive_jobs: ["target", "job"],
   link: ["link"],

@@ -113,6 +113,7 @@ const seldom: readonly string[] = [
   "ankylo_certificate_end_time",
   "ankylo_member_alive",
   "ankylo_member_lag_entries",
+  "ankylo_member_relayed",
   "ankylo_process_garbage_collection_seconds",
   "ankylo_progress_oldest_held_version",
   "ankylo_standby_lag_seconds",

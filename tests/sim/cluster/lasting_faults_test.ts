@@ -32,15 +32,16 @@ function termsOf({ members }: PlainCluster): unknown {
   return members.map(({ node }) => node?.shardProgress().map(({ term }) => term));
 }
 
-async function overviewOf({ scheduler }: PlainCluster, { door }: SimMember) {
+async function get({ door }: SimMember, path: string): Promise<string> {
   ok(door !== undefined);
-  const read = Promise.resolve(door(new Request("http://localhost/v1/overview"))).then((response) =>
-    response.json()
-  );
+  return await (await door(new Request(`http://localhost${path}`))).text();
+}
+
+async function overviewOf({ scheduler }: PlainCluster, member: SimMember) {
   const { canWrite, problems }: {
     canWrite: boolean;
     problems: { code: string; nodes: string[] }[];
-  } = await scheduler.until(read, 5_000);
+  } = JSON.parse(await scheduler.until(get(member, "/v1/overview"), 5_000));
   return { canWrite, problems: problems.map(({ code, nodes }) => `${code} ${nodes}`) };
 }
 
@@ -91,6 +92,18 @@ Deno.test(
   }),
 );
 
+Deno.test("either end of a broken link serves again after a restart", async () => {
+  using cluster = new PlainCluster(1, three);
+  const ends = await cluster.settle();
+  cluster.network.cuts.add(ends.map(({ address }) => address).join(">"));
+  for (const member of ends) {
+    member.kill();
+    member.start();
+    await cluster.write(member, 15_000);
+    await expectProgress(cluster, { fault: "broken link", withinMs: 5_000 });
+  }
+});
+
 Deno.test("the overview of every node names a broken link for as long as it lasts", async () => {
   using cluster = new PlainCluster(1, three);
   const [oracle, other] = await cluster.settle();
@@ -100,6 +113,8 @@ Deno.test("the overview of every node names a broken link for as long as it last
   for (const member of cluster.members) {
     deepEqual(await overviewOf(cluster, member), { canWrite: true, problems });
   }
+  const metrics = await cluster.scheduler.until(get(other, "/metrics"), 5_000);
+  ok(metrics.includes(`ankylo_member_relayed{member="${oracle.name}"} 1`));
   cluster.network.heal();
   await cluster.scheduler.run(1_000);
   deepEqual(await overviewOf(cluster, other), { canWrite: true, problems: [] });
