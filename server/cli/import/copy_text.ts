@@ -77,7 +77,9 @@ export async function isCopyText({ head, scan, context }: TextInput): Promise<bo
     if (!(error instanceof InputError)) throw error;
   }
   if (hasOther) return false;
-  const lines = head.split("\n").slice(0, -1).filter((line) => !line.startsWith("\\."));
+  const lines = head.split("\n").slice(0, -1).filter((line) =>
+    line.trim() !== "" && !line.startsWith("\\.")
+  );
   const isRegular = !head.startsWith('"') &&
     new Set(lines.map((line) => line.split("\t").length)).size === 1;
   if (hasNull && isRegular) {

@@ -100,9 +100,10 @@ export async function inferColumns(
 /** Returns the rules that the format and the options give. */
 export function nullRules({ layout: { dialect }, input: { options } }: Table): NullRules {
   const isExact = dialect.copy !== undefined;
-  const markers = options.null === false
-    ? []
-    : options.null ?? [dialect.copy === "csv" ? "" : copyNull];
+  const usual = dialect.copy === "csv" ? "" : copyNull;
+  // COPY text is detected by its own marker, which then applies beside the given ones.
+  const detected = isExact && options.format === undefined ? [copyNull] : [];
+  const markers = options.null === false ? [] : [...options.null ?? [usual], ...detected];
   return { markers, isExact, hasPlaceholders: !isExact && options.null === undefined };
 }
 
@@ -226,14 +227,20 @@ function numberRemark(one: ColumnEvidence, column: Column): string | undefined {
 /** Adds the empty cell to the markers if the file distinguishes it from a quoted empty string. */
 function nullMarkers(
   evidence: readonly ColumnEvidence[],
-  { input: { options, context }, rules, decisions }: Table & {
+  { layout: { dialect }, input: { options, context }, rules, decisions }: Table & {
     readonly rules: NullRules;
     readonly decisions: readonly Decision[];
   },
 ): readonly string[] {
   if (options.null !== undefined || rules.isExact) return rules.markers;
   if (evidence.some(({ hasMarker }) => hasMarker)) {
-    context.explain(`${copyNull} is imported as null; to keep it, use --no-null`);
+    const delimiter = dialect.delimiter === "\t"
+      ? ""
+      : ` --delimiter ${shellWord(dialect.delimiter)}`;
+    context.explain(
+      `${copyNull} is imported as null (keep it with --no-null); ` +
+        `to decode PostgreSQL's backslash escapes too, use --format pg-text${delimiter}`,
+    );
     return rules.markers;
   }
   const texts = evidence.filter((_, index) => decisions[index].type === "string");

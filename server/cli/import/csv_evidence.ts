@@ -122,8 +122,7 @@ export class ColumnEvidence {
       this.letters.add(cell);
       return true;
     }
-    // A database prints a boolean as a letter, so the word is text.
-    if (!isExact && /^(?:true|false)$/i.test(cell)) return ++this.wordCount > 0;
+    if (/^(?:true|false)$/i.test(cell)) return ++this.wordCount > 0;
     this.#isText = true;
     if (withUnit.test(cell)) this.unitCount++;
     else if (/^(?:\{\s*["}]|\[)/.test(cell) && isJson(cell)) this.jsonCount++;

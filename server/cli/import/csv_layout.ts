@@ -47,7 +47,7 @@ const searchedRowCount = 100;
 export async function findLayout(input: TextInput): Promise<Layout> {
   const { format, options, template, context } = input;
   let found = await bestCandidate(input);
-  const mayBeCopy = options.format === undefined && options.null === undefined &&
+  const mayBeCopy = options.format === undefined && options.null !== false &&
     (found?.dialect.delimiter ?? (format === "tsv" ? "\t" : "")) === "\t";
   if (mayBeCopy && await isCopyText(input)) {
     found = await bestCandidate({ ...input, format: "pg-text" });

@@ -11,7 +11,7 @@ export type Decimal = "point" | "comma";
 /** A number that is valid JSON as it stands. */
 export const plainNumber: RegExp = /^-?(?:0|[1-9]\d*)(?:\.\d+)?$/;
 /** A finite number as a database prints it. */
-export const databaseNumber: RegExp = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[-+]\d+)?$/;
+export const databaseNumber: RegExp = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]\d+)?$/;
 /** Placeholders for missing data. */
 export const placeholder: RegExp = /^(?:-|#?n\/?a|nan|null|none|\\N|#[a-z/0]+[!?])$/i;
 /** Numbers that JSON cannot express. */

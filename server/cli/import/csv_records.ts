@@ -95,6 +95,8 @@ async function* dataRows(
   ) {
     yield rows.filter(({ line, cells }) => {
       if (line <= headerLine) return false;
+      // A blank line is a row only in a COPY of one column.
+      if (names.length > 1 && cells.length === 1 && cells[0].trim() === "") return false;
       const isHeader = mayRepeat && names.every((name, index) => cells[index]?.trim() === name);
       if (isHeader) onHeader();
       return !isHeader;

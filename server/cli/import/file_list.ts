@@ -42,7 +42,8 @@ export async function openFileList(
           isFinished,
         });
         try {
-          for await (const chunk of source.chunks()) {
+          // A database file has neither record numbers nor repeated keys.
+          for await (const chunk of isFinished && source.unit === "keys" ? [] : source.chunks()) {
             yield {
               ...chunk,
               position: isFinished ? undefined : chunk.position && `${index + 1}:${chunk.position}`,

@@ -15,6 +15,7 @@ import {
   headAdvice,
   requireKeys,
 } from "./json_documents.ts";
+import { nextPageField } from "./json_pages.ts";
 import { JsonPathSplitter } from "./json_path_split.ts";
 import {
   compactJson,
@@ -23,13 +24,10 @@ import {
   type RecordText,
   type Splitter,
 } from "./json_split.ts";
-import { type Fields, isObject } from "./json_wrappers.ts";
+import type { Fields } from "./json_wrappers.ts";
 import { fieldAt } from "./key_template.ts";
 import type { ImportChunk, ImportEntry, SourceContext } from "./source.ts";
 import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
-
-/** The fields with which common APIs announce a further page. */
-const nextPage = /^(has_?more|LastEvaluatedKey|next|next_?(page|page_?token|token|cursor|link))$/i;
 
 export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
   const { format, template, skipCount, options, context } = input;
@@ -59,6 +57,7 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
         }
         list.push(convert({ text, line, name }));
       } catch (error) {
+        firstText = "";
         const subject = format === "ndjson" ? "entry" : `record ${count}`;
         const comment = /^(#|\/\/)/.exec(text)?.[0];
         const reason = comment === undefined
@@ -76,7 +75,8 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
 async function* split(input: TextInput): AsyncGenerator<RecordText[]> {
   const { format, head, options, context } = input;
   const path = format === "etcd" ? "kvs" : options.records;
-  let nextField: string | undefined;
+  let lastEnvelope: unknown;
+  let recordCount = 0;
   const splitter: Splitter = format === "ndjson"
     ? new LineSplitter(
       !head.includes("\n") && /\}\r+\{/.test(head) ? "\r" : "\n",
@@ -88,16 +88,14 @@ async function* split(input: TextInput): AsyncGenerator<RecordText[]> {
       sizeBytesMax: options.maxRecordSize,
       path: path.replace(/^\$?\.|^\$$/, ""),
       onEnvelope(envelope, isFound) {
-        const value = checkEnvelope(envelope, { ...input, isFound });
-        const last = Array.isArray(value) ? value.findLast(isObject) : value;
-        nextField = Object.entries(last ?? {}).find(([name, item]) => item && nextPage.test(name))
-          ?.[0];
+        lastEnvelope = checkEnvelope(envelope, { ...input, isFound });
       },
     });
   const records: RecordText[] = [];
   try {
     for await (const text of input.texts) {
       splitter.push(text, records);
+      recordCount += records.length;
       yield records.splice(0);
     }
     splitter.end(records);
@@ -108,10 +106,11 @@ async function* split(input: TextInput): AsyncGenerator<RecordText[]> {
       headAdvice(input);
     throw advice ? new InputError(error.code, `${error.message}; ${advice}`) : error;
   }
+  const nextField = nextPageField(lastEnvelope, recordCount);
   if (nextField !== undefined) {
     context.omit(
       "pages",
-      `responses that may be incomplete, because "${nextField}" announces another page`,
+      `responses that may be incomplete, because "${nextField}" announces more records`,
     );
   }
   yield records;

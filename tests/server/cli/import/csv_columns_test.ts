@@ -47,6 +47,13 @@ const tables: Readonly<Record<string, readonly [string, string, string?, string?
     "--format pg-text",
     '"\\"a\\nb" null "\\\\N" ""',
   ],
+  "COPY text and blank lines": ["id\tv\n1\ta\\tb\n2\t\\N\n\n\n", '"a\\tb" null'],
+  "COPY text with commas": [
+    "id,v\n1,a\\tb\n2,\\N",
+    '"a\\\\tb" null',
+    "--format pg-text --delimiter ','",
+    '"a\\tb" null',
+  ],
   "escapes without a NULL": ["id\tv\n1\tC:\\new", '"C:\\\\new"', "--format pg-text", '"C:\\new"'],
   "a NULL beside a path": ["id\tv\n1\tC:\\new\\data\n2\t\\N\n", '"C:\\\\new\\\\data" null'],
 };
@@ -68,6 +75,7 @@ Deno.test("import takes declared booleans, null markers and byte escapes", async
     (await columnOf("id,v\n1,1\n2,0\n3,T\n4,no", "--types v=boolean")).values,
     "true false true false",
   );
+  equal((await columnOf("id\tv\n1\t\\N\n2\t?\n3\t\\t\n", "--null ?")).values, 'null null "\\t"');
   equal((await columnOf("id,v\n1,?\n2,-9\n3,5", "--null ? --null -9")).values, "null null 5");
   equal((await columnOf("id\tv\n1\t\\303\\xa9\\q", "--format pg-text")).values, '"éq"');
 });

@@ -109,3 +109,18 @@ Deno.test("import keeps type wrappers on request, and accepts keys that name the
   deepEqual(dynamo.entries, ['a {"pk":"a"}']);
   match(dynamo.stderr, /DynamoDB.*--no-unwrap/);
 });
+
+Deno.test("import names a response that is not the last page", async () => {
+  for (
+    const [input, path, field] of [
+      [`{"hits":{"total":{"value":3},"hits":${pair}}}`, "hits.hits", "hits.total"],
+      [`{"hits":{"total":2,"hits":${pair}}}`, "hits.hits", undefined],
+      [`[{"page":1,"pages":2},${pair}]`, "1", "pages"],
+      [`{"data":${pair},"links":{"next":"/2"}}`, "data", "links.next"],
+      [`{"data":${pair},"links":{"next":null},"total":99}`, "data", undefined],
+    ] as const
+  ) {
+    const { stderr, entries } = await preview(pieces(input), `--key item/{id} --records ${path}`);
+    deepEqual([entries, /incomplete, because "(.*)"/.exec(stderr)?.[1]], [pairEntries, field]);
+  }
+});
