@@ -18,6 +18,7 @@ import {
 import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
 import { Routing } from "./routing.ts";
+import { defaultFetch } from "./default_fetch.ts";
 
 /** Options with the time at which a call ends. */
 export type Timed = Call & { readonly endsAt?: number };
@@ -143,7 +144,7 @@ export class Connection {
       isLast ? Infinity : this.endOf(options),
       isWrite ? now() + writeMsMax : Infinity,
     );
-    const { token, fetch = globalThis.fetch } = this.#options;
+    const { token, fetch = defaultFetch } = this.#options;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     // One for all tries: the cluster knows a write again by its key and its token.
     const secret = typeof token === "function" ? token() : token;

@@ -9,6 +9,7 @@
 import { hashOfKey, type PartitionRule } from "./key_hash.ts";
 import { alarm, now } from "./time.ts";
 import type { ConnectOptions } from "./types.ts";
+import { defaultFetch } from "./default_fetch.ts";
 
 /** The response of `GET /v1/shards/map`. */
 interface ShardMap {
@@ -162,7 +163,7 @@ export class Routing {
 
   /** Returns each JSON response: null for a refusal, undefined for a transient failure. */
   async #getAll<Body>(urls: string[], token?: string): Promise<(Body | null | undefined)[]> {
-    const { fetch = globalThis.fetch } = this.#options;
+    const { fetch = defaultFetch } = this.#options;
     const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
     const late = alarm(requestMsMax, this.#closing);
     const bodies = await Promise.all(urls.map(async (url) => {

@@ -16,6 +16,7 @@ import { joinBytes } from "./middleware/body.ts";
 import { mediaTypes } from "./wire/forms.ts";
 import { linkMessageSizeBytesMax, orderSizeBytesMax, timeoutMsMax } from "./wire/limits.ts";
 import { type TrustingFetch, trustingFetch } from "./wire/trusting_fetch.ts";
+import { proxyNote } from "./wire/proxy.ts";
 
 type CallOptions = Parameters<LinkCaller["call"]>[2];
 
@@ -145,7 +146,11 @@ export class HttpLinkCaller implements LinkCaller {
         way.client = undefined;
       }
       throw ending.signal.aborted
-        ? new LinkError("unreachable", `Cannot reach ${url}: the request timed out`, "timeout")
+        ? new LinkError(
+          "unreachable",
+          `Cannot reach ${url}${proxyNote(url)}: the request timed out`,
+          "timeout",
+        )
         : failureOf(call, error);
     } finally {
       timer.cancel();
@@ -179,7 +184,7 @@ function refusalOf(peer: LinkPeer, status: number, body: Uint8Array | undefined)
   const failure = (kind: LinkError["code"], word: unknown, advice = "") =>
     new LinkError(
       kind,
-      `Cannot link with ${peer.url}: it responded with ${said}${advice}`,
+      `Cannot link with ${peer.url}${proxyNote(peer.url)}: it responded with ${said}${advice}`,
       typeof word === "string" && /^[a-z_]{1,40}$/.test(word) ? withoutToken(word, peer) : kind,
     );
   if (status === 401 || status === 403) {
@@ -197,7 +202,7 @@ function refusalOf(peer: LinkPeer, status: number, body: Uint8Array | undefined)
 
 /** Returns the meaning of an error of the runtime, whose texts these are. */
 function failureOf(peer: LinkPeer, error: unknown): LinkError {
-  const lead = `Cannot reach ${peer.url}`;
+  const lead = `Cannot reach ${peer.url}${proxyNote(peer.url)}`;
   if (error instanceof Deno.errors.NotCapable) {
     const advice =
       `start its nodes with \`deno task ankylo serve\`, or add ${new URL(peer.url).host} ` +

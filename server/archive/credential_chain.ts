@@ -1,8 +1,8 @@
 /**
  * The default credential chain of the AWS SDK: profiles, web identity, container and instance roles.
  *
- * The SDK is loaded by the first request that needs it. With keys in the environment it is never loaded, so such a
- * node needs none of the permissions named here.
+ * The SDK is loaded at startup if a configured bucket needs it, or else by the first request that does. With keys in
+ * the environment it is never loaded, so such a node needs none of the permissions named here.
  *
  * @module
  */
@@ -10,6 +10,7 @@ import type * as Sdk from "npm:@aws-sdk/credential-provider-node@3.973.2";
 import { ArchiveError } from "../node/mod.ts";
 import { addressOf, awsEndpoint } from "./bucket_location.ts";
 import type { ExpiringCredentials } from "./credential_cache.ts";
+import { sdkRequestHandler } from "./sdk_request_handler.ts";
 
 /** Deno permissions, by kind. */
 export type ChainPermissions = Readonly<Record<"env" | "sys" | "read" | "net", readonly string[]>>;
@@ -26,6 +27,7 @@ const unconfigured =
 
 /** Asks the chain once, without any cache. @throws {ArchiveError} `store_refused`. */
 export async function loadFromChain(region: string): Promise<ExpiringCredentials> {
+  const { defaultProvider } = await loadSdk();
   // The chain's own error does not say why each source has failed. Its debug log does.
   const reasons = new Set<string>();
   const ignore = (): void => {};
@@ -42,10 +44,6 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
   const late = Promise.withResolvers<never>();
   let timer: ReturnType<typeof setTimeout> | undefined;
   try {
-    // The cast defers the download until now.
-    const { defaultProvider }: typeof Sdk = await import(
-      "npm:@aws-sdk/credential-provider-node@3.973.2" as string
-    );
     const provider = defaultProvider({
       ignoreCache: true,
       timeout: metadataMsMax,
@@ -53,7 +51,7 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
       logger: { debug, info: ignore, warn: ignore, error: ignore },
       clientConfig: {
         region,
-        requestHandler: { connectionTimeout: requestMsMax, socketTimeout: requestMsMax },
+        requestHandler: sdkRequestHandler(requestMsMax, (reason) => reasons.add(reason)),
       },
     });
     const message = `no response from the provider for ${loadMsMax / 1_000} s`;
@@ -71,13 +69,20 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
   }
 }
 
+/**
+ * Loads the SDK if one of these archives will need it. Deno never repeats a failed import, so a node that started
+ * without the SDK would stay unprotected, whereas a failed start is retried by its supervisor.
+ *
+ * @throws {ArchiveError} `store_refused`.
+ */
+export async function preloadChain(urls: readonly string[]): Promise<void> {
+  if (!urls.some((url) => url.startsWith("s3:")) || !isChainAllowed()) return;
+  if (!Deno.env.get("AWS_ACCESS_KEY_ID") && !Deno.env.get("AWS_SECRET_ACCESS_KEY")) await loadSdk();
+}
+
 /** @throws {ArchiveError} `invalid_archive` if the process lacks the permissions to use the chain. */
 export function checkChainIsAllowed(): void {
-  const isAllowed = env.every((name) => {
-    const variable = name.replace("*", "PROFILE");
-    return Deno.permissions.querySync({ name: "env", variable }).state === "granted";
-  });
-  if (isAllowed) return;
+  if (isChainAllowed()) return;
   const message =
     "Cannot open the bucket: AWS_ACCESS_KEY_ID is not set; for a profile or a role, " +
     `add ${env.join()} to --allow-env and ${sys.join()} to --allow-sys`;
@@ -111,4 +116,24 @@ export function chainPermissions(
   }
   if (urls.length === 0) return undefined;
   return { env, sys, read, net: urls.flatMap((url) => URL.parse(url) ?? []).map(addressOf) };
+}
+
+function isChainAllowed(): boolean {
+  return env.every((name) => {
+    const variable = name.replace("*", "PROFILE");
+    return Deno.permissions.querySync({ name: "env", variable }).state === "granted";
+  });
+}
+
+async function loadSdk(): Promise<typeof Sdk> {
+  try {
+    // The cast defers the download until now.
+    return await import("npm:@aws-sdk/credential-provider-node@3.973.2" as string);
+  } catch (error) {
+    const reason = (error instanceof Error ? error.message : String(error)).split("\n")[0];
+    const message =
+      `Cannot load the AWS SDK, which a bucket needs without AWS_ACCESS_KEY_ID: ${reason}. ` +
+      "This process cannot retry the download: run `sh deploy/cache.sh` in the checkout, then restart it";
+    throw new ArchiveError("store_refused", message, { cause: error });
+  }
 }

@@ -39,6 +39,7 @@ import { withoutSecrets } from "../config/values.ts";
 import { locateBucket } from "./bucket_location.ts";
 import { cachedCredentials, type ExpiringCredentials, sharedByKey } from "./credential_cache.ts";
 import { checkChainIsAllowed, loadFromChain } from "./credential_chain.ts";
+import { proxyAwareFetch, proxyNote } from "../wire/proxy.ts";
 
 /** The SDK abandons DNS lookups when it retries, so all stores of a region share one call to it. */
 const sharedLoad = sharedByKey(loadFromChain);
@@ -153,6 +154,8 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
     prefix: root === "" ? "" : `${root.slice(1)}/`,
     isInPath,
     credentials: credentialsOf(environment, region),
+    fetch: proxyAwareFetch,
+    routeNote: proxyNote(`${new URL(endpoint).protocol}//${address}`),
     clock: new SystemClock(),
     random: new SeededRandom(Math.floor(Math.random() * Number.MAX_SAFE_INTEGER)),
   });

@@ -3,7 +3,10 @@
  *
  * @module
  */
+import { exemptLoopback } from "../wire/proxy.ts";
 import { processIo } from "./cli_io.ts";
 import { runCli } from "./program.ts";
 
+// Before any thread or request, and for the life of the process.
+exemptLoopback();
 Deno.exit(await runCli(Deno.args, processIo()));

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { proxyNote } from "../wire/proxy.ts";
 
 const certificateCauses: readonly (readonly [RegExp, string])[] = [
   [
@@ -36,5 +37,8 @@ export function unreachableText(message: string): string {
   if (lead === undefined) return message;
   // The URL contains the user's key, which must not be mistaken for a cause.
   const detail = reason.replace(/^.*?error sending request.*? for .*?https?:\S+( \(\S+\))?: /s, "");
+  // The usual advice would blame the server for a proxy that is down.
+  const note = proxyNote(lead.slice("Cannot reach ".length, -2));
+  if (note !== "") return lead + detail + note;
   return lead + (causes.find(([pattern]) => pattern.test(detail))?.[1] ?? detail);
 }

@@ -27,6 +27,7 @@ import {
 } from "../config/config.ts";
 import { environmentNameOf, flagOf } from "../config/field.ts";
 import { isLoopback } from "../config/values.ts";
+import { hasProxy, proxyVariables } from "../wire/proxy.ts";
 
 /** A command that runs a node. */
 export interface NarrowestCommand {
@@ -100,7 +101,11 @@ export function narrowestCommand(
     allow("read", outermost(read)),
     allow("write", outermost(written)),
     // All of ours: a variable that may not be read would be ignored without a word.
-    allow("env", ["ANKYLO_*", ...buckets.length > 0 ? chain?.env ?? bucketVariables : []]),
+    allow("env", [
+      "ANKYLO_*",
+      ...buckets.length > 0 ? chain?.env ?? bucketVariables : [],
+      ...hasProxy(environment) ? proxyVariables : [],
+    ]),
     allow("sys", ["statfs", "osUptime", "systemMemoryInfo", ...chain?.sys ?? []]),
     main,
     "serve",

@@ -20,6 +20,7 @@ import { AnkyloError, Connection, type Problem } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { serverUrl } from "../config/values.ts";
 import { parseExactJson } from "../wire/exact_json.ts";
+import { proxyNote } from "../wire/proxy.ts";
 import { trustingFetch } from "../wire/trusting_fetch.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
@@ -244,7 +245,10 @@ export class ServerCalls {
       const status = Number(problem.status);
       if (accepted.includes(status)) return await read(Response.json(problem, { status }));
       // The answer of a proxy has nothing but its status.
-      const detail = problem.detail ?? problem.title ?? `The server returned HTTP ${status}`;
+      const detail = problem.detail ?? problem.title ??
+        `The server returned HTTP ${status}${
+          this.urls.map((url) => proxyNote(url)).find(Boolean) ?? ""
+        }`;
       const advice = problem.code === "query_too_large" ? `. ${problem.advice}` : "";
       throw new CliError(problem.code || `http_${status}`, oneLine(`${detail}${advice}`), {
         cause: problem,

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { createHttpClient, proxyAwareFetch } from "./proxy.ts";
 
 /** Sends a request, as the host's `fetch` does. */
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
@@ -28,13 +29,13 @@ export function trustingFetch(
   { isPooled = true, isHttp1 = false } = {},
 ): TrustingFetch {
   if (ca === undefined && isPooled && !isHttp1) {
-    return { fetch: (url, init) => fetch(url, init), close() {} };
+    return { fetch: proxyAwareFetch, close() {} };
   }
   // The host accepts a text without certificates, and then trusts nobody new.
   if (ca !== undefined && !ca.includes("-----BEGIN CERTIFICATE-----")) {
     throw new TypeError("there is no certificate");
   }
-  const client = Deno.createHttpClient({
+  const client = createHttpClient({
     caCerts: ca === undefined ? [] : [ca],
     poolMaxIdlePerHost: isPooled ? undefined : 0,
     http2: !isHttp1,

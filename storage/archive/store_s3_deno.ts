@@ -47,6 +47,10 @@ export interface S3Options {
   readonly listedCountMax?: number;
   /** Time for an answer, besides that for its bytes (default 15 s). */
   readonly answerMsMax?: number;
+  /** Sends a request (default: the runtime's `fetch`). */
+  readonly fetch?: (request: Request) => Promise<Response>;
+  /** Follows the endpoint in error messages, such as to name a proxy. */
+  readonly routeNote?: string;
 }
 
 interface S3Request {
@@ -189,7 +193,7 @@ export class S3Store implements ObjectStore {
    * @throws {ArchiveError} `store_unavailable`, `store_refused`.
    */
   async #call(what: string, request: S3Request): Promise<S3Answer> {
-    const { clock, random, bucket, endpoint } = this.#options;
+    const { clock, random, bucket, endpoint, routeNote = "" } = this.#options;
     const digest = request.body === undefined ? undefined : await this.#digestOf(request.body);
     for (let attempt = 1;; attempt++) {
       const credentials = await this.#credentials();
@@ -223,7 +227,7 @@ export class S3Store implements ObjectStore {
         : `${status} ${code} ${fieldOf(xml, "Message")}`.trim();
       throw new ArchiveError(
         mayPass ? "store_unavailable" : "store_refused",
-        `Cannot ${what} in the bucket ${bucket} at ${endpoint}: ${found}` +
+        `Cannot ${what} in the bucket ${bucket} at ${endpoint}${routeNote}: ${found}` +
           (advice === undefined ? "" : `; ${advice}`),
       );
     }
@@ -261,7 +265,11 @@ export class S3Store implements ObjectStore {
     });
     let timer = limit(body?.length ?? 0);
     try {
-      const response = await requestGate.run(url, control.signal, () => fetch(signed));
+      const response = await requestGate.run(
+        url,
+        control.signal,
+        () => (this.#options.fetch ?? fetch)(signed),
+      );
       clearTimeout(timer);
       timer = limit(Number(response.headers.get("content-length") ?? unknownSizeBytes));
       const { status, headers } = response;

@@ -11,6 +11,7 @@ import { CliError, usageError } from "../cli_error.ts";
 import { certificateAdvice } from "../network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
+import { proxyNote } from "../../wire/proxy.ts";
 
 export interface EtcdPair {
   readonly key: string;
@@ -251,7 +252,9 @@ export class EtcdGateway {
   #refusalOf(status: number, text: string): CliError {
     // Only etcd's own messages are quoted: another server might echo the request.
     const message = /etcdserver: ([^"]+)/.exec(text)?.[1];
-    const start = `Cannot read etcd at ${this.#origin}: ${message ?? `status ${status}`}`;
+    const start = `Cannot read etcd at ${this.#origin}: ${
+      message ?? `status ${status}${proxyNote(this.#origin)}`
+    }`;
     if (text.includes("larger than max")) return new OversizedError();
     if (text.includes("CommonName")) {
       return new CliError(
@@ -282,7 +285,9 @@ export class EtcdGateway {
     const cause = rootCauseOf(error).replace(/^.*client error \(\w+\): /, "");
     return new CliError(
       "source_unavailable",
-      `Cannot reach etcd at ${this.#origin}: ${certificateAdvice(cause) ?? cause + hint}`,
+      `Cannot reach etcd at ${this.#origin}${proxyNote(this.#origin)}: ${
+        certificateAdvice(cause) ?? cause + hint
+      }`,
     );
   }
 }

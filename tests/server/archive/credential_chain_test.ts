@@ -1,6 +1,8 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { chainPermissions } from "../../../server/archive/credential_chain.ts";
-import { fewOf } from "../../share.ts";
+import { sh } from "../../programs.ts";
+import { fewOf, isLongRun } from "../../share.ts";
+import { mockProxy } from "../wire/mock_proxy.ts";
 import { withFolder } from "../cli/serve_process.ts";
 import { printed } from "../cli/printed_command.ts";
 
@@ -129,4 +131,42 @@ Deno.test("chainPermissions() allows only the source that is selected", () => {
   equal(of({ AWS_PROFILE: "a", AWS_ACCESS_KEY_ID: "b" }), undefined);
   const { read, net } = of({ HOME: "/h", AWS_WEB_IDENTITY_TOKEN_FILE: "/t" }) ?? {};
   deepEqual([read, net], [["/t"], ["sts.eu-west-1.amazonaws.com:443"]]);
+});
+
+for (const [name, variablesOf] of fewOf(1, Object.entries(sources))) {
+  Deno.test(`a bucket and ${name} on loopback bypass the proxy`, async () => {
+    await using proxy = mockProxy();
+    const { accepted, output } = await writeTwice((url, folder) => ({
+      ...variablesOf(url, folder),
+      HTTP_PROXY: proxy.url,
+    }));
+    deepEqual([accepted, proxy.requests], [["key0", "key1"], []], output);
+  });
+}
+
+Deno.test("STS is reached through the proxy, which its errors name", async () => {
+  await using proxy = mockProxy();
+  const { output } = await writeTwice((url, folder) => ({
+    ...sources["a web identity"](url, folder),
+    AWS_ENDPOINT_URL_STS: "http://sts.invalid",
+    HTTP_PROXY: proxy.url,
+  }));
+  equal(proxy.requests[0], "POST http://sts.invalid/", output);
+  match(output, /store_refused.*via the proxy http:\/\/127\.0\.0\.1:\d+ from HTTP_PROXY/);
+});
+
+Deno.test("a node that cannot load the SDK does not start", { ignore: !isLongRun }, async () => {
+  await withFolder(async (folder) => {
+    const root = new URL("../../../", import.meta.url);
+    const env = { DENO_DIR: `${folder}/cache`, AWS_ACCESS_KEY_ID: "", AWS_SECRET_ACCESS_KEY: "" };
+    const deno = `AWS_EC2_METADATA_DISABLED=true "${Deno.execPath()}" run -A`;
+    await sh(`${deno} server/main.ts serve --print-config`, { cwd: root, env });
+    const flags =
+      `--listen 127.0.0.1:0 --data-dir ${folder}/data --archive s3://b?endpoint=http://127.0.0.1:1`;
+    const line = `timeout 120 env ${deno} --cached-only server/main.ts serve '${
+      flags.replaceAll(" ", "' '")
+    }'`;
+    // A supervisor does not retry the exit code 2.
+    await rejects(sh(line, { cwd: root, env }), /ended with 1:[^]*AWS SDK.*cache\.sh.*restart/);
+  });
 });
