@@ -4,7 +4,7 @@
  * @module
  */
 import { type Client, connect } from "./client/mod.ts";
-import { createServer, readConfig, type Server } from "./server/mod.ts";
+import { createServer, proxyAwareFetch, readConfig, type Server } from "./server/mod.ts";
 
 export { AnkyloError, type Client, keys } from "./client/mod.ts";
 export {
@@ -63,7 +63,7 @@ export async function openServer(options: OpenOptions): Promise<Client> {
     fetch: (input, init) =>
       String(input).startsWith(`${url}/`)
         ? ask(server, new Request(input, init))
-        : fetch(input, init),
+        : proxyAwareFetch(input, init),
   });
   const close = db[Symbol.asyncDispose];
   return Object.assign(db, {

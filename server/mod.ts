@@ -31,9 +31,11 @@ import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { frontCountOf } from "./threads/front_count.ts";
 import { Fronts } from "./threads/fronts.ts";
 import { splitUrl } from "./wire/url.ts";
+import { preloadChain } from "./archive/credential_chain.ts";
 
 export { ConfigError, type ConfigErrorCode, readConfig } from "./config/config.ts";
 export type { ConfigSources, ServerConfig, Setting } from "./config/config.ts";
+export { proxyAwareFetch } from "./wire/proxy.ts";
 export type { HostParts } from "./assemble.ts";
 
 // Time that a stop leaves clients to read their last answers.
@@ -161,7 +163,10 @@ class NodeServer implements Server {
     const setup = readClusterSetup(config);
     const archives = readArchives(config);
     // Adapters cannot be handed to another thread.
-    const frontCount = isAlone === true || parts !== undefined ? 0 : frontCountOf(config);
+    const { count: frontCount, lack } = isAlone === true || parts !== undefined
+      ? { count: 0, lack: undefined }
+      : frontCountOf(config);
+    await preloadChain([...archives.map(({ url }) => url), config.text("follow") ?? ""]);
     // Before the folder is opened: the system may choose the port, and other nodes need it.
     const listener = isAlone === true ? undefined : this.#listen(credentials.tls ?? {}, frontCount);
     this.#listener = listener;
@@ -192,6 +197,11 @@ class NodeServer implements Server {
     // A router or a witness would pass all requests to its main thread.
     const isUseless = isAuto && !server.context.cluster.holdsData;
     const fronts = isUseless ? 0 : frontCount;
+    if (lack !== undefined && !isUseless) {
+      // Other systems have no remedy.
+      const level = Deno.build.os === "linux" ? "warn" : "info";
+      logger.log(level, "http_workers_unavailable", { reason: lack });
+    }
     if (listener instanceof Fronts && host !== undefined) {
       this.#waiting = "starting the HTTP worker threads";
       // The first worker serves while this thread, on the same port, still refuses requests.

@@ -10,6 +10,7 @@ import { frontModule } from "./fronts.ts";
 
 /** A request costs a front about four times what it costs a data thread. More would only wait. */
 const frontsPerDataThread = 4;
+const denoVersionMin = "2.9.3";
 /** The folders from which a front loads its modules. */
 const rooms = ["server", "sharding", "consensus", "storage"];
 
@@ -29,23 +30,34 @@ export function frontSources(): readonly string[] {
   return path.endsWith(".ts") ? rooms.map((room) => `${root}/${room}`) : [path];
 }
 
-/** Returns the fronts of a node that listens. @throws {ConfigError} if a number is given that cannot be had. */
-export function frontCountOf(config: ServerConfig): number {
+/**
+ * Returns the number of fronts for a node that listens, and the reason if `auto` has to do without them.
+ *
+ * @throws {ConfigError} if a number is given that cannot be had.
+ */
+export function frontCountOf(
+  config: ServerConfig,
+  { coreCount = navigator.hardwareConcurrency, denoVersion = Deno.version.deno } = {},
+): { readonly count: number; readonly lack?: string } {
   const given = config.word("fronts");
   // The runtime counts the cores that the process may use: it minds affinity and the quota of a container.
   const count = given === "auto"
-    ? autoFrontCount(navigator.hardwareConcurrency, config.number("dataThreads"))
+    ? autoFrontCount(coreCount, config.number("dataThreads"))
     : Number(given);
-  const lack = count === 0 ? undefined : lackForFronts();
-  if (lack === undefined) return count;
-  if (given === "auto") return 0;
+  const lack = count === 0 ? undefined : lackForFronts(denoVersion);
+  if (lack === undefined) return { count };
+  if (given === "auto") return { count: 0, lack };
   const message = `Cannot use fronts=${given} (${config.source("fronts")}): ${lack}`;
   throw new ConfigError("invalid_config", message);
 }
 
-function lackForFronts(): string | undefined {
+function lackForFronts(denoVersion: string): string | undefined {
   if (Deno.build.os !== "linux") {
     return "only Linux balances the connections of a port across threads";
+  }
+  if (denoVersion.localeCompare(denoVersionMin, "en", { numeric: true }) < 0) {
+    return `HTTP workers require Deno ${denoVersionMin} or later, because a cancelled request can ` +
+      `abort Deno ${denoVersion}; run "deno upgrade" or use --fronts 0`;
   }
   // Without the flag the runtime ends the process at the first shared port.
   if (!("listenDatagram" in Deno)) return "give deno --unstable-net";
