@@ -26,7 +26,7 @@ EXPOSE 4512 4513
 
 # Override this check if you use TLS: the certificate is usually not valid for 127.0.0.1.
 HEALTHCHECK --interval=5s --timeout=10s --start-period=60s --retries=3 \
-  CMD ["deno", "eval", "Deno.exit((await fetch('http://127.0.0.1:4512/readyz')).ok ? 0 : 1)"]
+  CMD ["deno", "eval", "Deno.env.set('NO_PROXY', '127.0.0.1'); Deno.exit((await fetch('http://127.0.0.1:4512/readyz')).ok ? 0 : 1)"]
 
 # `ankylo` execs the node, so that SIGTERM and SIGHUP reach it.
 ENTRYPOINT ["ankylo"]

@@ -5,6 +5,7 @@
  */
 import process from "node:process";
 import { getHeapStatistics } from "node:v8";
+import { cgroupLimitBytes } from "./cgroup_memory.ts";
 
 const mebibyte = 1_048_576;
 
@@ -31,11 +32,18 @@ const defaultDividedBytesMax = 256 * mebibyte;
 /** The budget and its components in bytes, by the name of their setting. */
 export type MemorySettings = Record<Component | "storageMemory", number>;
 
+let cgroupBytes: number | undefined;
+
 /** Returns the memory limit of the cgroup, or else the machine's memory; `Infinity` without the permission to ask. */
 export function hostMemoryLimitBytes(): number {
+  cgroupBytes ??= cgroupLimitBytes();
   const { state } = Deno.permissions.querySync({ name: "sys", kind: "systemMemoryInfo" });
-  if (state !== "granted") return Infinity;
-  return Math.min(process.constrainedMemory() || Infinity, Deno.systemMemoryInfo().total);
+  if (state !== "granted") return cgroupBytes;
+  return Math.min(
+    cgroupBytes,
+    process.constrainedMemory() || Infinity,
+    Deno.systemMemoryInfo().total,
+  );
 }
 
 /** Returns the host's limit, or an estimate: the runtime limits its heap to about half of a small host. */

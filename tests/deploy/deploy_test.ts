@@ -30,7 +30,13 @@ const yamlFiles = [...files].filter(([path]) => path.endsWith(".yaml"));
 const hasPromtool = findProgram("promtool") !== undefined;
 
 /** Variables that no field has: those of the verbs, and one that `ankylo serve` reads first. */
-const otherVariables = ["ANKYLO_CONFIG", "ANKYLO_TLS_CA", "ANKYLO_TOKEN", "ANKYLO_URL"];
+const otherVariables = [
+  "ANKYLO_CGROUP_LIMITS",
+  "ANKYLO_CONFIG",
+  "ANKYLO_TLS_CA",
+  "ANKYLO_TOKEN",
+  "ANKYLO_URL",
+];
 
 Deno.test("YAML files of deploy/ can be read, and have no key twice", () => {
   ok(yamlFiles.length >= 6, `${yamlFiles.length} files`);
@@ -217,17 +223,19 @@ const services = [
     home: "/ankylo/",
     data: "/data",
     forVerbs: ",/tmp",
+    forImports: ",REDISCLI_AUTH,ETCDCTL_*",
     roleTokens: ",/var/run/secrets/eks.amazonaws.com,/var/run/secrets/pods.eks.amazonaws.com",
   },
 ];
 Deno.test("the service and the image have the printed permissions of a node that joins and has archives", async () => {
-  for (const { path, home, data, forVerbs, roleTokens = "" } of services) {
+  for (const { path, home, data, forVerbs, forImports = "", roleTokens = "" } of services) {
     const { command } = await printed(
       `--data-dir ${data} --listen 0.0.0.0:4512 --data-threads 2 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
-      { AWS_PROFILE: "shop" },
+      { AWS_PROFILE: "shop", HTTPS_PROXY: "http://proxy.invalid" },
     );
     const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
-      .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${forVerbs}`);
+      .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${forVerbs}`)
+      .replace(",no_proxy", `$&${forImports}`);
     const flagsOf = (text: string) =>
       text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
     deepEqual(flagsOf(Deno.readTextFileSync(root + path)), flagsOf(widened), path);

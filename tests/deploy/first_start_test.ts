@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import project from "../../deno.json" with { type: "json" };
 import { sh } from "../programs.ts";
@@ -89,3 +90,43 @@ Deno.test("openServer() loads in another Deno project, by path and by link", lon
     }
   }
 });
+
+Deno.test("every task that loads packages enforces the lockfile", () => {
+  const isLocked = /--lock=deno\.lock --frozen| server\/main\.ts/;
+  const hasNoPackages = /server\/runtime_check\.ts|deploy\/(sbom|install)\.ts/;
+  const commands = Object.values(project.tasks).flatMap((task) => task.split(" && "))
+    .filter((command) => /deno (run|test|install) /.test(command) && !hasNoPackages.test(command));
+  deepEqual(commands.filter((command) => !isLocked.test(command) || /--config/.test(command)), []);
+});
+
+Deno.test(
+  "deno task install and its command refuse a package with a wrong hash",
+  long,
+  async () => {
+    const home = Deno.makeTempDirSync({ prefix: "ankylo install's " });
+    try {
+      const cwd = `${home}/checkout`;
+      const names = "deno.json deno.lock client consensus deploy server sharding storage";
+      for (const name of names.split(" ")) {
+        cpSync(new URL(name, root), `${cwd}/${name}`, { recursive: true });
+      }
+      Deno.symlinkSync(Deno.execPath(), `${home}/deno`);
+      const PATH = `${home}/bin:${home}:${Deno.env.get("PATH")}`;
+      const env = { PATH, DENO_INSTALL_ROOT: home };
+      await sh("deno task install", { cwd, env });
+      match(await sh("ankylo serve --print-config", { cwd: "/", env }), /storageMemory/);
+      const flags = (text: string) => text.match(/--(allow|v8)-[^\s']+/g);
+      deepEqual(flags(Deno.readTextFileSync(`${home}/bin/ankylo`)), flags(project.tasks.ankylo));
+
+      const lock = JSON.parse(Deno.readTextFileSync(`${cwd}/deno.lock`));
+      const hono = Object.keys(lock.npm).find((name) => name.startsWith("hono@")) ?? "";
+      lock.npm[hono].integrity = `sha512-${"A".repeat(86)}==`;
+      Deno.writeTextFileSync(`${cwd}/deno.lock`, JSON.stringify(lock));
+      const options = { cwd, env: { ...env, DENO_DIR: `${home}/cache` } };
+      await rejects(sh("ankylo serve --print-config", options), /checksum|integrity/i);
+      await rejects(sh("deno task install", options), /checksum|integrity/i);
+    } finally {
+      Deno.removeSync(home, { recursive: true });
+    }
+  },
+);

@@ -28,7 +28,7 @@ trial("the objects for Kubernetes fit its schema", ["npm"], async ({ folder }) =
 trial("systemd has no complaint about the service", ["systemd-analyze"], async ({ folder }) => {
   const unit = Deno.readTextFileSync(`${root}deploy/systemd/ankylo.service`);
   const path = `${folder}/ankylo.service`;
-  Deno.writeTextFileSync(path, unit.replace("=/usr/local/bin/deno", `=${Deno.execPath()}`));
+  Deno.writeTextFileSync(path, unit);
   equal(await sh(`systemd-analyze verify ${path} 2>&1`), "");
   tell(await sh(`systemd-analyze security --offline=true ${path} | tail -1`));
 });

@@ -28,5 +28,4 @@ Deno.test("an installed ankylo has the permissions of the task", () => {
   deepEqual(flagsOf(script), flagsOf(project.tasks.ankylo));
   // It runs without deno.json.
   equal(script.includes("--unstable-no-legacy-abort"), true);
-  deepEqual(flagsOf(project.tasks.install), flagsOf(project.tasks.ankylo));
 });

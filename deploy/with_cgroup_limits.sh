@@ -1,0 +1,30 @@
+#!/bin/sh
+# Usage: sh with_cgroup_limits.sh COMMAND...
+#
+# Passes the memory limits of this cgroup and its ancestors to a node, because Deno opens /proc and /sys only with
+# --allow-all. server/config/cgroup_memory.ts visits the same files, and picks the smallest limit.
+limits=
+[ -r /proc/self/cgroup ] && while IFS=: read -r _ controllers path; do
+  case ,$controllers, in
+    ,,) top=/sys/fs/cgroup names="memory.max memory.high" ;;
+    *,memory,*) top=/sys/fs/cgroup/memory names="memory.limit_in_bytes memory.stat" ;;
+    *) continue ;;
+  esac
+  while :; do
+    for name in $names; do
+      [ -r "$top$path/$name" ] && while read -r first second; do
+        case $first in
+          [0-9]*) limits="$limits $first" ;;
+          hierarchical_memory_limit) limits="$limits $second" ;;
+        esac
+      done <"$top$path/$name"
+    done
+    case $path in
+      */*) path=${path%/*} ;;
+      *) break ;;
+    esac
+  done
+done </proc/self/cgroup
+
+export ANKYLO_CGROUP_LIMITS="$limits"
+exec "$@"

@@ -1,0 +1,60 @@
+/**
+ * Finds the memory limits of this process's cgroup and its ancestors. The runtime reports only the hard limit of the
+ * process's own cgroup, and misses even that in a cgroup v1 container.
+ *
+ * Deno opens `/proc` and `/sys` only with `--allow-all`. A process that may run any program reads them with `cat`.
+ * One with narrower permissions gets the values from `deploy/with_cgroup_limits.sh`, which visits the same files.
+ *
+ * @module
+ */
+
+const mountPoint = "/sys/fs/cgroup";
+const launcherVariable = "ANKYLO_CGROUP_LIMITS";
+
+/**
+ * Returns the smallest limit in bytes, or `Infinity`.
+ *
+ * @param read Returns the concatenated contents of those files that exist.
+ */
+export function cgroupLimitBytes(read: (paths: string[]) => string = readFiles): number {
+  const { state } = Deno.permissions.querySync({ name: "env", variable: launcherVariable });
+  const passed = state === "granted" ? Deno.env.get(launcherVariable) : undefined;
+  const lines = passed?.split(" ") ?? read(limitFiles(read(["/proc/self/cgroup"]))).split("\n");
+  const limits = lines.map((line) => /^(?:hierarchical_memory_limit )?([1-9]\d*)$/.exec(line)?.[1]);
+  return Math.min(...limits.map((limit) => Number(limit ?? Infinity)));
+}
+
+/** A v1 container shows the host's path but mounts its own cgroup at the top, where the walk ends. */
+function limitFiles(memberships: string): string[] {
+  return [...memberships.matchAll(/^\d+:([^:\n]*):(\/.*)$/gm)].flatMap(([, controllers, path]) => {
+    const isV2 = controllers === "";
+    if (!isV2 && !controllers.split(",").includes("memory")) return [];
+    const parts = [isV2 ? mountPoint : `${mountPoint}/memory`, ...path.split("/").filter(Boolean)];
+    const names = isV2 ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes", "memory.stat"];
+    return parts.flatMap((_, depth) =>
+      names.map((name) => [...parts.slice(0, depth + 1), name].join("/"))
+    );
+  });
+}
+
+function readFiles(paths: string[]): string {
+  if (Deno.build.os !== "linux" || paths.length === 0) return "";
+  const isGranted = (name: Deno.PermissionName) =>
+    Deno.permissions.querySync({ name }).state === "granted";
+  // Anything less than all permissions could prompt the user.
+  if ((["read", "write", "net", "env", "sys", "run", "ffi"] as const).every(isGranted)) {
+    return paths.map((path) => orEmpty(() => Deno.readTextFileSync(path))).join("");
+  }
+  if (!isGranted("run")) return "";
+  const command = new Deno.Command("cat", { args: paths, stdin: "null", stderr: "null" });
+  return orEmpty(() => new TextDecoder().decode(command.outputSync().stdout));
+}
+
+/** Most of the files do not exist, and a minimal image has no `cat`. */
+function orEmpty(read: () => string): string {
+  try {
+    return read();
+  } catch {
+    return "";
+  }
+}
