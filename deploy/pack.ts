@@ -34,13 +34,23 @@ function fullManifest(): object {
 }
 
 function clientManifest(): object {
-  const { version, license, type, engines } = source;
+  const { version, license, type, types, engines } = source;
   const exports = Object.fromEntries(
     Object.entries(source.exports).filter(([path]) => path !== ".")
       .map(([path, target]) => [path.replace("/client", ""), target]),
   );
   const description = "The TypeScript client of the Ankylo key-value database";
-  return { name: "ankylo-client", version, description, license, type, engines, exports };
+  // TypeScript ignores `exports` with `module: commonjs`.
+  const typesVersions = {
+    "*": Object.fromEntries(
+      Object.keys(exports).flatMap((path) => {
+        const name = /^\.\/(\w+)$/.exec(path)?.[1];
+        return name === undefined ? [] : [[name, [`./lib/client/${name}.d.ts`]]];
+      }),
+    ),
+  };
+  const entryPoints = { exports, types, typesVersions };
+  return { name: "ankylo-client", version, description, license, type, engines, ...entryPoints };
 }
 
 if (import.meta.main) {

@@ -31,6 +31,11 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const cwd = await install(file);
       await useCommand(cwd);
       await embed(cwd);
+      // Yarn 2 and later start the command with Node.
+      const command = "node node_modules/ankylo/bin/ankylo";
+      match(await sh(`${command} --version`, { cwd }), /\d+\.\d+\.\d+/);
+      equal(await sh(`${command} --unknown || echo $?`, { cwd }), "2\n");
+      await checkCommonJsTypes(cwd, "ankylo", "ankylo/client");
     });
     await t.step("from a Git URL", async () => {
       // A repository of the working tree, so that uncommitted changes are tested.
@@ -56,6 +61,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const tsc = "npx -y -p typescript@5.9.3 tsc --noEmit --strict --module nodenext -t es2022";
       const errors = await sh(`${tsc} typed.ts wrong.ts || true`, { cwd });
       match(errors, /^wrong\.ts.* TS2345: .*\n$/);
+      await checkCommonJsTypes(cwd, "ankylo-client", "ankylo-client");
     });
   } finally {
     Deno.removeSync(home, { recursive: true });
@@ -93,6 +99,14 @@ async function useClient(cwd: string, name: string, connectArguments: string): P
     await db[Symbol.asyncDispose]();`;
   Deno.writeTextFileSync(`${cwd}/app.js`, program);
   equal(await sh("node app.js", { cwd }), "hello b false\n");
+}
+
+async function checkCommonJsTypes(cwd: string, name: string, client: string): Promise<void> {
+  const program = `export { AnkyloError } from "${name}"; export { connect } from "${client}";
+    export { memory } from "${client}/memory";`;
+  Deno.writeTextFileSync(`${cwd}/common.ts`, program);
+  const flags = "--noEmit --strict --skipLibCheck --module commonjs -t es2022";
+  await sh(`npx -y -p typescript@5.9.3 tsc ${flags} common.ts`, { cwd });
 }
 
 async function embed(cwd: string): Promise<void> {
