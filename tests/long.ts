@@ -34,6 +34,7 @@ const slowFiles = [
   "tests/datasets/cities_shards_test.ts",
   "tests/cluster/data_threads_test.ts",
   "tests/deploy/manual_test.ts",
+  "tests/deploy/compose_test.ts",
   "tests/cluster/encryption_test.ts",
   "tests/datasets/plans_test.ts",
   "tests/datasets/cities_time_test.ts",
