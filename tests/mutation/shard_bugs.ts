@@ -315,8 +315,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     name: "a get fails for the locked key of another one",
     file: "sharding/shard/replica/read_gate.ts",
-    find: 'failure.code !== "contended"',
-    replace: "true",
+    find: 'failure.code === "contended"',
+    replace: "false",
     tests: ["tests/sharding/shard/replica/read_gate_test.ts"],
   },
   {
