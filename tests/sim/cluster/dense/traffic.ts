@@ -8,6 +8,12 @@ import type { NodeId } from "../../../../consensus/mod.ts";
 import { type FrameItem, itemKinds, readFrame } from "../../../../consensus/peers/frames.ts";
 import { decodeMany, encodeMany } from "../../../../consensus/peers/many.ts";
 import { readMessage } from "../../../../consensus/peers/message_codec.ts";
+import {
+  decodePacket,
+  encodePacket,
+  isPacket,
+  packetTypes,
+} from "../../../../consensus/peers/relay_wire.ts";
 import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
 import type { Tap } from "../sim_network.ts";
@@ -18,7 +24,7 @@ export interface Passing {
   readonly target: NodeId;
   /** The kind of a raft message, of a call, or of the command that a call runs. An answer has that of its call. */
   readonly name: string;
-  readonly form: "raft" | "call" | "answer" | "ping";
+  readonly form: "raft" | "call" | "answer" | "ping" | "relay";
   /** 0 if it is about no group. */
   readonly groupId: number;
 }
@@ -46,6 +52,7 @@ export class Traffic {
   }
 
   readonly tap: Tap = (frame, way) => {
+    if (isPacket(frame)) return this.#tapPacket(frame, way);
     const frames = new Map<number, ByteWriter>();
     readFrame(frame, (item) => {
       for (const [lateMs, body] of this.#cut(item, way)) {
@@ -59,6 +66,17 @@ export class Traffic {
     });
     return [...frames].map(([lateMs, out]) => ({ frame: out.view(), lateMs }));
   };
+
+  /** Reads relayed messages once, on their first hop, as messages between the ends of their route. */
+  #tapPacket(frame: Uint8Array, way: Way): ReturnType<Tap> {
+    const packet = decodePacket(frame);
+    const { type, route, payload } = packet;
+    if (type !== packetTypes.data || route[0] !== way.source) {
+      return [{ frame, lateMs: this.#lateMs({ ...way, form: "relay", ...noSubject }) }];
+    }
+    return this.tap(payload, { source: route[0], target: route[route.length - 1] })
+      .map(({ frame, lateMs }) => ({ frame: encodePacket({ ...packet, payload: frame }), lateMs }));
+  }
 
   /** Returns the body of an item with its delay. The parts of an item of many may each have their own. */
   #cut(item: FrameItem, way: Way): (readonly [lateMs: number, body: Uint8Array])[] {
