@@ -88,6 +88,8 @@ function countReads(disk: MemoryDisk): { count: number } {
     const file = open(path, mode);
     const read = file.readSync.bind(file);
     file.readSync = (target, position) => (reads.count++, read(target, position));
+    const readAsync = file.read.bind(file);
+    file.read = (target, position) => (reads.count++, readAsync(target, position));
     return file;
   };
   return reads;
@@ -129,23 +131,26 @@ Deno.test("Engine.sample() gives every live value the same chance, whatever its 
   await engine.close();
 });
 
-Deno.test("Engine.sample() reads no more blocks of a larger tree", async () => {
-  const disk = memoryDisk();
-  const reads = countReads(disk);
-  const engine = await openEngine({ disk, options: { ...options, level0FileCountCompact: 8 } });
-  const readBy = async (given: Partial<SampleRequest>) => {
-    reads.count = 0;
-    await draw(engine, given);
-    return reads.count;
-  };
-  const all = writesOf(5_000, () => "x".repeat(30));
-  await flushed(engine, all.slice(0, 500));
-  equal(await readBy({ blockCountMax: 40 }), 40);
-  await flushed(engine, all.slice(500));
-  equal(await readBy({ blockCountMax: 40 }), 40);
-  ok(await readBy({ sizeBytesMax: 10 * options.table.blockSizeBytes }) <= 10);
-  await engine.close();
-});
+for (const mode of ["sync", "async"] as const) {
+  Deno.test(`Engine.sample() reads no more blocks of a larger tree, with ${mode} reads`, async () => {
+    const disk = memoryDisk();
+    const reads = countReads(disk);
+    const engine = await openEngine({ disk, options: { ...options, level0FileCountCompact: 8 } });
+    engine.readPolicy.mode = mode;
+    const readBy = async (given: Partial<SampleRequest>) => {
+      reads.count = 0;
+      await draw(engine, given);
+      return reads.count;
+    };
+    const all = writesOf(5_000, () => "x".repeat(30));
+    await flushed(engine, all.slice(0, 500));
+    equal(await readBy({ blockCountMax: 40 }), 40);
+    await flushed(engine, all.slice(500));
+    equal(await readBy({ blockCountMax: 40 }), 40);
+    ok(await readBy({ sizeBytesMax: 10 * options.table.blockSizeBytes }) <= 10);
+    await engine.close();
+  });
+}
 
 Deno.test("Engine.sample() passes over a damaged block, shows nothing older for it, and tells nobody", async () => {
   const disk = memoryDisk();
