@@ -18,6 +18,7 @@
 import { invariant } from "../../../storage/env/mod.ts";
 import { type Engine, horizonOver, type Horizons, nextWatermark } from "../../../storage/mod.ts";
 import type { TreeRange } from "../model/key_codec.ts";
+import { IdleSpans } from "./idle_spans.ts";
 import type { ReplicaVersionSource } from "./replica_versions.ts";
 import type { RuleHorizon } from "../model/retention_rules.ts";
 import { withAdvancedRules } from "../model/retention_rules.ts";
@@ -60,6 +61,7 @@ export class HorizonDrawing {
   readonly retentionMicros: number;
   /** The oldest version held on a follower: 0 for none, `Infinity` without followers. */
   heldElsewhere = Infinity;
+  readonly idleSpans: IdleSpans = new IdleSpans();
   readonly #engine: HorizonSources["engine"];
   readonly #versions: ReplicaVersionSource;
   readonly #oldestLocked: () => number;
@@ -119,10 +121,14 @@ export class HorizonDrawing {
       this.watermark,
       Math.min(ownHeldVersion ?? Infinity, this.#keptForOthers, this.#archived.version),
     );
+    const expired = this.idleSpans.floor(base - this.retentionMicros);
     const drawn = nextWatermark({
       current: this.watermark,
       // The newest version can be held at any time, so the watermark stays at or below it.
-      closedVersion: Math.min(base, lastVersion + this.retentionMicros, this.#oldestLocked() - 1),
+      closedVersion: Math.min(
+        Math.min(expired, lastVersion) + this.retentionMicros,
+        this.#oldestLocked() - 1,
+      ),
       retentionMicros: this.retentionMicros,
       oldestHeldVersion,
     });
@@ -169,7 +175,7 @@ export class HorizonDrawing {
     for (const rule of rules) {
       if (rule.isRetired) continue;
       const version = Math.min(
-        versionNow - (rule.retentionMicros ?? 0),
+        this.idleSpans.floor(versionNow - (rule.retentionMicros ?? 0)),
         // The newest version can be held at any time.
         lastVersion,
         this.#oldestLocked() - 1,

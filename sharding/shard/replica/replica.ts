@@ -194,6 +194,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       archived,
       heldInCluster: config.heldInCluster,
     });
+    this.#recoverIdleSpans();
   }
 
   get appliedIndex(): number {
@@ -460,6 +461,8 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     invariant(entry.index === before.index + 1, () => `${entry.index} follows ${before.index}`);
     const header = readEntryHeader(entry.payload);
     this.#versions.check(header.base);
+    // A shard that was never written has still closed versions for the readers of all shards.
+    const idleSince = before.lastVersion || (this.isShared ? this.#versions.closed : 0);
     // An import, or the last piece of a copy, may have raised it after this entry was sealed.
     const importedVersion = this.#following?.target ?? this.#abandoned?.after ?? -1;
     invariant(
@@ -479,6 +482,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       changes,
     });
     const applied = yield* this.#applyWhole(steps, isSliceOver);
+    this.#drawing.idleSpans.add(idleSince, header.base, before.horizons);
     this.#versions.applied(header.windowEnd);
     const { abandoned, following, tenure } = applied;
     this.#tenure = tenure;
@@ -644,7 +648,13 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     if (this.isShared) this.locks.reload(this.#engine);
   }
 
+  #recoverIdleSpans(): void {
+    const { lastVersion, horizons: { userVersion: watermark } } = this.#engine.applied;
+    this.#drawing.idleSpans.recover(this.#engine, { watermark, lastVersion });
+  }
+
   #restored(indexBefore: number): void {
+    this.#recoverIdleSpans();
     this.#onVersion?.(this.lastVersion);
     this.#reloadLocks();
     const { windowEnd, abandoned, following, tenure } = decodeMachineState(
