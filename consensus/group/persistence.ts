@@ -16,6 +16,7 @@ import type { Timer } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { LogRecord } from "../log/record.ts";
 import { recordOverheadSizeBytesMax, recordSizeBytesMax } from "../log/record.ts";
+import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { Ready } from "../raft/ready.ts";
 import type { HardState } from "../raft/types.ts";
@@ -28,6 +29,9 @@ interface Step {
   readonly messages: Message[];
   readonly waiters: PromiseWithResolvers<void>[];
 }
+
+/** Time without a newly applied entry after which the commit index is stored. */
+const commitIdleMs = 500;
 
 export class GroupPersistence {
   readonly #group: GroupState<unknown>;
@@ -42,6 +46,7 @@ export class GroupPersistence {
   #isStopped = false;
   #retryAtMs = -Infinity;
   #retryTimer: Timer | undefined;
+  #commitTimer: Timer | undefined;
   /** Start of the append in progress, on the monotonic clock; undefined for none. */
   appendingSinceMs: number | undefined;
   /** The refusal of the last append, if the log had no room. */
@@ -80,6 +85,20 @@ export class GroupPersistence {
     this.#startNext();
   }
 
+  /** Has the commit index stored once the group is idle, so that a restart replays everything without a leader. */
+  applied(): void {
+    if (this.#commitTimer !== undefined || this.#isStopped) return;
+    const { clock, machine, node, nodeId, isWitness } = this.#group;
+    // A lone voter commits its whole log when it starts.
+    if (isWitness || isLoneVoter(node.membership, nodeId)) return;
+    const { appliedIndex } = machine;
+    this.#commitTimer = clock.setTimer(commitIdleMs, () => {
+      this.#commitTimer = undefined;
+      if (machine.appliedIndex === appliedIndex) this.#storeCommit(appliedIndex);
+      else this.applied();
+    });
+  }
+
   /** Stores a record of the group's own; resolves once it is durable. @throws {ConsensusError} */
   store(record: LogRecord): Promise<void> {
     if (this.#isStopped) return Promise.reject(stopped());
@@ -100,7 +119,19 @@ export class GroupPersistence {
   stop(): void {
     this.#isStopped = true;
     this.#retryTimer?.cancel();
+    this.#commitTimer?.cancel();
     this.#drop(stopped());
+  }
+
+  #storeCommit(commit: number): void {
+    const { groupId, machine, log } = this.#group;
+    const stored = this.#hardState;
+    if (stored === undefined || commit <= Math.max(stored.commit, machine.durableIndex)) return;
+    // A refused append would cost a leader its role.
+    if (this.failure !== undefined || log.shortage !== undefined) return;
+    this.#hardState = { ...stored, commit };
+    this.#add({ kind: "hardState", groupId, hardState: this.#hardState });
+    this.#startNext();
   }
 
   #add(record: LogRecord): Step {

@@ -34,6 +34,7 @@ import type { EntryLoad, FollowerStatus, Ready } from "../raft/ready.ts";
 import type { LogStand } from "../raft/takeover.ts";
 import type { Membership, MembershipTarget, NodeId, Role } from "../raft/types.ts";
 import { GroupApply } from "./apply.ts";
+import { GroupCatchUp } from "./catch_up.ts";
 import { GroupChanges } from "./changes.ts";
 import type { DeadlineTimer } from "./deadline_timer.ts";
 import type { NodeLiveness } from "./liveness.ts";
@@ -111,6 +112,7 @@ export class RaftGroup<Result> implements Ticked {
   readonly groupId: number;
   /** Undefined if this node stands alone. */
   readonly quiet: QuietMember | undefined;
+  readonly catchUp: GroupCatchUp;
   readonly #group: GroupState<Result>;
   readonly #host: GroupHostConfig;
   readonly #shared: SharedParts;
@@ -164,6 +166,7 @@ export class RaftGroup<Result> implements Ticked {
     this.#host = host;
     this.#shared = shared;
     this.#appliedIndex = machine.appliedIndex;
+    this.catchUp = new GroupCatchUp(group);
     this.#proposals = new GroupProposals(group);
     this.#persistence = new GroupPersistence(group, this.#proposals);
     this.#reads = new GroupReads(group);
@@ -498,6 +501,7 @@ export class RaftGroup<Result> implements Ticked {
       takeNote(this.#group, message);
       // It may raise the safe index, and be the last input before the group sleeps.
       if (message.kind === "heartbeat" && message.isQuiet) this.#truncation.review();
+      this.catchUp.heard(message);
       this.#shared.ticker.keepAlive(nowMs);
     });
   }
@@ -652,9 +656,11 @@ export class RaftGroup<Result> implements Ticked {
   /** Takes note of what the machine has applied and made durable. */
   #reviewMachine(): void {
     const { node, machine } = this.#group;
+    this.catchUp.review();
     if (machine.appliedIndex !== this.#appliedIndex) {
       this.#appliedIndex = machine.appliedIndex;
       node.applied(machine.appliedIndex);
+      this.#persistence.applied();
       this.#role.applied();
       this.#changes.review();
     }

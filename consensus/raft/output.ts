@@ -4,7 +4,8 @@
  * Whenever something is to be made durable, the core sends itself a `stored` message. It is the first of
  * the messages that wait: an own vote counts only for a term that is known to be durable.
  *
- * The commit index is logged beside entries only, and may lag: the core learns it again.
+ * The commit index is logged beside entries only, and may lag: the core learns it again. An idle group
+ * stores it by itself (`group/persistence.ts`).
  *
  * @module
  */

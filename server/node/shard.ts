@@ -26,6 +26,7 @@ import { hashOfKey, type PartitionKeyRule } from "../../sharding/shard/model/sha
 import { ReadGate } from "../../sharding/shard/replica/read_gate.ts";
 import type { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
 import type { FenceState } from "../../sharding/shard/commands/recovery_fence.ts";
+import { ReplayCheck } from "../../sharding/shard/replica/replay_check.ts";
 import type { Replica } from "../../sharding/shard/replica/replica.ts";
 import {
   StateComparison,
@@ -116,6 +117,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   const gate = new ReadGate({
     ...shared,
     leader: leader.reads,
+    replay: new ReplayCheck(group.catchUp, replica),
     oracle,
     batching: oracle && {
       add: (target, deadlineMs) => config.readIndexes.add(group, target, deadlineMs),
@@ -265,6 +267,7 @@ function openUpkeep(
       return watches.isWatched;
     },
     applied: (entry) => {
+      gate.applied();
       if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
       expiry.applied(entry.earliestDue);
       builder.wake();

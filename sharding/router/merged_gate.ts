@@ -35,7 +35,10 @@ import type { ReplicaView } from "../shard/replica/replica_view.ts";
 export interface MergedGateConfig {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
-  readonly gates: readonly Pick<ReadGate, "version" | "versionNow" | "reach">[];
+  readonly gates: readonly Pick<
+    ReadGate,
+    "version" | "versionNow" | "reach" | "eventualVersionMin"
+  >[];
   /** All shards on this node. */
   readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons">;
   /** Returns the oldest version that all still keep, if their horizons are only known from a while ago. */
@@ -89,7 +92,11 @@ export class MergedGate {
           freshness.sessionVersion ?? 0,
           largestHorizon(replica.horizons),
           keptVersion?.() ?? 0,
-        );
+        ) &&
+      // After a restart, an idle shard has closed less than the others have already served.
+      this.#shardsOf(options).values().every((shard) =>
+        closedVersion >= gates[shard].eventualVersionMin(options)
+      );
     return isHere ? closedVersion : this.#shared(options);
   }
 

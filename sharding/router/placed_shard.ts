@@ -12,6 +12,7 @@ import { ConsensusError, type Membership, type NodeId } from "../../consensus/mo
 import { hasLinks, type Horizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { ReadScope } from "../shard/api/database.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
 import { resharding } from "../shard/model/failures.ts";
@@ -74,6 +75,7 @@ export class PlacedShard implements KnownGroup {
   #told: { readonly report: ShardReport; readonly leaderId: NodeId | undefined } | undefined;
   readonly #observers = new Set<{ readonly roleChanged: () => void }>();
   #stopObserving = () => {};
+  #firstToldVersion: number | undefined;
   #turn = 0;
   #isGone = false;
 
@@ -192,6 +194,7 @@ export class PlacedShard implements KnownGroup {
     const told = this.#told;
     if (report !== undefined) {
       this.#closedVersion = Math.max(this.#closedVersion, report.closedVersion);
+      this.#firstToldVersion ??= report.closedVersion;
       if (report.term < (told?.report.term ?? 0)) return;
       this.#told = { report, leaderId: nodeId };
       if (told?.leaderId !== nodeId) this.#tellObservers();
@@ -233,6 +236,11 @@ export class PlacedShard implements KnownGroup {
           : await this.ask(versionKind, { ...options, key }, options),
       { deadlineMs, effect: "read" },
     );
+  }
+
+  /** See `ReadGate.eventualVersionMin`. Without a replica here, the first report of a leader sets it. */
+  eventualVersionMin(scope: ReadScope): number {
+    return this.readable?.gate.eventualVersionMin(scope) ?? this.#firstToldVersion ?? Infinity;
   }
 
   /** A version alone is of no use here: it does not tell who has the data. */

@@ -6,7 +6,7 @@
  *               leader without           the closed version, once a quorum has confirmed the leader
  *               follower                 asks the leader for {index, mark}, waits until `index` is applied
  * bounded       the closed version here, if nothing newer existed within the bound; else as linearizable
- * eventual      the closed version here
+ * eventual      the closed version here, if this replica knows the keys (`replay_check.ts`); else as linearizable
  * ```
  *
  * The age of the closed version is measured by this node's monotonic clock, from when the last
@@ -44,6 +44,7 @@ import { noKeys } from "../commands/footprint.ts";
 import type { IndexQuestion, LeaderReads } from "./leader_reads.ts";
 import type { Locks } from "../commands/locks.ts";
 import type { BatchResponse, ReadBatch, ReadTarget } from "./read_index_batcher.ts";
+import type { ReplayCheck } from "./replay_check.ts";
 import type { Replica } from "./replica.ts";
 
 /** The data group, as a gate uses it. */
@@ -60,8 +61,10 @@ export interface GateGroup {
 export interface ReadGateConfig {
   readonly replica:
     & Pick<Replica, "closedVersion" | "newestVersion" | "appliedIndex" | "marked" | "versionLimit">
+    & Pick<Replica, "lastVersion">
     & { readonly locks: Pick<Locks, "isWritten" | "writtenAbove"> };
   readonly group: GateGroup;
+  readonly replay: Pick<ReplayCheck, "isDone" | "knows">;
   readonly leader: Pick<LeaderReads, "readIndex" | "isClear" | "clear">;
   readonly calls: Pick<GroupCalls, "retry">;
   readonly clock: Clock;
@@ -118,10 +121,15 @@ export class ReadGate {
   #provenAtMs = -Infinity;
   /** Proofs of this time or before are of another tree. */
   #restoredAtMs = -Infinity;
+  /** The last version that was applied before the replica had caught up. */
+  #replayedVersion: number;
+  #isReplaying: boolean;
   #counts = { localCount: 0, confirmedCount: 0, askedCount: 0 };
 
   constructor(config: ReadGateConfig) {
     this.#config = config;
+    this.#replayedVersion = config.replica.lastVersion;
+    this.#isReplaying = !config.replay.isDone;
     this.#keeper = new FreshnessKeeper({
       clock: config.clock,
       freshAtMs: () => this.#freshAtMs,
@@ -142,13 +150,12 @@ export class ReadGate {
    */
   version(options: GateOptions, key?: string): number | Promise<number> {
     const { freshness = linearizable } = options;
-    const { group, leader } = this.#config;
+    const { group, leader, replay } = this.#config;
     const isLocal = group.isLeader && group.holdsLease() && leader.isClear(key) ||
-      this.#isFresh(freshness, key);
+      (freshness.kind === "eventual" ? replay.knows(options, key) : this.#isFresh(freshness, key));
     if (!isLocal) return this.#batched(options, key) ?? this.#confirmed(options, key);
     const version = this.#versionOf(key);
-    const { sessionVersion = 0 } = freshness;
-    if (version < sessionVersion) return this.#confirmed(options, key);
+    if (version < versionMinOf(options)) return this.#confirmed(options, key);
     this.#counts.localCount++;
     return version;
   }
@@ -198,9 +205,28 @@ export class ReadGate {
     }
   }
 
+  /**
+   * Returns the oldest version at which an eventual read over several shards sees what this replica had when it
+   * started or joined; `Infinity` if it does not know the keys yet.
+   */
+  eventualVersionMin(scope: ReadScope): number {
+    const { replay, replica } = this.#config;
+    if (!replay.knows(scope)) return Infinity;
+    // Version 0 would show an empty database.
+    return Math.max(this.#replayedVersion, Math.min(replica.lastVersion, 1));
+  }
+
+  /** Notes that an entry was applied. */
+  applied(): void {
+    const { replay, replica } = this.#config;
+    if (this.#isReplaying) this.#replayedVersion = replica.lastVersion;
+    this.#isReplaying &&= !replay.isDone;
+  }
+
   /** Notes that a raft snapshot has replaced the tree. The new one may be older. */
   restored(): void {
     this.#restoredAtMs = this.#config.clock.monotonicMs();
+    this.#replayedVersion = Math.max(this.#replayedVersion, this.#config.replica.lastVersion);
   }
 
   /** Ends the questions in the background. */
@@ -226,7 +252,6 @@ export class ReadGate {
 
   #isFresh({ kind, maxStalenessMicros = 0 }: Freshness, key: string | undefined): boolean {
     if (kind === "linearizable") return false;
-    if (kind === "eventual") return true;
     const { oracle, replica } = this.#config;
     if (replica.versionLimit < Infinity) return false;
     // What another shard has committed may have to be settled here yet.
@@ -283,11 +308,15 @@ export class ReadGate {
     options: GateOptions,
     key: string | undefined,
   ): Promise<number> {
-    const { deadlineMs, freshness = linearizable } = options;
-    const { group, calls, successor } = this.#config;
-    const { sessionVersion = 0 } = freshness;
+    const { deadlineMs } = options;
+    const { group, calls, successor, replay } = this.#config;
+    const sessionVersion = versionMinOf(options);
+    // The replay may end while the read waits for a leader.
+    const isReplayed = () =>
+      options.freshness?.kind === "eventual" && replay.knows(options, key) &&
+      this.#confirmedVersion(key) >= sessionVersion;
     const confirm = () => {
-      if (successor?.() !== undefined) return Promise.resolve();
+      if (successor?.() !== undefined || isReplayed()) return Promise.resolve();
       return group.isLeader ? this.#confirmHere(deadlineMs, key) : this.#shared(deadlineMs, key);
     };
     await calls.retry(confirm, { deadlineMs, effect: "read" });
@@ -361,6 +390,15 @@ export class ReadGate {
   #prove(atMs: number): void {
     this.#provenAtMs = Math.max(this.#provenAtMs, atMs);
   }
+}
+
+/**
+ * Returns the oldest version that a read may return. A list of a new shard must not return 0: the second write would
+ * move the watermark past it, and no watch could start there.
+ */
+function versionMinOf({ freshness = linearizable, range }: GateOptions): number {
+  const isCurrentList = range !== undefined && freshness.kind === "linearizable";
+  return Math.max(freshness.sessionVersion ?? 0, isCurrentList ? 1 : 0);
 }
 
 /**

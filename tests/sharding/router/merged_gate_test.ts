@@ -15,6 +15,7 @@ function open(shardCount: number = 3) {
       return closed[shard];
     },
     versionNow: () => closed[shard],
+    eventualVersionMin: () => 0,
     reach: (version: number) => {
       asked.push(`${version} in ${shard}`);
       closed[shard] = Math.max(closed[shard], version);

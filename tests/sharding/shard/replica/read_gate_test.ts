@@ -72,6 +72,7 @@ class Fixture {
       clock: this.clock,
       replica: this.replica,
       group: this.group,
+      replay: { isDone: true, knows: () => true },
       leader: {
         readIndex: async (question) => {
           this.asked.push(question.version);
