@@ -29,6 +29,15 @@ export { protocolSince, protocolVersionMax } from "./peers/protocol.ts";
 export { PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";
 export { type ClockView, ClusterTime } from "./peers/cluster_time.ts";
+export {
+  distinctVersions,
+  likelyVersions,
+  meaningsOf,
+  offsetAt,
+  offsetNoiseMicros,
+  type OffsetSample,
+  readOffsetSamples,
+} from "./peers/time_offsets.ts";
 export type { Transport } from "./peers/transport.ts";
 export { TcpTransport } from "./peers/transport_tcp_deno.ts";
 export { encodeMembership } from "./raft/membership.ts";

@@ -302,6 +302,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       // Emptied by the first job that needs it, and shared by all later ones.
       scratch: () => scratch ??= openScratch({ disk, directory: `${dataDirectory}/archives/jobs` }),
       agreedMicros: () => node.agreedMicros(),
+      timeScale: () => node.timeScale(),
       get shortage() {
         return node.shortage;
       },

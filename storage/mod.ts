@@ -79,7 +79,7 @@ export {
   putPoint,
   type RestorePoint,
 } from "./archive/past.ts";
-export { getSoundNote, putNote } from "./archive/note.ts";
+export { getNote, getSoundNote, putNote } from "./archive/note.ts";
 export {
   findRoute,
   isFull,

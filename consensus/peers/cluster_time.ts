@@ -35,6 +35,7 @@
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { PeerChannel, ToldClocks } from "./channel.ts";
+import { slewRate } from "./time_offsets.ts";
 
 /** Dependencies and options of a {@linkcode ClusterTime}. */
 export interface ClusterTimeConfig {
@@ -80,8 +81,6 @@ const lookMs = 1_000;
 const jumpMicrosMin = 100_000;
 /** The monotonic clock may be wrong by this part. */
 const rateErrorMax = 0.5;
-/** Part by which the time runs faster or slower to meet the clocks. */
-const slewRate = 0.01;
 const believedAfterMs = 3_600_000;
 
 /** The time of the cluster on one node. */
@@ -102,6 +101,7 @@ export class ClusterTime {
   /** The time was set by the clocks once. */
   #isSet = false;
   #changed: (view: ClockView) => void = () => {};
+  #looked: () => void = () => {};
   #toldState: ClockState = "good";
   #isOff = false;
   #isDisputed = false;
@@ -163,6 +163,16 @@ export class ClusterTime {
     if (this.#ahead === undefined || ahead > this.#ahead) this.#ahead = ahead;
   }
 
+  /** False until the clocks or another node have set the time. */
+  get isSet(): boolean {
+    return this.#isSet;
+  }
+
+  /** Calls `looked` after each comparison of the clocks, once a second. */
+  onLook(looked: () => void): void {
+    this.#looked = looked;
+  }
+
   /** True if a majority says that this node's clock is off. */
   get isOff(): boolean {
     return this.#isOff;
@@ -198,6 +208,7 @@ export class ClusterTime {
     this.#steadyMicros();
     this.#ask();
     this.#steer();
+    this.#looked();
     const view = this.view();
     if (view.state === this.#toldState) return;
     this.#toldState = view.state;

@@ -73,6 +73,14 @@ groups:
           summary: "The clock of {{ $labels.instance }} is skewed by {{ $value }} s"
           runbook: docs/runbooks/wrong_clock.md
 
+      - alert: AnkyloCommitTimeOffset
+        expr: abs(ankylo_time_offset_seconds) > 0.25
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Commit times on {{ $labels.instance }} differ from the clocks by {{ $value }} s"
+          runbook: docs/runbooks/wrong_clock.md#commit-times-differ-from-the-clocks
+
       - alert: AnkyloCertificateEnds
         expr: ankylo_certificate_end_time - time() < 14 * 86400
         labels: { severity: ticket }

@@ -15,11 +15,19 @@ import {
   type Scratch,
   SealedStore,
   verifyArchive,
+  versionOfWallTime,
   withSelectedLogs,
 } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { RequestError } from "../wire/errors.ts";
-import { duration, flag, integerText, moment, textField, type ValuesOf } from "../wire/fields.ts";
+import {
+  duration,
+  flag,
+  givenMoment,
+  integerText,
+  textField,
+  type ValuesOf,
+} from "../wire/fields.ts";
 import { timeText } from "../wire/times.ts";
 import type { KeepTerms } from "../config/archive_settings.ts";
 
@@ -44,7 +52,7 @@ export const taskQuery = {
     "up to 63 letters, digits and . _ -",
     (given) => /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(given) ? given : undefined,
   ),
-  at: moment,
+  at: givenMoment,
   keep: duration(),
   keep_full: integerText(1, 1_000),
   past: pastName,
@@ -77,7 +85,7 @@ export async function runArchiveTask(
   given: ValuesOf<typeof taskQuery>,
 ): Promise<object> {
   const { store, clock, onProgress } = tools;
-  const { name, at, past } = given;
+  const { name, past } = given;
   switch (task) {
     case "verify": {
       const sealed = store instanceof SealedStore ? store : undefined;
@@ -125,6 +133,9 @@ export async function runArchiveTask(
     }
     case "keep": {
       if (name === undefined) throw missing("name", "the name under which it is kept");
+      const at = given.at?.isTime === true
+        ? await versionOfWallTime(store, { wallMicros: given.at.micros, past })
+        : given.at?.micros;
       const request = { store, clock, scratch: tools.scratch(), name, at, past, own: tools.past };
       const { version, sizeBytes } = await keepMoment(request);
       return { name, time: timeText(version), sizeBytes };

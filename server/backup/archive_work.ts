@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { OffsetSample } from "../../consensus/mod.ts";
 import type { Clock, Logger, Random } from "../../storage/env/mod.ts";
 import type { ArchivedCluster, Engine, ObjectStore, Scratch } from "../../storage/mod.ts";
 import type { ArchiveState } from "../../sharding/cluster/archive_state.ts";
@@ -52,6 +53,8 @@ export interface ArchiveWork {
   shards(): readonly ArchivedShard[];
   /** The way to all shards, once they are placed. */
   readonly placed?: PlacedData;
+  /** The history of the offset between cluster time and the wall clocks. */
+  readonly offsets?: { samples(): readonly OffsetSample[] };
   readonly cluster: Pick<ArchivedCluster, "clusterId" | "partition">;
   /** Bytes of log pieces put since this node became the archiver. */
   readonly shippedBytes: number;

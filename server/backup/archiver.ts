@@ -75,6 +75,7 @@ export interface ArchivingNode {
   readonly replica: ArchiveWork["replica"];
   readonly shards: ArchiveWork["shards"];
   readonly placed?: ArchiveWork["placed"];
+  readonly offsets?: ArchiveWork["offsets"];
   /** Called with errors after which the process must end. */
   onFatal(error: unknown): void;
   /** Returns true while the cluster takes its data from an archive: then it has no log of its own to ship. */
@@ -462,6 +463,7 @@ export class Archiver {
       replica: node.replica,
       shards: node.shards,
       placed: node.placed,
+      offsets: node.offsets,
       cluster: { clusterId, partition },
       signal,
       present: () => unlessAborted(signal, () => this.#present()),

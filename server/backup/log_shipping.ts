@@ -43,6 +43,7 @@ import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
 import { eventOf, timeOf } from "./archive_event.ts";
 import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
+import { OffsetLog } from "./archived_offsets.ts";
 import { ConfigurationLog } from "./configuration_log.ts";
 import { compareLog } from "./log_comparison.ts";
 import { type LogPart, readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
@@ -148,6 +149,7 @@ export class LogShipping {
   readonly #waiters = new Set<Waiter>();
   #pausing: { readonly timer: Timer; resolve(): void } | undefined;
   readonly #store: PatientStore;
+  readonly #offsets = new OffsetLog();
   readonly #configuration = new ConfigurationLog();
   /** Set from a full restart until the timeline has caught up. */
   #pending: PendingShipping | undefined;
@@ -335,6 +337,7 @@ export class LogShipping {
     const startMs = clock.monotonicMs();
     await this.#store.call(() => this.#survey());
     for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
+      await this.#writeOffsets();
       await this.#pause(watchPauseMs);
       for (const piece of await this.#logPieces(lastWindow)) {
         if (known.has(pieceName(piece))) continue;
@@ -415,6 +418,7 @@ export class LogShipping {
     if (configuration.hasRevocations) {
       await this.#store.call(() => configuration.writeRevocations(work.store));
     }
+    await this.#writeOffsets();
     const after = this.#shipped;
     const wanted = Math.max(0, ...[...this.#waiters].map(({ version }) => version));
     const isDue = wanted > after || clock.monotonicMs() - this.#putAtMs >= idleMs ||
@@ -464,6 +468,13 @@ export class LogShipping {
       if (!(error instanceof ShardError)) throw error;
     }
     return replica.closedVersion;
+  }
+
+  async #writeOffsets(): Promise<void> {
+    const { offsets, store, folder } = this.#config.work;
+    const samples = offsets?.samples() ?? [];
+    if (!this.#offsets.isDue(samples)) return;
+    await this.#store.call(() => this.#offsets.write(store, { folder, samples }));
   }
 
   #encode(piece: Piece, { writes, changes }: LogPart): Promise<Uint8Array> {

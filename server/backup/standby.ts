@@ -44,6 +44,7 @@ import {
   type FollowingShard,
 } from "./archive_follower.ts";
 import { neverArchived } from "./archived_configuration.ts";
+import { versionOfWallTime } from "./archived_offsets.ts";
 import { olderMember } from "./archiver.ts";
 import { endingStore, unlessAborted } from "./ending_store.ts";
 import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
@@ -233,6 +234,8 @@ export class Standby {
       readonly from: string;
       readonly past?: string;
       readonly until?: number;
+      /** Set if `until` is a time of the wall clock, and not a version. */
+      readonly isWallTime?: boolean;
       readonly delayMs?: number;
       readonly renewsTtl?: boolean;
       readonly pendingLog?: string;
@@ -270,7 +273,11 @@ export class Standby {
     }
     try {
       const archive = await open(request.from);
-      const found = await this.#findSource(archive, request);
+      const { past = archive.past, until: wallMicros } = request;
+      const until = request.isWallTime === true && wallMicros !== undefined
+        ? await versionOfWallTime(archive.store, { wallMicros, past })
+        : request.until;
+      const found = await this.#findSource(archive, { ...request, until });
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
       const outdated = olderMember(this.#config, protocolSince.configurationImport);

@@ -11,6 +11,7 @@ import { SystemClock } from "../../storage/env/mod.ts";
 import { timelineUrl } from "../archive/open_store.ts";
 import { keyJson } from "../wire/entries.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
+import { type PlacedTime, placeTime } from "./archive_clock.ts";
 import { surveyPasts } from "./archive_moment.ts";
 import {
   type ArchiveOptions,
@@ -71,7 +72,7 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   }
   const named = prefixText(key ?? prefix, keyBase64);
   const range = key === undefined ? prefixRange(named) : { start: named, end: `${named}\0` };
-  const after = sinceOf(options.since);
+  const since = sinceOf(options.since);
   const archive = await openForReading(io, options);
   const pasts = await surveyPasts(archive);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_find_" });
@@ -88,9 +89,14 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const gaps: FoundWrites["gaps"][number][] = [];
   let timeline = "";
   try {
-    for (const { folder } of pasts.toReversed()) {
+    for (const past of pasts.toReversed()) {
+      const { folder } = past;
       // What is kept there is a copy.
       if (folder.includes("/kept/") || writes.length >= limit) continue;
+      const { version: after, clockNote }: PlacedTime = options.since === undefined
+        ? { version: 0 }
+        : await placeTime(archive.store, past, { text: options.since, version: since });
+      if (clockNote !== undefined) io.writeError(`${clockNote}\n`);
       const search = { range, kind, after, limit: limit - writes.length };
       const found = await findWrites({ ...reading, folder }, search);
       if (writes.length === 0) timeline = folder;

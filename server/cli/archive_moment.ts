@@ -14,6 +14,7 @@ import {
 } from "../node/mod.ts";
 import { timelineUrl } from "../archive/open_store.ts";
 import { versionstampText } from "../wire/times.ts";
+import { type PlacedTime, placeTime } from "./archive_clock.ts";
 import { CliError } from "./cli_error.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
 import { shellWord } from "./output.ts";
@@ -34,8 +35,7 @@ export interface OpenArchive {
 }
 
 /** A moment that the archive has. */
-export interface FoundMoment {
-  readonly version: number;
+export interface FoundMoment extends PlacedTime {
   /** The past that has it; its folder ends with "/". */
   readonly past: SurveyedPast;
 }
@@ -101,18 +101,26 @@ export async function findMoment(
   const { version, among } = asked.kind === "version"
     ? { version: asked.version, among: pasts }
     : await findPoint(archive, pasts, asked.name);
-  const found = among.filter(({ reach }) =>
-    reach.some(({ from, to }) => version >= from && version <= to)
-  );
-  const past = found.at(-1);
-  if (past !== undefined) {
-    refuseDoubt(archive, past, found);
-    return { past, version };
+  const placed: FoundMoment[] = [];
+  for (const past of among) {
+    const time = asked.kind === "version"
+      ? await placeTime(store, past, { text, version })
+      : { version };
+    placed.push({ ...time, past });
   }
+  const found = placed.filter(({ past, version }) =>
+    past.reach.some(({ from, to }) => version >= from && version <= to)
+  );
+  const best = found.at(-1);
+  if (best !== undefined) {
+    refuseDoubt(archive, best.past, found.map(({ past }) => past));
+    return best;
+  }
+  const { version: missing = version, clockNote } = placed.at(-1) ?? {};
   throw new CliError(
     "not_covered",
     `Cannot restore to ${localTimeText(version)}: the archive has no such recovery point; ` +
-      nearestText(among, version),
+      nearestText(among, missing) + (clockNote === undefined ? "" : `; ${clockNote}`),
   );
 }
 

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { openScratch } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { readQuery } from "../wire/fields.ts";
-import { parseTime, versionstampText } from "../wire/times.ts";
+import { parseTime, parseVersionstamp, timeText } from "../wire/times.ts";
 import { type ArchiveTask, runArchiveTask, taskQuery } from "../archive/archive_tasks.ts";
 import {
   type BackupsView,
@@ -150,10 +150,12 @@ function addUpkeep(command: Command, io: CliIo): void {
   });
 }
 
-/** Returns the versionstamp of a moment that was given as a time. @throws {CliError} */
+/** Returns a versionstamp or a time as the API takes it. @throws {CliError} */
 function readTime(text: string): string | undefined {
   const moment = readMoment(text, Date.now());
-  if (moment.kind === "version") return versionstampText(moment.version);
+  if (moment.kind === "version") {
+    return parseVersionstamp(text.trim()) === undefined ? timeText(moment.version) : text.trim();
+  }
   if (moment.kind === "latest") return undefined;
   throw usageError(`Invalid point in time ${text}: use ${timeHelp}`);
 }

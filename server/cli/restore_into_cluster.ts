@@ -4,7 +4,7 @@
  * @module
  */
 import { endWarningsOf } from "../node/mod.ts";
-import { timeText } from "../wire/times.ts";
+import { versionstampText } from "../wire/times.ts";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
 import { printJson } from "./output.ts";
@@ -36,7 +36,7 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
     body: {
       from,
       past: past?.replace(/\/$/, ""),
-      to: to === undefined ? undefined : timeText(to),
+      to: to === undefined ? undefined : versionstampText(to),
       renewTtl,
       withTokens,
       pendingLog,

@@ -37,6 +37,7 @@ export async function findRestoreSource(
   const store = selected.reduce(withPendingLog, archive.store);
   const only = options.pendingLog === undefined ? past : selected.at(0)?.past ?? past;
   const moment = await findMoment({ ...archive, store, past: only }, options.to);
+  if (moment.clockNote !== undefined) io.writeError(`${moment.clockNote}\n`);
   if (
     readMoment(options.to, Date.now()).kind === "latest" &&
     ambiguous.some(({ end }) => end > moment.version)

@@ -140,7 +140,7 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
     );
   }
   const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
-  if (aheadMs > aheadMsMax) {
+  if (aheadMs > aheadMsMax && moment.clockNote === undefined) {
     const note = `the archive's latest timestamp is ${ageText(aheadMs)} ahead of the local clock`;
     io.writeError(`${note}: --to refers to the archive's timestamps\n`);
   }

@@ -52,6 +52,8 @@ export interface NodeView {
   readonly links: LinkAdmin;
   /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
   agreedMicros(): number | undefined;
+  /** Returns the relation of wall times to versions; undefined if the clocks have never stepped. */
+  timeScale?: Node["timeScale"];
   /** Returns a place for pieces of an archive that are looked at. */
   scratch(): Scratch;
   /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */

@@ -444,5 +444,5 @@ function answerHere(route: Route, exchange: Exchange): Response | Promise<Respon
   }
   return exchange.query === "" || query === "any"
     ? route.handle(exchange, noQuery)
-    : route.handle(exchange, readQuery(query ?? noQuery, exchange.query));
+    : route.handle(exchange, readQuery(query ?? noQuery, exchange.query, exchange.context.node));
 }

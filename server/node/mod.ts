@@ -37,6 +37,9 @@ export type {
   JobProgress,
 } from "../backup/archive_admin.ts";
 export { type ArchivedConfiguration, readConfiguration } from "../backup/archived_configuration.ts";
+export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
+export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
+export type { TimeScale } from "./offset_recorder.ts";
 export type { ArchiveTarget } from "../backup/archive_work.ts";
 export type { BackupSchedule, NextTime } from "../backup/schedule.ts";
 export {

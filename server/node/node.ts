@@ -36,6 +36,7 @@ import { checkNode, type NodeCheckReport } from "./check.ts";
 import { checkNodeIndexes } from "./index_check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
+import type { TimeScale } from "./offset_recorder.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
 import { prefixBytes, type ShardBytes } from "./prefix_bytes.ts";
@@ -204,6 +205,19 @@ export class Node {
   /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
   agreedMicros(): number | undefined {
     return this.#parts.time.agreedMicros();
+  }
+
+  /** Returns the relation of wall times to versions; undefined if the clocks have never stepped. */
+  timeScale(): TimeScale | undefined {
+    const { offsets, control, router: { replica } } = this.#parts;
+    const samples = offsets.samples();
+    if (samples.length === 0) return undefined;
+    const { userVersion, rules } = replica.horizons;
+    const oldestVersion = rules.reduce(
+      (oldest, { version }) => Math.min(oldest, version),
+      userVersion,
+    );
+    return { samples, oldestVersion, versionNow: control.nowMicros() };
   }
 
   /** Says what the disk of this node has no room for; undefined while it has some. */

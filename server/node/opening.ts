@@ -71,6 +71,7 @@ import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
 import { checkReturn } from "../../sharding/cluster/returning_node.ts";
 import { checkGathered } from "../../sharding/cluster/thread_folders.ts";
 import { layoutFrom, layoutText, type ShardLayout } from "../../sharding/cluster/shard_layout.ts";
+import { OffsetRecorder } from "./offset_recorder.ts";
 import { type NodeOptions, nodeOptions } from "./options.ts";
 import { FormerShards } from "./former_shards.ts";
 import { lastLoggedVersion } from "./logged_version.ts";
@@ -143,6 +144,7 @@ export interface NodeConfig extends StoresConfig {
 /** The parts of a running node. */
 export interface NodeParts extends StatisticsSources {
   readonly control: ClusterControl;
+  readonly offsets: OffsetRecorder;
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
   readonly metaGroup: Pick<ShardParts["group"], "statistics" | "membership">;
@@ -173,7 +175,7 @@ export async function openParts(
   const stopping: Promise<void>[] = [];
   opened.defer(() => Promise.all(stopping).then(() => {}));
   const held = await openSound(config, { options, opened });
-  const { stores, groups, identity, channel, time, damage } = held;
+  const { stores, groups, identity, channel, time, offsets, damage } = held;
   const holdsData = identity.role === "data" || identity.role === "learner";
   let isClosing = false;
   const { nodeId } = identity;
@@ -201,6 +203,7 @@ export async function openParts(
     calls,
     control,
     time,
+    offsets,
     targets: holdsData ? config.archives ?? [] : [],
     gate: router.gate,
     replica: router.replica,
@@ -296,7 +299,7 @@ export async function openParts(
       identity,
       channel,
     },
-    ...{ clock, time, startedMs, holdsData, router, control, archives, standby, sampler },
+    ...{ clock, time, offsets, startedMs, holdsData, router, control, archives, standby, sampler },
     get shards() {
       return shards.serving;
     },
@@ -584,6 +587,7 @@ interface Held extends Membered {
   readonly groups: Groups;
   readonly logEnds: LogEnds;
   readonly time: ClusterTime;
+  readonly offsets: OffsetRecorder;
   /** The damage that made this node a new member, if there was any. */
   readonly damage?: string;
 }
@@ -649,11 +653,14 @@ async function openHeld(
   }
   const logEnds = new LogEnds({ ...config, channel, log: stores.log });
   const groups = await openGroups(config, { ...stores, ...membered, ...setting, time });
+  const offsets = new OffsetRecorder({ ...config, time, clusterId });
+  held.defer(() => offsets.stop());
+  time.onLook(() => offsets.samples());
   // The log is applied now, and the last version known.
   time.start(() => groups.metaGroup.membership.voters);
   channel.identify({ nodeId, clusterId });
   opened.use(held.move());
-  return { ...membered, file, stores, groups, logEnds, time };
+  return { ...membered, file, stores, groups, logEnds, time, offsets };
 }
 
 async function openMembership(config: NodeConfig, channel: PeerChannel): Promise<Membered> {

@@ -24,6 +24,7 @@ import {
 } from "../wire/entries.ts";
 import {
   flag,
+  givenMoment,
   integerText,
   moment,
   readFields,
@@ -56,7 +57,7 @@ import { runCommand } from "./commands.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 
 const pathPrefix = "/v1/history/";
-const revertFields = { revertTo: required(moment), ttl };
+const revertFields = { revertTo: required(givenMoment), ttl };
 
 /** Routes of the versions of one key. */
 export const historyRoutes: readonly Route[] = [
@@ -153,7 +154,8 @@ export const historyRoutes: readonly Route[] = [
       const key = keyOfPath(exchange, pathPrefix, "write");
       const condition = readCondition(exchange) ?? await dateCondition(exchange, key);
       const { form, bytes, value } = await exchange.readMessage();
-      const { revertTo: toVersion, ttl: ttlMicros } = readFields(revertFields, value);
+      const { revertTo, ttl: ttlMicros } = readFields(revertFields, value);
+      const toVersion = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
       // A version ahead of the clock is refused: the newest one would stand in for it.
       const { deadlineMs } = exchange;
       await exchange.context.database.reach(toVersion, { deadlineMs });

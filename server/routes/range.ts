@@ -66,6 +66,7 @@ import {
   versionstamp,
 } from "../wire/schemas.ts";
 import { parseMoment, versionstampText } from "../wire/times.ts";
+import type { TimeSource } from "../wire/wall_times.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { type CountedPage, countPage } from "./count_pages.ts";
 import { readFolders } from "./folders.ts";
@@ -98,8 +99,8 @@ const listQuery = {
   tuples: flag,
   at: {
     ...moment,
-    parse(given: unknown) {
-      const version = moment.parse(given);
+    parse(given: unknown, times?: TimeSource) {
+      const version = moment.parse(given, times);
       return version === undefined
         ? undefined
         : { version, isRelative: parseMoment(String(given)) === undefined };

@@ -9,7 +9,7 @@ import { RequestError, withTimes } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
-import { boolean, moment, readFields, required, schemaOf, text } from "../wire/fields.ts";
+import { boolean, givenMoment, readFields, required, schemaOf, text } from "../wire/fields.ts";
 import {
   described,
   durationSchema,
@@ -24,7 +24,7 @@ import { type Jobs, jobSchema } from "./jobs.ts";
 const restoreFields = {
   from: required(text),
   past: pastName,
-  to: moment,
+  to: givenMoment,
   renewTtl: boolean,
   withTokens: boolean,
   pendingLog: text,
@@ -88,15 +88,16 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       problems: ["refused", "no_leader"],
       async handle(exchange) {
         const { value } = await exchange.readMessage();
-        const { from, past, to: until = versionMax, renewTtl: renewsTtl, ...others } = readFields(
+        const { from, past, to, renewTtl: renewsTtl, ...others } = readFields(
           restoreFields,
           value,
         );
+        const target = { until: to?.micros ?? versionMax, isWallTime: to?.isTime };
         const standby = standbyOf(exchange);
         // The archive may take its time.
         const deadlineMs = exchange.startedAtMs + orderMsMax;
         checkDone(
-          await standby.follow({ from, past, until, renewsTtl, ...others }, { deadlineMs }),
+          await standby.follow({ from, past, ...target, renewsTtl, ...others }, { deadlineMs }),
         );
         return jobs.start(exchange, {
           kind: "restore",

@@ -186,7 +186,7 @@ function readWatched(exchange: Exchange, query: ValuesOf<typeof watchQuery>): Ke
 function readLastId(exchange: Exchange): number | undefined {
   const id = exchange.header("last-event-id");
   if (id === null || id === "") return undefined;
-  const version = moment.parse(id);
+  const version = moment.parse(id, exchange.context.node);
   if (version === undefined) throw ruleBroken({ header: "Last-Event-ID" }, moment);
   return version;
 }

@@ -96,7 +96,10 @@ export class Front {
       run: ((command, { deadlineMs }) =>
         port.call("order", [command, deadlineMs - clock.monotonicMs()])) as ClusterAdmin["run"],
     });
-    const node: Partial<NodeView> = { agreedMicros: () => this.#runOn(this.#state.agreedMicros) };
+    const node: Partial<NodeView> = {
+      agreedMicros: () => this.#runOn(this.#state.agreedMicros),
+      timeScale: () => this.#state.timeScale,
+    };
     const peers: Partial<AppContext["peers"]> = { handle() {}, onPeer() {} };
     // Lists beyond it share a lease, so a part is enough.
     const cursorCountMax = Math.ceil(config.cursorCountMax / this.#commons.frontCount);

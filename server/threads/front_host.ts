@@ -14,6 +14,7 @@ import {
   type ClusterAdmin,
   ratesOf,
   type Standings,
+  type TimeScale,
 } from "../node/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import type { Audit } from "../access/audit.ts";
@@ -62,6 +63,7 @@ export interface StateNote extends Partial<NodeState> {
   readonly monotonicMs: number;
   readonly nowMicros: number;
   readonly agreedMicros: number | undefined;
+  readonly timeScale?: TimeScale;
 }
 
 /** Dependencies of a {@linkcode FrontHost}. */
@@ -230,7 +232,8 @@ export class FrontHost implements FrontsView {
     const { server: { context: { cluster, node, clock } }, commons: { changeCount } } =
       this.#config;
     const [nowMicros, agreedMicros] = [cluster.nowMicros(), node.agreedMicros()];
-    return { changeCount, monotonicMs: clock.monotonicMs(), nowMicros, agreedMicros };
+    const timeScale = node.timeScale?.();
+    return { changeCount, monotonicMs: clock.monotonicMs(), nowMicros, agreedMicros, timeScale };
   }
 
   #map(): StateNote["map"] {

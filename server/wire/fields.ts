@@ -21,8 +21,9 @@ import {
 } from "./durations.ts";
 import { RequestError } from "./errors.ts";
 import { ttlMsMax, ttlMsMin } from "./limits.ts";
-import { momentHint, parseMoment } from "./times.ts";
+import { momentHint, parseVersionstamp } from "./times.ts";
 import { percentDecode } from "./url.ts";
+import { type TimeSource, versionOfMoment } from "./wall_times.ts";
 
 /** A JSON Schema, as OpenAPI 3.1 uses it. */
 export type JsonSchema = Readonly<Record<string, unknown>>;
@@ -41,8 +42,8 @@ export interface Field<Value = unknown> {
   readonly isRequired?: true;
   /** Set for a parameter that may come several times. `parse` gets the list of all. */
   readonly isRepeated?: true;
-  /** Returns the value; `undefined` if it breaks the rule. */
-  parse(given: unknown): Value | undefined;
+  /** Returns the value; `undefined` if it breaks the rule. @param times Translates wall times. */
+  parse(given: unknown, times?: TimeSource): Value | undefined;
 }
 
 /** Fields by name. */
@@ -118,7 +119,11 @@ export function readFields<Shape extends Fields>(
  *
  * @throws {RequestError} `invalid_request` if a parameter is unknown, given twice or breaks its rule.
  */
-export function readQuery<Shape extends Fields>(shape: Shape, query: string): ValuesOf<Shape> {
+export function readQuery<Shape extends Fields>(
+  shape: Shape,
+  query: string,
+  times?: TimeSource,
+): ValuesOf<Shape> {
   const values: Record<string, unknown> = {};
   for (const part of query.split("&")) {
     if (part === "") continue;
@@ -129,7 +134,7 @@ export function readQuery<Shape extends Fields>(shape: Shape, query: string): Va
     const { isRepeated } = shape[name];
     if (!isRepeated && Object.hasOwn(values, name)) throw unreadable(place, "it is given twice");
     const given = mark < 0 ? "" : percentDecode(part.slice(mark + 1), name);
-    const value = shape[name].parse(isRepeated ? [values[name] ?? [], given].flat() : given);
+    const value = shape[name].parse(isRepeated ? [values[name] ?? [], given].flat() : given, times);
     if (value === undefined) throw ruleBroken(place, shape[name], given);
     values[name] = value;
   }
@@ -173,13 +178,13 @@ export function required<Value>(field: Field<Value>): Field<Value> & { readonly 
 /** Returns a field whose value is text that `parse` reads. */
 export function textField<Value>(
   rule: string,
-  parse: (text: string) => Value | undefined,
+  parse: (text: string, times?: TimeSource) => Value | undefined,
   schema: JsonSchema = {},
 ): Field<Value> {
   return {
     rule,
     schema: { type: "string", ...schema },
-    parse: (given) => typeof given === "string" ? parse(given) : undefined,
+    parse: (given, times) => typeof given === "string" ? parse(given, times) : undefined,
   };
 }
 
@@ -270,9 +275,23 @@ export const ttl: Field<number> = {
 export const moment: Field<number> = {
   ...textField(
     "a versionstamp, an RFC 3339 time, a Unix time, or an age such as 10m",
-    (given) => parseMoment(given, Date.now()),
+    versionOfMoment,
   ),
   hintOf: momentHint,
+};
+
+/** A versionstamp or a time that is not translated yet, because it refers to an archive or comes in a body. */
+export const givenMoment: Field<
+  { readonly text: string; readonly micros: number; readonly isTime: boolean }
+> = {
+  ...moment,
+  parse(given) {
+    const micros = moment.parse(given);
+    const text = String(given).trim();
+    return micros === undefined
+      ? undefined
+      : { text, micros, isTime: parseVersionstamp(text) === undefined };
+  },
 };
 
 /** Bytes in standard base64, padded. */

@@ -8,6 +8,7 @@ import { RequestError } from "./errors.ts";
 import { duration, text, textField, time, type ValuesOf, word } from "./fields.ts";
 import { boundSizeBytesMax, keySizeBytesMax, waitMsMax } from "./limits.ts";
 import { parseMoment } from "./times.ts";
+import { versionOfMoment } from "./wall_times.ts";
 
 /** Parameters for a range of keys, as bytes. */
 export const rangeQuery = { prefix: text, start: text, end: text };
@@ -24,7 +25,11 @@ export const waitQuery = {
   after: textField(
     "the ETag or versionstamp of an earlier response, or empty",
     // Who has seen nothing waits for anything.
-    (given) => given === "" ? 0 : parseMoment(given.replace(/^(?:W\/)?"(.*)"$/, "$1")),
+    (given, times) => {
+      if (given === "") return 0;
+      const text = given.replace(/^(?:W\/)?"(.*)"$/, "$1");
+      return parseMoment(text) === undefined ? undefined : versionOfMoment(text, times);
+    },
   ),
 };
 

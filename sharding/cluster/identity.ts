@@ -373,7 +373,7 @@ export async function writeText(
 }
 
 /** Reads such a file. @throws {StorageError} `corruption` if it is too large. @throws {DiskError} */
-function readText(disk: Disk, path: string): string {
+export function readText(disk: Disk, path: string): string {
   const file = disk.open(path, "read");
   try {
     const sizeBytes = file.sizeBytes();

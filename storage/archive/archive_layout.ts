@@ -16,7 +16,7 @@ const inTimeline: readonly string[] = [
   `log/${version}-${version}[.]sst`,
   `backup/${version}-${version}-[a-z0-9]+/(?:[0-9-]+[.]sst|manifest[.]json|verified)`,
   `point/${label}`,
-  `(?:drill|config)/${version}[.]json`,
+  `(?:drill|config|clock)/${version}[.]json`,
   `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
   `pending/${version}-${version}-[0-9a-f]{8}/config/${version}[.]json`,
 ];

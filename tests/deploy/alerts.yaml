@@ -102,6 +102,8 @@ tests:
       - { series: 'ankylo_data_damaged{instance="b"}', values: "0x20 1x9" }
       - { series: 'ankylo_clock_offset_seconds{instance="a"}', values: "-1x30" }
       - { series: 'ankylo_clock_offset_seconds{instance="b"}', values: "0.2x30" }
+      - { series: 'ankylo_time_offset_seconds{instance="a"}', values: "-8x30" }
+      - { series: 'ankylo_time_offset_seconds{instance="b"}', values: "0.2x30" }
       - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="a",le="0.05"}'
         values: "0+90x30"
       - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="a",le="1"}'
@@ -153,6 +155,7 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloMemberRelayed",member="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDataDamaged",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloClockWrong",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloCommitTimeOffset",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloCertificateEnds",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloOverloaded",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloMemoryPressure",instance="a"}' }

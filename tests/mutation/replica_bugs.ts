@@ -11,6 +11,20 @@ const twin = (name: string): string[] => [`tests/sharding/shard/${name}_test.ts`
 /** Every one of them. */
 export const replicaBugs: readonly PlantedBug[] = [
   {
+    name: "the watermark passes the version that an idle shard has just returned",
+    file: source("replica/horizon_drawing"),
+    find: "this.idleSpans.floor(base - this.retentionMicros)",
+    replace: "base - this.retentionMicros",
+    tests: twin("replica/idle_spans"),
+  },
+  {
+    name: "a replica that has not caught up answers every eventual read",
+    file: source("replica/replay_check"),
+    find: "if (this.#progress.isDone) {",
+    replace: "if (true) {",
+    tests: ["tests/server/node/eventual_reads_test.ts"],
+  },
+  {
     name: "a new leader draws versions that an old one has promised",
     file: source("replica/replica_versions"),
     find: "startAbove(Math.max(this.#windowEnd, this.#engine.applied.lastVersion));",

@@ -167,6 +167,8 @@ Deno.test("LinkReads says so if VACUUM was there before", async () => {
   await using node = await TestNode.open({ retentionMs: 1_000 });
   const data = await LinkedData.open(node);
   const after = await data.set(["a/1"]);
+  // The last version before an idle period is kept.
+  await data.set(["a/1"]);
   await node.passAnHour();
   await data.set(["a/2"]);
   await rejects(changes(data, { after }), { code: "version_vacuumed" });

@@ -93,7 +93,7 @@ Deno.test("A follower that never served a read serves eventual ones once the quo
   const members = await openMembers(world);
   await members[0].put("k", "1");
   await world.scheduler.run(1_000);
-  const follower = members.find(({ node }) => !node.cluster.isDataLeader)!;
+  const [follower] = members.filter(({ node }) => !node.cluster.isDataLeader);
   for (const member of members) if (member !== follower) member.kill();
   await world.scheduler.run(3_000);
   deepEqual(await read(follower, "k"), [true, true]);

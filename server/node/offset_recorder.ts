@@ -1,0 +1,134 @@
+/**
+ * Records the offset between cluster time and the wall clocks (`consensus/peers/time_offsets.ts`).
+ *
+ * The history is kept in the file `CLOCK` of the data directory, which exists only once the clocks have stepped.
+ * Losing it loses no data, and older releases ignore it.
+ *
+ * @module
+ */
+import {
+  type ClusterTime,
+  offsetAt,
+  offsetNoiseMicros,
+  type OffsetSample,
+  readOffsetSamples,
+} from "../../consensus/mod.ts";
+import { readText, writeText } from "../../sharding/cluster/identity.ts";
+import { type Clock, type Disk, DiskError, type Logger } from "../../storage/env/mod.ts";
+import { StorageError } from "../../storage/mod.ts";
+
+/** Dependencies of an {@linkcode OffsetRecorder}. */
+export interface OffsetRecorderConfig {
+  readonly time: Pick<ClusterTime, "agreedMicros" | "wallMicros" | "isSet">;
+  readonly clock: Clock;
+  readonly disk: Disk;
+  readonly logger: Logger;
+  readonly dataDirectory: string;
+  readonly clusterId: string;
+}
+
+/** What the translation of a wall time needs. Plain data. */
+export interface TimeScale {
+  readonly samples: readonly OffsetSample[];
+  readonly oldestVersion: number;
+  readonly versionNow: number;
+}
+
+const fileName = "CLOCK";
+const sampleCountMax = 256;
+/** Part by which cluster time may differ from the monotonic clock without a leap. */
+const rateErrorMax = 0.05;
+
+/** The offset history of one node. */
+export class OffsetRecorder {
+  readonly #config: OffsetRecorderConfig;
+  #samples: readonly OffsetSample[];
+  #stored: readonly OffsetSample[];
+  #storing: Promise<void> | undefined;
+  #hasWarned = false;
+  #isStopped = false;
+  #previous: { readonly version: number; readonly monotonicMs: number } | undefined;
+
+  constructor(config: OffsetRecorderConfig) {
+    this.#config = config;
+    this.#samples = this.#stored = this.#load();
+  }
+
+  /** Measures the offset, and returns its history, oldest first. The array changes only with a new sample. */
+  samples(): readonly OffsetSample[] {
+    const { time, clock } = this.#config;
+    const agreed = time.agreedMicros();
+    if (agreed === undefined || !time.isSet || this.#isStopped) return this.#samples;
+    const version = time.wallMicros();
+    const monotonicMs = clock.monotonicMs();
+    const last = this.#samples.at(-1);
+    const expected = offsetAt(last, version);
+    const offsetMicros = Math.abs(version - agreed) > offsetNoiseMicros ? version - agreed : 0;
+    // The thread may have been descheduled between the two readings.
+    const isExact = Math.abs((time.agreedMicros() ?? 0) - agreed) < offsetNoiseMicros / 2;
+    if (!isExact) return this.#samples;
+    if (Math.abs(offsetMicros - expected) > 2 * offsetNoiseMicros) {
+      const isLeap = this.#hasLeapt({ version, monotonicMs }) ??
+        // While the cluster is down, the clocks catch up with its time.
+        (offsetMicros === 0 || (offsetMicros > 0 && offsetMicros < expected));
+      const sample = {
+        version: Math.round(Math.max(version, (last?.version ?? 0) + 1)),
+        offsetMicros: Math.round(offsetMicros),
+        ...isLeap && { isLeap },
+      };
+      this.#samples = [...this.#samples.slice(1 - sampleCountMax), sample];
+    }
+    this.#previous = { version, monotonicMs };
+    if (this.#stored !== this.#samples) {
+      this.#storing ??= this.#store().finally(() => this.#storing = undefined);
+    }
+    return this.#samples;
+  }
+
+  /** Resolves once nothing is being written. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#storing;
+  }
+
+  /** Returns undefined for the first measurement of this process. */
+  #hasLeapt(now: { readonly version: number; readonly monotonicMs: number }): boolean | undefined {
+    const previous = this.#previous;
+    if (previous === undefined) return undefined;
+    const elapsedMicros = (now.monotonicMs - previous.monotonicMs) * 1_000;
+    return Math.abs(now.version - previous.version - elapsedMicros) >
+      offsetNoiseMicros + elapsedMicros * rateErrorMax;
+  }
+
+  #load(): readonly OffsetSample[] {
+    const { disk, dataDirectory, clusterId, logger } = this.#config;
+    const path = `${dataDirectory}/${fileName}`;
+    try {
+      if (!disk.exists(path)) return [];
+      const content = JSON.parse(readText(disk, path));
+      return content?.clusterId === clusterId ? readOffsetSamples(content.samples) ?? [] : [];
+    } catch (error) {
+      const isUnreadable = error instanceof SyntaxError || error instanceof DiskError ||
+        error instanceof StorageError;
+      if (!isUnreadable) throw error;
+      logger.log("warn", "clock_history_lost", { path, reason: error.message });
+      return [];
+    }
+  }
+
+  async #store(): Promise<void> {
+    const { disk, dataDirectory: directory, clusterId, logger } = this.#config;
+    const samples = this.#samples;
+    try {
+      const text = `${JSON.stringify({ clusterId, samples })}\n`;
+      await writeText(disk, { directory, name: fileName, text });
+      this.#stored = samples;
+      this.#hasWarned = false;
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      // The next measurement tries again.
+      if (!this.#hasWarned) logger.log("warn", "clock_history_lost", { reason: error.message });
+      this.#hasWarned = true;
+    }
+  }
+}

@@ -1,0 +1,107 @@
+import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
+import { versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
+import { placeTime } from "../../../server/cli/archive_clock.ts";
+import type { SurveyedPast } from "../../../server/node/mod.ts";
+import { timeText, versionstampText } from "../../../server/wire/times.ts";
+import { versionOfMoment } from "../../../server/wire/wall_times.ts";
+import { ArchivedCluster } from "./archive_fixture.ts";
+
+const yearMs = 31_536_000_000;
+
+/** Writes two versions two seconds apart. Returns them, and the true time between them. */
+async function writeAround(cluster: ArchivedCluster) {
+  const put = async () => Number((await cluster.put("k", "1")).split("@")[1]);
+  const good = await put();
+  await cluster.run(1_000);
+  const time = Math.floor(cluster.member().clock.steadyMicros / 1_000) * 1_000;
+  await cluster.run(1_000);
+  const bad = await put();
+  const isRight = (version = 0) => good <= version && version < bad;
+  return { good, bad, time, text: timeText(time), isRight };
+}
+
+/** Returns the timeline as if a full backup made it restorable from a version on. */
+function timelineOf(cluster: ArchivedCluster, from: number): SurveyedPast {
+  const folder = `${cluster.state().past}/`;
+  const reach = [{ from, to: cluster.member().node.database.versionNow }];
+  return { folder, reach, backups: [], logEnd: 0, logCount: 0, logSizeBytes: 0 };
+}
+
+async function openWrong(names: readonly string[], clockAheadMs: number) {
+  const cluster = ArchivedCluster.closed(names);
+  await cluster.start(names.map((name) => [name, undefined]), { clockAheadMs });
+  await cluster.shipping();
+  const correct = async () => {
+    for (const { clock } of cluster.members.values()) clock.jump(-clockAheadMs);
+    await cluster.run(3_000);
+  };
+  return { cluster, correct };
+}
+
+for (
+  const [names, aheadMs] of [
+    [["a"], -8_000],
+    [["a"], 8_000],
+    [["a"], yearMs],
+    [["a"], -yearMs],
+    [["a", "b", "c"], -8_000],
+    [["a", "b", "c"], yearMs],
+  ] as const
+) {
+  // Guarantee: BAK-2
+  Deno.test(`Times are translated after ${names.length} clocks were ${aheadMs} ms ahead`, async () => {
+    const opened = await openWrong(names, aheadMs);
+    await using cluster = opened.cluster;
+    const { good: first } = await writeAround(cluster);
+    await opened.correct();
+    const { time, text, isRight } = await writeAround(cluster);
+    for (const { node } of cluster.members.values()) {
+      ok(isRight(versionOfMoment(text, node)));
+      ok(isRight(versionOfMoment("1s ago", node)));
+    }
+    await cluster.run(2_000);
+    const past = timelineOf(cluster, first);
+    const { version, clockNote = "" } = await placeTime(cluster.store, past, {
+      text,
+      version: time,
+    });
+    ok(isRight(version));
+    match(clockNote, new RegExp(`clock was changed.*${versionstampText(version)}`));
+    const stamp = { text: versionstampText(first), version: first };
+    deepEqual(await placeTime(cluster.store, past, stamp), { version: first });
+  });
+}
+
+Deno.test("A time before a correction is ambiguous, also after a restart", async () => {
+  const opened = await openWrong(["a"], -8_000);
+  await using cluster = opened.cluster;
+  const { good: first } = await writeAround(cluster);
+  const before = await writeAround(cluster);
+  await cluster.run(10_000);
+  await opened.correct();
+  const after = await writeAround(cluster);
+  await cluster.start([["a", cluster.kill("a")]]);
+  await cluster.run(3_000);
+  const latest = await writeAround(cluster);
+  const { node } = cluster.member();
+  throws(() => versionOfMoment(before.text, node), { code: "invalid_request" });
+  throws(() => versionOfMoment(timeText(after.bad - after.bad % 1_000 + 1), node), /Ambiguous/);
+  for (const { text, isRight } of [after, latest]) ok(isRight(versionOfMoment(text, node)));
+  const asked = { text: before.text, version: before.time };
+  const { version, clockNote = "" } = await placeTime(
+    cluster.store,
+    timelineOf(cluster, first),
+    asked,
+  );
+  ok(before.isRight(version));
+  match(clockNote, /ambiguous/);
+});
+
+Deno.test("Nothing is recorded or translated while the clocks are right", async () => {
+  await using cluster = await ArchivedCluster.open();
+  await cluster.shipping();
+  const { time } = await writeAround(cluster);
+  equal(cluster.member().node.timeScale(), undefined);
+  deepEqual(await cluster.store.list(`${cluster.state().past}/clock/`), []);
+  equal(await versionOfWallTime(cluster.store, { wallMicros: time }), time);
+});
