@@ -154,7 +154,11 @@ function addUpkeep(command: Command, io: CliIo): void {
 function readTime(text: string): string | undefined {
   const moment = readMoment(text, Date.now());
   if (moment.kind === "version") {
-    return parseVersionstamp(text.trim()) === undefined ? timeText(moment.version) : text.trim();
+    const time = timeText(moment.version);
+    if (parseVersionstamp(text.trim()) !== undefined) return text.trim();
+    // With "Z", the server would take a precise time for a commit time that a command has printed.
+    const isPrinted = [time, localTimeText(moment.version)].includes(text.trim());
+    return isPrinted ? time : time.replace("Z", "+00:00");
   }
   if (moment.kind === "latest") return undefined;
   throw usageError(`Invalid point in time ${text}: use ${timeHelp}`);

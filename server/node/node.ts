@@ -115,6 +115,8 @@ export class Node {
         first: shards[0],
         clock: config.clock,
         isStandby: () => parts.standby?.isActive === true,
+        isReplayed: (scope) =>
+          parts.shards.every(({ gate }) => gate.eventualVersionMin(scope) < Infinity),
       }),
       clock: config.clock,
       valueSizeBytesMax: nodeOptions(config.options).valueSizeBytesMax,

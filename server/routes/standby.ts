@@ -92,7 +92,7 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
           restoreFields,
           value,
         );
-        const target = { until: to?.micros ?? versionMax, isWallTime: to?.isTime };
+        const target = { until: to?.micros ?? versionMax, ...to?.isTime && { isWallTime: true } };
         const standby = standbyOf(exchange);
         // The archive may take its time.
         const deadlineMs = exchange.startedAtMs + orderMsMax;

@@ -23,7 +23,7 @@ import { RequestError } from "./errors.ts";
 import { ttlMsMax, ttlMsMin } from "./limits.ts";
 import { momentHint, parseVersionstamp } from "./times.ts";
 import { percentDecode } from "./url.ts";
-import { type TimeSource, versionOfMoment } from "./wall_times.ts";
+import { isCommitTimeText, type TimeSource, versionOfMoment } from "./wall_times.ts";
 
 /** A JSON Schema, as OpenAPI 3.1 uses it. */
 export type JsonSchema = Readonly<Record<string, unknown>>;
@@ -288,9 +288,11 @@ export const givenMoment: Field<
   parse(given) {
     const micros = moment.parse(given);
     const text = String(given).trim();
-    return micros === undefined
-      ? undefined
-      : { text, micros, isTime: parseVersionstamp(text) === undefined };
+    return micros === undefined ? undefined : {
+      text,
+      micros,
+      isTime: parseVersionstamp(text) === undefined && !isCommitTimeText(text, micros),
+    };
   },
 };
 

@@ -35,7 +35,7 @@ export function versionOfMoment(given: string, source?: TimeSource): number | un
   const isAvailable = (version: number) =>
     version >= scale.oldestVersion && version <= scale.versionNow + aheadMicrosMax;
   // The client may be repeating a commit time from a response.
-  const isCommitTime = wallMicros % 1_000 !== 0 && text === timeText(wallMicros) &&
+  const isCommitTime = isCommitTimeText(text, wallMicros) &&
     isAvailable(wallMicros);
   const meant = likelyVersions(meanings, { wallMicros, isAvailable });
   const versions = distinctVersions(isCommitTime ? [wallMicros, ...meant] : meant);
@@ -46,4 +46,9 @@ export function versionOfMoment(given: string, source?: TimeSource): number | un
     `Ambiguous time ${text}: the cluster's clock was changed; use the versionstamp ` +
       choices.join(" or "),
   );
+}
+
+/** Tells whether a time has the form and the precision with which responses show a commit time. */
+export function isCommitTimeText(text: string, micros: number): boolean {
+  return micros % 1_000 !== 0 && text === timeText(micros);
 }

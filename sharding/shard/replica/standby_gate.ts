@@ -27,6 +27,8 @@ export interface StandbyGateConfig {
   readonly clock: Clock;
   /** Returns true from the decision to follow an archive until the cluster is on its own. */
   isStandby(): boolean;
+  /** Tells whether all shards here have replayed enough for an eventual read. */
+  isReplayed?(scope: GateOptions): boolean;
 }
 
 const lookMs = 20;
@@ -82,6 +84,10 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
       if (!first.replica.isFollowing) {
         throw new ShardError("standby", "Cannot read yet: the cluster is being promoted");
       }
+    }
+    const scope = key === undefined ? options : { ...options, keys: [key] };
+    if (kind === "eventual" && this.#config.isReplayed?.(scope) === false) {
+      throw new ShardError("no_leader", "Cannot read yet: the node has not caught up");
     }
     if (replica.closedVersion < sessionVersion) await this.reach(sessionVersion, options);
     const { closedVersion, watermark } = replica;

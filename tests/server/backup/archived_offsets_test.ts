@@ -105,3 +105,18 @@ Deno.test("Nothing is recorded or translated while the clocks are right", async 
   deepEqual(await cluster.store.list(`${cluster.state().past}/clock/`), []);
   equal(await versionOfWallTime(cluster.store, { wallMicros: time }), time);
 });
+
+for (const aheadMs of [-yearMs, 60_000]) {
+  Deno.test(`Stopping the cluster for a minute removes an offset of ${aheadMs} ms`, async () => {
+    const opened = await openWrong(["a"], aheadMs);
+    await using cluster = opened.cluster;
+    await opened.correct();
+    await cluster.put("k", "1");
+    const image = cluster.kill("a");
+    await cluster.run(61_000);
+    await cluster.start([["a", image]]);
+    const { good, bad, time, text, isRight } = await writeAround(cluster);
+    ok(good < time && time < bad);
+    ok(isRight(versionOfMoment(text, cluster.member().node)));
+  });
+}

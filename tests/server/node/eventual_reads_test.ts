@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
+import { keysIn, placedCluster } from "../../sharding/router/placed_cluster.ts";
 import {
   foundersOf,
   openMembers,
@@ -111,4 +112,35 @@ Deno.test("An idle group stores its commit index once", async () => {
   await world.scheduler.run(10_000);
   deepEqual(logs(), before);
   for (const member of members) member.kill();
+});
+
+Deno.test("A wiped node that is sent a snapshot never misses an older key", async () => {
+  const world = simWorld();
+  const [a, b, c] = await openMembers(world);
+  // More than the log keeps.
+  for (let at = 0; at < 40; at++) await a.put(`k${at}`, "x".repeat(4_000));
+  c.kill();
+  await world.scheduler.run(3_000);
+  const wiped = await world.scheduler.until(
+    SimMember.open(world, "c", undefined, { founders, diskLatencyMs: 5 }),
+  );
+  let found: (boolean | string)[] = [];
+  for (let count = 0; count < 100 && !found.includes(true); count++) {
+    found = await read(wiped, "k39");
+    ok(!found.includes(false));
+  }
+  deepEqual(found, [true, true]);
+  for (const member of [a, b, wiped]) member.kill();
+});
+
+Deno.test("A node without shards that restarts alone does not report an empty range", async () => {
+  await using cluster = await placedCluster();
+  const [key] = keysIn(cluster, 0);
+  await cluster.put(key, "1");
+  await cluster.run(2_000);
+  const [image] = cluster.names.map((name) => cluster.kill(name));
+  await cluster.start([["a", image]], { isArchiving: false });
+  await cluster.run(1_000);
+  deepEqual(await read(cluster.member(), key), ["no_leader", "no_leader"]);
+  cluster.kill("a");
 });

@@ -65,6 +65,8 @@ Deno.test("MergedReplica.endHold() ends a hold everywhere, and those of a single
 Deno.test("MergedReplica.hold() that one shard refuses holds nothing in the others", () => {
   const { clock, driven, merged } = open();
   const version = merged.closedVersion;
+  // The last version before an idle period is kept.
+  driven[2].run(putText("a", "1"));
   clock.micros += 600_000_000;
   driven[2].run(putText("a", "2"));
   driven[2].run(putText("a", "3"));

@@ -6,7 +6,13 @@ const soon = { deadlineMs: Infinity };
 
 /** A gate before one that always chooses 1000. */
 function gateOver(
-  given: { isFollowing?: boolean; closedVersion?: number; watermark?: number; isStandby?: boolean },
+  given: {
+    isFollowing?: boolean;
+    closedVersion?: number;
+    watermark?: number;
+    isStandby?: boolean;
+    isReplayed?: boolean;
+  },
 ) {
   const replica = {
     isFollowing: true,
@@ -30,6 +36,7 @@ function gateOver(
     },
     clock: new SystemClock(),
     isStandby: () => given.isStandby === true,
+    isReplayed: () => given.isReplayed !== false,
   });
   return { gate, replica, first, reached };
 }
@@ -88,4 +95,10 @@ Deno.test("StandbyGate.version() refuses reads while some shards are released an
   const { gate, first } = gateOver({});
   first.replica = { ...first.replica, isFollowing: false };
   await rejects(async () => await gate.version(soon, "a"), { code: "standby" });
+});
+
+Deno.test("StandbyGate.version() refuses eventual reads on a node that has not caught up", async () => {
+  const { gate } = gateOver({ isReplayed: false });
+  const options = { ...soon, freshness: { kind: "eventual" } } as const;
+  await rejects(async () => await gate.version(options, "a"), { code: "no_leader" });
 });
