@@ -111,6 +111,26 @@ trial("two of five nodes are lost, with the majority of a shard", [], async (giv
   });
 });
 
+trial("commit times a year ahead of the clock", [], async (given) => {
+  const { nodes: [old] } = await given.startCluster({ nodeCount: 1, hasShim: true });
+  const offsetOf = async (url: string) =>
+    Number(
+      /^ankylo_time_offset_seconds (.*)/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1],
+    );
+  await put(old, "user/1", "Ada");
+  old.setFaults({ clockOffsetMs: -31_536_000_000 });
+  await eventually(async () => ok(await offsetOf(old.url) > 31_000_000));
+  const words: Record<string, string> = { $OLD: old.url, DIR: `${given.folder}/new` };
+  const { run, serve } = operator(given, words);
+  const { lines } = await serve("ankylo serve --data-dir DIR --listen 127.0.0.1:0");
+  words.$NEW = /http:\/\/[\d.:]+/.exec(lines.find((line) => line.startsWith("ready")) ?? "")?.[0] ??
+    "";
+  await run("ankylo export --url $OLD > keys.ndjson");
+  await run("ankylo import keys.ndjson --url $NEW");
+  match(await run("ankylo get user/1 --url $NEW"), /Ada/);
+  equal(await offsetOf(words.$NEW), 0);
+});
+
 trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given) => {
   const { cluster, first, untilIs, run, serve } = await threeNodes(given);
   const readiness = async () => (await first.ask("/readyz")).text();
