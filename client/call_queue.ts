@@ -17,6 +17,7 @@ const openCountMax = 128;
 /** Bounds of a batch. */
 const callCountMax = 64;
 const lengthMax = 65_536;
+const slackMsMax = 100;
 /** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
 const frontCountMax = 1_024;
 
@@ -32,6 +33,8 @@ interface KeyCall {
   readonly signal?: AbortSignal;
   /** Time at which the caller gives up. */
   endsAt: number;
+  /** How much earlier or later it may end, to share the deadline of a batch. */
+  readonly slackMs: number;
   /** Operation of the batch. Missing while a schema still looks at the value. */
   json?: string;
   /** The routes from which `leader` was computed. */
@@ -80,12 +83,14 @@ export class CallQueue {
     let giveUp: () => void;
     const result = new Promise<Shown>((resolve, reject) => {
       signal?.throwIfAborted();
+      const endsAt = this.#connection.endOf(options);
       const call: KeyCall = {
         key: nameOf(operation.key),
         isWrite: operation.op !== "get",
         path,
         signal,
-        endsAt: this.#connection.endOf(options),
+        endsAt,
+        slackMs: Math.max(0, Math.min(slackMsMax, (endsAt - now()) / 10)),
         json: typeof operation.key === "string"
           ? uncheckedJsonOf(operation, this.#connection.json)
           : undefined,
@@ -196,7 +201,8 @@ export class CallQueue {
       const first = batch?.calls[0] ?? call;
       const isInOrder = previous.has(key) ? previous.get(key) === batch : !this.#busy.has(key);
       const isNext = hasSpace && json && isInOrder &&
-        path === first.path && isWrite === first.isWrite && Math.abs(endsAt - first.endsAt) < 100;
+        path === first.path && isWrite === first.isWrite &&
+        Math.abs(endsAt - first.endsAt) <= call.slackMs;
       if (!isNext) {
         previous.set(key, null);
         continue;

@@ -201,3 +201,19 @@ Deno.test("calls that wait for a leader do not open requests without end", async
   const values = await Promise.all(Array.from({ length: 1_000 }, (_, at) => db.get(`k${at}`)));
   deepEqual([new Set(values), asked.size < 140], [new Set([1]), true]);
 });
+
+Deno.test("a call does not share the deadline of one with a much shorter timeout", async () => {
+  const { now } = performance;
+  using stack = new DisposableStack();
+  stack.defer(() => void (performance.now = now));
+  performance.now = () => 0;
+  const timeouts: (string | null)[] = [];
+  const fetch: typeof globalThis.fetch = (_url, init) => {
+    timeouts.push(new Headers(init?.headers).get("ankylo-timeout"));
+    const missing = { status: 404, code: "key_not_found" };
+    return Promise.resolve(Response.json({ results: [missing, missing] }));
+  };
+  await using db = connect("http://test", { fetch });
+  await Promise.all([db.get("a", { timeout: "10ms" }), db.get("b", { timeout: "100ms" })]);
+  deepEqual(timeouts, ["9ms", "90ms"]);
+});
