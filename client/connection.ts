@@ -6,6 +6,7 @@
  * @module
  */
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { Liveness, type SilenceWatch } from "./liveness.ts";
 import {
   alarm,
   millisecondsOf,
@@ -62,6 +63,12 @@ const jsonHeaders = {
 /** Time for the tries of a write. The cluster forgets an `Idempotency-Key` after twice as long. */
 const writeMsMax = 300_000;
 
+/** An attempt without a response by then is abandoned if its node does not answer a probe. */
+const probeAfterMs = 500;
+const probeMsMin = 1_500;
+/** A watch reports progress every 5 s. */
+const streamLimits = { probeAfterMs: 6_000, probeMs: 2_000 };
+
 /** The session of a client that has seen nothing. */
 const noSession = "0".repeat(20);
 
@@ -86,6 +93,8 @@ export class Connection {
   #writeCount = 0;
   /** The node that has sent each stream. */
   readonly #senders = new WeakMap<Response, string>();
+  /** Undefined with a single URL: there is no other node to turn to. */
+  readonly #liveness: Liveness | undefined;
 
   constructor(given: readonly string[], options: ConnectOptions) {
     const urls = given.map((url) =>
@@ -102,6 +111,9 @@ export class Connection {
     this.json = new JsonCodec(options.bigint);
     this.session = options.session ?? noSession;
     this.routing = new Routing(this.#urls, options, this.closing.signal);
+    this.#liveness = urls.length > 1
+      ? new Liveness((url, init) => (options.fetch ?? defaultFetch)(url, init))
+      : undefined;
   }
 
   /** The refresh of the shard map in progress. Only closing the client waits for it. */
@@ -134,6 +146,11 @@ export class Connection {
     if (this.#senders.get(stream) === this.#nextUrl) this.#failureCount++;
   }
 
+  /** Calls `onSilent` if the node that sends a watch stops responding, until the result is cleared. */
+  watchSender(stream: Response, onSilent: () => void): SilenceWatch | undefined {
+    return this.#liveness?.watch(this.#senders.get(stream) ?? "", streamLimits, onSilent);
+  }
+
   /** Sends a request to node after node, until one answers or the time is over. */
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
@@ -155,12 +172,21 @@ export class Connection {
     /** The longest `Retry-After` of this round over the URLs; undefined without a 429. */
     let retryAfterMs: number | undefined;
     let shedRoundCount = 0;
+    let silentCount = 0;
     for (let tryCount = 0;; tryCount++) {
       this.closing.signal.throwIfAborted();
       const url = request.url || (!tryCount && leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, 6e5));
       const late = alarm(isLast ? Infinity : tryMs, signal);
+      // On a congested link probes are slow too, so each round of silence doubles their time.
+      const probeMs = probeMsMin * 2 ** Math.floor(silentCount / this.#urls.length);
+      const silence = isLast || tryMs <= probeAfterMs + probeMs
+        ? undefined
+        : this.#liveness?.watch(url, { probeAfterMs, probeMs }, (error) => {
+          silentCount++;
+          late.abort(error);
+        });
       if (!isLast) {
         headers["ankylo-session"] = this.session;
         // The node gives up first, and can tell that nothing was applied.
@@ -190,6 +216,7 @@ export class Connection {
           isWrite,
         );
       } catch (cause) {
+        silence?.clear();
         signal?.throwIfAborted();
         const error = cause instanceof AnkyloError ? cause : new AnkyloError(
           isWrite ? "unknown" : "unavailable",
@@ -226,6 +253,7 @@ export class Connection {
         }
         if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
       } finally {
+        silence?.clear();
         late.clear();
       }
     }

@@ -37,6 +37,7 @@ import { entryOf, pathOf, refuseWhere } from "./wire.ts";
 
 export { Connection, type RouteRequest, type Timed } from "./connection.ts";
 export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
+export { Liveness, SilenceError, type SilenceLimits, type SilenceWatch } from "./liveness.ts";
 export type {
   AddOptions,
   Atomic,

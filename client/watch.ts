@@ -5,6 +5,7 @@
  */
 import type { Connection } from "./connection.ts";
 import { type AnkyloError, errorOf, isFinal } from "./errors.ts";
+import type { SilenceWatch } from "./liveness.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Mirror, Range, Value } from "./types.ts";
 import { entryOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
@@ -45,13 +46,14 @@ export async function* follow(
       try {
         let isWhole = version === null;
         const start = isWhole ? { initial: true } : { from: version };
-        answer = await connection.send<Response>({
+        const stream = answer = await connection.send<Response>({
           path: pathOf("/v1/watch", { ...range, ...start, conflicts: options.conflicts }),
           options: { ...options, signal },
           read: (answer) => answer,
         });
         isOpen = true;
-        for await (const { id, events } of commitsOf(answer, signal)) {
+        const watchSender = (end: () => void) => connection.watchSender(stream, end);
+        for await (const { id, events } of commitsOf(stream, signal, watchSender)) {
           const changes = events.map((
             { type, data },
           ) => ({ ...connection.json.parse<object>(data), type } as News["changes"][number]))
@@ -95,9 +97,14 @@ export interface Commit {
 /**
  * Reads the answer of `/v1/watch`. Ends if nothing comes for long: the node may be gone unheard.
  *
+ * @param watchSender May end each wait for data sooner.
  * @throws {AnkyloError} after a reset, with its reason as the code of the problem.
  */
-export async function* commitsOf({ body }: Response, signal: AbortSignal): AsyncGenerator<Commit> {
+export async function* commitsOf(
+  { body }: Response,
+  signal: AbortSignal,
+  watchSender?: (end: () => void) => SilenceWatch | undefined,
+): AsyncGenerator<Commit> {
   const reader = (body as ReadableStream<Uint8Array>).getReader();
   const events = [];
   const decoder = new TextDecoder();
@@ -107,7 +114,11 @@ export async function* commitsOf({ body }: Response, signal: AbortSignal): Async
     for (let text = ""; !signal.aborted;) {
       // There is news every 5 s, if only that there is none.
       const timer = setTimeout(end, 15_000);
-      const { done, value } = await reader.read().finally(() => clearTimeout(timer));
+      const silence = watchSender?.(end);
+      const { done, value } = await reader.read().finally(() => {
+        clearTimeout(timer);
+        silence?.clear();
+      });
       if (done) return;
       text += decoder.decode(value, { stream: true });
       const parts = text.split("\n\n");

@@ -9,6 +9,7 @@
 import { type Command, Option } from "commander";
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { SeededRandom, SystemClock } from "../../storage/env/mod.ts";
+import { BenchNodes } from "./bench_nodes.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { deleteRange } from "./delete_verb.ts";
@@ -97,6 +98,8 @@ async function runBench(io: CliIo, given: BenchOptions): Promise<void> {
 
 async function measure(io: CliIo, client: ServerCalls, options: Load): Promise<void> {
   if (options.mode !== "put") await fillKeys(io, client, options);
+  const nodes = new BenchNodes(io, client);
+  await nodes.check();
   const clock = new SystemClock();
   const run: Run = {
     latency: createHistogram(),
@@ -105,7 +108,7 @@ async function measure(io: CliIo, client: ServerCalls, options: Load): Promise<v
     statuses: new Map(),
   };
   const startMs = clock.monotonicMs();
-  await drive(io, { client, options, run, clock });
+  await drive(io, { client, nodes, options, run, clock });
   const elapsedSeconds = (clock.monotonicMs() - startMs) / 1_000;
   await report(io, { options, run, elapsedSeconds });
   if (run.failedCount > 0) {
@@ -119,12 +122,13 @@ async function drive(
   io: CliIo,
   load: {
     readonly client: ServerCalls;
+    readonly nodes: BenchNodes;
     readonly options: Load;
     readonly run: Run;
     readonly clock: SystemClock;
   },
 ): Promise<void> {
-  const { client, options, run, clock } = load;
+  const { client, nodes, options, run, clock } = load;
   const requestCountMax = options.requests ?? Infinity;
   const startMs = clock.monotonicMs();
   const lengthMs = options.requests === undefined
@@ -136,48 +140,61 @@ async function drive(
     total: isTimed ? lengthMs : requestCountMax,
   });
   let startedCount = 0;
-  const work = async (index: number) => {
-    const next = requestMaker(client, options, index);
-    const url = new URL(client.urls[index % client.urls.length]);
-    const connection = await BenchConnection.open(url, client.ca);
-    try {
-      while (startedCount < requestCountMax && clock.monotonicMs() - startMs < lengthMs) {
-        startedCount++;
-        const request = next();
-        const sentMs = clock.monotonicMs();
-        const { status } = await connection.send(request);
-        const nowMs = clock.monotonicMs();
-        run.latency.record(Math.max(1, Math.round((nowMs - sentMs) * 1_000)));
-        run.requestCount++;
-        if (status >= 300) {
-          run.failedCount++;
-          run.statuses.set(status, (run.statuses.get(status) ?? 0) + 1);
+  const work = (index: number) =>
+    nodes.run(index, async (url, { watch, signal }) => {
+      const next = requestMaker({ url, authorization: client.authorization }, options, index);
+      const connection = await BenchConnection.open(new URL(url), client.ca);
+      const abandon = () => {
+        // The request in flight is replaced by one to another node.
+        startedCount--;
+        connection.close();
+      };
+      signal.addEventListener("abort", abandon);
+      try {
+        signal.throwIfAborted();
+        while (startedCount < requestCountMax && clock.monotonicMs() - startMs < lengthMs) {
+          startedCount++;
+          const request = next();
+          const sentMs = clock.monotonicMs();
+          const { status } = await connection.send(request);
+          watch.heard();
+          const nowMs = clock.monotonicMs();
+          run.latency.record(Math.max(1, Math.round((nowMs - sentMs) * 1_000)));
+          run.requestCount++;
+          if (status >= 300) {
+            run.failedCount++;
+            run.statuses.set(status, (run.statuses.get(status) ?? 0) + 1);
+          }
+          if (run.requestCount % 256 === 0) {
+            progress.update(isTimed ? nowMs - startMs : run.requestCount);
+          }
         }
-        if (run.requestCount % 256 === 0) {
-          progress.update(isTimed ? nowMs - startMs : run.requestCount);
-        }
+      } finally {
+        signal.removeEventListener("abort", abandon);
+        connection.close();
       }
-    } finally {
-      connection.close();
-    }
-  };
+    });
   const outcomes = await Promise.allSettled(
     Array.from({ length: options.connections }, (_, index) => work(index)),
   );
   progress.stop();
   const failed = outcomes.find((outcome) => outcome.status === "rejected");
   if (failed !== undefined) {
+    if (failed.reason instanceof CliError) throw failed.reason;
     const found = failed.reason instanceof Error ? failed.reason.message : String(failed.reason);
     throw new CliError("unreachable", `Connection failed: ${found}`);
   }
 }
 
 /** Returns a function that makes the bytes of the next request. */
-function requestMaker(client: ServerCalls, options: Load, index: number): () => Uint8Array {
+function requestMaker(
+  { url, authorization }: { readonly url: string; readonly authorization: string | undefined },
+  options: Load,
+  index: number,
+): () => Uint8Array {
   const random = new SeededRandom(index + 1);
-  const { host, pathname } = new URL(client.urls[index % client.urls.length]);
+  const { host, pathname } = new URL(url);
   const base = pathname === "/" ? "" : pathname;
-  const authorization = client.authorization;
   const common = `host: ${host}\r\n` +
     (authorization === undefined ? "" : `authorization: ${authorization}\r\n`);
   const value = new Uint8Array(options.valueSize).fill(0x78);
@@ -286,6 +303,7 @@ export class BenchConnection {
   readonly #buffer = new Uint8Array(bufferSizeBytes);
   #start = 0;
   #end = 0;
+  #isClosed = false;
 
   private constructor(connection: Deno.Conn) {
     this.#connection = connection;
@@ -326,7 +344,8 @@ export class BenchConnection {
 
   /** Ends the connection. */
   close(): void {
-    this.#connection.close();
+    if (!this.#isClosed) this.#connection.close();
+    this.#isClosed = true;
   }
 
   async #readHead(): Promise<string> {

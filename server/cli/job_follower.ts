@@ -81,8 +81,9 @@ async function poll(
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
       const { code, message, cause } = error;
-      if (!temporaryStatuses.includes(Object(cause).status)) throw error;
-      if (clock.monotonicMs() >= deadlineMs) {
+      const isUnreachable = code === "unreachable";
+      if (!isUnreachable && !temporaryStatuses.includes(Object(cause).status)) throw error;
+      if (isUnreachable || clock.monotonicMs() >= deadlineMs) {
         throw new CliError(code, `${message}; the job may still be running, see ${path}`, {
           cause,
         });

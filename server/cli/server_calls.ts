@@ -14,18 +14,22 @@
  * "connection refused" does not mean that a write was not done. The first write to each server therefore
  * follows a read that finds it, and a failure after that is `outcome_unknown`.
  *
+ * A node that falls silent counts as a broken connection (`watched_fetch.ts`).
+ *
  * @module
  */
-import { AnkyloError, Connection, type Problem } from "../../client/mod.ts";
+import { AnkyloError, Connection, Liveness, type Problem, SilenceError } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { serverUrl } from "../config/values.ts";
 import { parseExactJson } from "../wire/exact_json.ts";
 import { proxyNote } from "../wire/proxy.ts";
-import { trustingFetch } from "../wire/trusting_fetch.ts";
+import { type Fetch, trustingFetch } from "../wire/trusting_fetch.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
-import { type CliIo, readLines } from "./cli_io.ts";
+import type { CliIo } from "./cli_io.ts";
+import { listLines } from "./list_stream.ts";
 import { unreachableText } from "./network_error.ts";
+import { acceptsStream, failoverLimits, lastResortLimits, watchedFetch } from "./watched_fetch.ts";
 
 /** A request of a verb. */
 export interface ApiRequest {
@@ -59,12 +63,17 @@ const orderPrefix = "/v1/admin/";
 const lostWriteTryCount = 5;
 const overloadNoticeMs = 30_000;
 
+/** The servers that were silent when last used. Later commands of a shell try them last. */
+const silentServers = new Set<string>();
+
 /** Calls the routes of one of several servers. */
 export class ServerCalls {
   /** The URLs, without a final slash. */
   readonly urls: readonly string[];
   readonly token: string | undefined;
   readonly ca: string | undefined;
+  /** Probes the servers for which requests wait. */
+  readonly liveness: Liveness;
   /** Called for the first answer that leaves out keys which the token may not read. */
   onCut: (() => void) | undefined;
   /** Called for the first response with an `Ankylo-Warning` header. */
@@ -72,6 +81,10 @@ export class ServerCalls {
   readonly #connection: Connection;
   /** The URLs at which a server has answered. */
   readonly #found = new Set<string>();
+  readonly #pooled: Fetch;
+  #hasAnswer = false;
+  /** Set if every server has been silent from the start. A command's retries then fail at once. */
+  #silence: CliError | undefined;
   #overload: { readonly io: Pick<CliIo, "writeError">; readonly clock: Clock } | undefined;
   #noticedAtMs = -Infinity;
 
@@ -88,23 +101,33 @@ export class ServerCalls {
     this.ca = ca;
     // Its connections end with the process.
     const pooled = trustingFetch(ca);
-    this.#connection = new Connection(this.urls, {
+    this.#pooled = pooled.fetch;
+    this.liveness = new Liveness(pooled.fetch);
+    const isSilent = (url: string) => Number(silentServers.has(url));
+    const urls = this.urls.toSorted((left, right) => isSilent(left) - isSilent(right));
+    this.#connection = new Connection(urls, {
       token,
       fetch: async (url, given) => {
         const init: RequestInit = { ...given as RequestInit, redirect: "manual" };
         const server = this.urls.find((known) => `${url}`.startsWith(`${known}/`)) ?? "";
+        const send = this.#watched(
+          pooled.fetch,
+          server,
+          urls.length > 1 || silentServers.has(server),
+        );
         if (!isRead(init) && !this.#found.has(server)) {
           const read = { redirect: "manual", signal: init.signal } as const;
-          const found = await pooled.fetch(`${server}/livez`, read).catch((cause) => {
+          await send(`${server}/livez`, read).then((found) => found.bytes()).catch((cause) => {
             throw new NotSentError(server, cause);
           });
-          await found.body?.cancel();
           this.#found.add(server);
         }
         const mayRepeat = isRead(init) || new Headers(init.headers).has("idempotency-key");
         const answer =
-          await (mayRepeat ? pooled.fetch(`${url}`, init) : this.#fetchOnce(`${url}`, init));
+          await (mayRepeat ? send(`${url}`, init) : this.#fetchOnce(server, `${url}`, init));
         this.#found.add(server);
+        this.#hasAnswer = true;
+        silentServers.delete(server);
         if (answer.ok && answer.headers.has("ankylo-cut")) {
           this.onCut?.();
           this.onCut = undefined;
@@ -139,18 +162,26 @@ export class ServerCalls {
     io.writeError(`the server is overloaded, retrying: ${oneLine(reason)}\n`);
   }
 
+  /** Probes one server. Returns undefined if it responds, or refuses the connection. */
+  silenceOf(server: string): Promise<SilenceError | undefined> {
+    return this.#watched(this.#pooled, server, true)(`${server}/livez`, { redirect: "manual" })
+      .then((response) => response.bytes())
+      .then(() => undefined, (error) => error instanceof SilenceError ? error : undefined);
+  }
+
   /** Moves on to the next URL after the stream of a watch has ended. */
   failOver(stream: Response): void {
     this.#connection.failOver(stream);
   }
 
   /**
-   * Sends a request and returns the answer.
+   * Sends a request and returns the answer. Unless a stream is requested, the whole body has arrived.
    *
    * @throws {CliError} with the problem's code, `unreachable`, or `outcome_unknown`.
    */
   send(path: string, request: ApiRequest = {}): Promise<Response> {
-    return this.#call(path, { ...request, read: (answer) => answer });
+    const read = acceptsStream(request.headers) ? (answer: Response) => answer : buffered;
+    return this.#call(path, { ...request, read });
   }
 
   /** Sends a request and returns the answer's JSON, with exact numbers. @throws {CliError} as `send`. */
@@ -166,19 +197,12 @@ export class ServerCalls {
    *
    * @throws {CliError} if the stream breaks off. The entries before are right, but incomplete.
    */
-  async *lines(path: string): AsyncGenerator<string> {
-    const response = await this.send(path, { headers: { accept: "application/x-ndjson" } });
-    if (response.body === null) return;
-    try {
-      for await (const line of readLines(response.body)) {
-        refuseProblem(line);
-        yield line;
-      }
-    } catch (error) {
-      if (error instanceof CliError) throw error;
-      const found = oneLine(error instanceof Error ? error.message : String(error));
-      throw new CliError("stream_cut", `The response stream was interrupted: ${found}`);
-    }
+  lines(path: string): AsyncGenerator<string> {
+    return listLines({
+      urlCount: this.urls.length,
+      open: (path) => this.send(path, { headers: { accept: "application/x-ndjson" } }),
+      failOver: (stream) => this.failOver(stream),
+    }, path);
   }
 
   async #call<Answer>(
@@ -206,14 +230,18 @@ export class ServerCalls {
     const body = json === undefined ? request.body : JSON.stringify(json);
     const isOrder = !isRead(request) && path.startsWith(orderPrefix);
     const isWrite = !isRead(request) && !isOrder && request.isReadOnly !== true;
+    if (this.#silence !== undefined) throw this.#silence;
     let answered: Problem | undefined;
     let isLost = false;
+    let silentCount = 0;
     const isLast = (failure: AnkyloError, tryCount: number) => {
       const { problem } = failure;
       answered = problem ?? answered;
       const roundCount = tryCount / this.urls.length;
       if (problem !== undefined) return problem.status !== unavailableStatus || roundCount >= 1;
       isLost ||= !(failure instanceof NotSentError);
+      // Unlike a refusal, silence takes seconds each time.
+      if (failure.cause instanceof SilenceError && ++silentCount >= this.urls.length) return true;
       return (isLost && isOrder) || roundCount >= (isLost && isWrite ? lostWriteTryCount : 1);
     };
     try {
@@ -238,7 +266,11 @@ export class ServerCalls {
         const found = oneLine(
           unreachableText(error instanceof Error ? error.message : String(error)),
         );
-        if (hadNoEffect) throw new CliError("unreachable", found, { cause: error });
+        if (hadNoEffect) {
+          const failure = new CliError("unreachable", found, { cause: error });
+          if (silentCount > 0 && !this.#hasAnswer) this.#silence = failure;
+          throw failure;
+        }
         const message = `The request may or may not have been applied: ${found}`;
         throw new CliError("outcome_unknown", message, { cause: error });
       }
@@ -256,13 +288,22 @@ export class ServerCalls {
     }
   }
 
+  /** Returns a `fetch` that ends when a server is silent. */
+  #watched(fetch: Fetch, server: string, isImpatient: boolean): Fetch {
+    const limits = isImpatient ? failoverLimits : lastResortLimits;
+    const onSilent = () => {
+      silentServers.add(server);
+      // A frozen process would still receive a write, and apply it when it resumes.
+      this.#found.delete(server);
+    };
+    return watchedFetch(fetch, { liveness: this.liveness, server, limits, onSilent });
+  }
+
   /** Sends an order on a connection of its own, and reads the whole answer. */
-  async #fetchOnce(url: string, init: RequestInit): Promise<Response> {
+  async #fetchOnce(server: string, url: string, init: RequestInit): Promise<Response> {
     const { fetch, close } = trustingFetch(this.ca, { isPooled: false });
     try {
-      const response = await fetch(url, init);
-      const bytes = await response.bytes();
-      return new Response(bytes.length === 0 ? null : bytes, response);
+      return await buffered(await this.#watched(fetch, server, false)(url, init));
     } finally {
       close();
     }
@@ -280,11 +321,10 @@ function isRead({ method = "GET" }: { readonly method?: string }): boolean {
   return method === "GET" || method === "HEAD";
 }
 
-/** Throws for a line with a problem: so the server ends a stream that it cannot finish. */
-function refuseProblem(line: string): void {
-  if (!line.startsWith('{"type":')) return;
-  const { code, detail } = JSON.parse(line) as { code?: unknown; detail?: unknown };
-  throw new CliError(String(code), `The response stream failed: ${oneLine(String(detail))}`);
+/** Reads the whole body, so that a failure in it is retried like one before it. */
+async function buffered(response: Response): Promise<Response> {
+  const bytes = await response.bytes();
+  return new Response(bytes.length === 0 ? null : bytes, response);
 }
 
 function parseUrls(text: string, scheme: "http" | "https"): string[] {

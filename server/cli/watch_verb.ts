@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { AnkyloError, type Commit, commitsOf } from "../../client/mod.ts";
+import { AnkyloError, type Commit, commitsOf, SilenceError } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { parseExactJson } from "../wire/exact_json.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
@@ -220,6 +220,7 @@ export async function* watchedCommits(
 
 /** Returns true if a new attempt may succeed. */
 function isPassing(error: unknown): boolean {
+  if (error instanceof SilenceError) return true;
   if (!(error instanceof CliError)) return error instanceof TypeError;
   const problem = error.cause as { retryable?: unknown } | undefined;
   return error.code === "unreachable" || problem?.retryable === true;
