@@ -4,6 +4,9 @@
  * Routing only saves a hop: any node serves any key, so a stale or missing map is harmless. Calls
  * trigger refreshes but never wait for them, and an idle client has no timer.
  *
+ * A supplied URL takes precedence. An advertised one is used only if the very process that the map
+ * names answers there: a copy of a cluster advertises the addresses of its original.
+ *
  * @module
  */
 import { hashOfKey, type PartitionRule } from "./key_hash.ts";
@@ -15,9 +18,18 @@ import { defaultFetch } from "./default_fetch.ts";
 interface ShardMap {
   readonly partitionKey: PartitionRule;
   readonly tokenRequired: boolean;
+  /** Missing before release 0.2.0, whose IDs are copied with the data directory. */
+  readonly perProcessIds?: boolean;
   readonly nodes: readonly { readonly id: string; readonly url: string | null }[];
   /** In hash order. `leader` is an index into `nodes`. */
   readonly shards: readonly { readonly start: number; readonly leader: number | null }[];
+}
+
+/** The response of `GET /v1/identity`. */
+interface Identity {
+  readonly id?: string;
+  /** The ID in a map whose node does not know the process. */
+  readonly memberId?: string;
 }
 
 /** The globals that tell which addresses a runtime may contact. */
@@ -75,8 +87,8 @@ export class Routing {
   readonly #seeds: readonly string[];
   readonly #options: ConnectOptions;
   readonly #closing: AbortSignal;
-  /** The node ID that each address reported, if any. */
-  readonly #probes = new Map<string, { readonly id?: string; readonly at: number }>();
+  /** The identity that each address reported, if any. */
+  readonly #probes = new Map<string, Identity & { readonly at: number }>();
   #map: ShardMap | undefined;
   #routes: Routes | undefined;
   #expiresAt = 0;
@@ -131,8 +143,8 @@ export class Routing {
     // Seeds may name the nodes differently than the nodes do, as with mapped ports.
     const urls = [...new Set([...advertised, ...seeds.length > 1 ? seeds : []])]
       .filter((url) => !this.#probes.has(url));
-    const found = await this.#getAll<{ id: string }>(urls.map((url) => `${url}/v1/identity`));
-    urls.forEach((url, index) => this.#probes.set(url, { id: found[index]?.id, at: time }));
+    const found = await this.#getAll<Identity>(urls.map((url) => `${url}/v1/identity`));
+    urls.forEach((url, index) => this.#probes.set(url, { ...found[index], at: time }));
     this.#use(map);
     this.#expiresAt = time + routeAgeMsMax;
     if (map.shards.some(({ leader }) => leader === null)) {
@@ -143,16 +155,20 @@ export class Routing {
   }
 
   #use(map: ShardMap): void {
-    const urls = map.nodes.map(({ id, url }) =>
-      [...url ? [url] : [], ...this.#seeds].find((one) => id && this.#probes.get(one)?.id === id)
-    );
+    const urls = map.nodes.map(({ id, url }) => {
+      if (!id) return undefined;
+      const isAt = (one: string) => this.#probes.get(one)?.id === id;
+      return this.#seeds.find((seed) => isAt(seed) || this.#probes.get(seed)?.memberId === id) ??
+        (url && isAt(url) && this.#mayUse(url, map) ? url : undefined);
+    });
     this.#routes = new Routes(map, urls);
     this.#map = map;
   }
 
   /** Returns true if the client may contact an advertised address. */
-  #mayUse(url: string, { tokenRequired }: ShardMap): boolean {
+  #mayUse(url: string, { tokenRequired, perProcessIds }: ShardMap): boolean {
     if (this.#seeds.includes(url)) return true;
+    if (!perProcessIds) return false;
     const { token } = this.#options;
     // A proxy or a custom `fetch` adds the credentials, so the client cannot control where they go.
     if (tokenRequired && !token) return false;

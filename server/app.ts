@@ -91,7 +91,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...tokenRoutes(server.authenticator),
     ...clusterRoutes,
     ...shardRoutes,
-    ...shardMapRoutes(server.authenticator),
+    ...shardMapRoutes(context, server.authenticator),
     ...hotRoutes(server),
     ...overviewRoutes(server),
     ...statusRoutes(server),

@@ -81,4 +81,6 @@ export const protocolSince = {
   relay: 15,
   /** A member of a group with a witness asks the data voters to flush (`group/log_relief.ts`). */
   flushRequests: 15,
+  /** A node tells the random ID of its process, for the shard map of clients. */
+  processIds: 15,
 } as const;

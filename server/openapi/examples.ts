@@ -552,11 +552,18 @@ export const examples: Readonly<Record<string, Example>> = {
     response: {
       partitionKey: { kind: "tag" },
       tokenRequired: false,
+      perProcessIds: true,
       nodes: [{ id: "5d1c0b7e9a3f4c62b8e07d15a94f3c28", url: "http://127.0.0.1:4512" }],
       shards: [{ start: 0, leader: 0 }],
     },
   },
-  getIdentity: { url: "/v1/identity", response: { id: "5d1c0b7e9a3f4c62b8e07d15a94f3c28" } },
+  getIdentity: {
+    url: "/v1/identity",
+    response: {
+      id: "5d1c0b7e9a3f4c62b8e07d15a94f3c28",
+      memberId: "a07e41c9d2b85f36c1940e7b6d3a58f2",
+    },
+  },
   getHot: {
     url: "/v1/hot",
     response: {

@@ -1,19 +1,25 @@
 /**
  * `/v1/shards/map` and `/v1/identity`: what a client needs to send each key to its leader.
  *
- * Every client polls them, so they use only this node's memory.
+ * Every client polls them, so they use only this node's memory and cached process IDs.
  *
  * @module
  */
 import { hash } from "node:crypto";
+import type { AppContext } from "../http/context.ts";
 import { type Route, route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../wire/schemas.ts";
+import { ProcessIds } from "./process_ids.ts";
 
-const id = described("string", "Opaque ID of one node of one cluster");
+const id = described("string", "Opaque ID of a node, which may change when it restarts");
 
 /** Returns the routes for shard-aware clients. */
-export function shardMapRoutes(authenticator: { readonly isOpen: boolean }): readonly Route[] {
+export function shardMapRoutes(
+  context: AppContext,
+  authenticator: { readonly isOpen: boolean },
+): readonly Route[] {
+  const processIds = new ProcessIds(context);
   return [
     route({
       method: "GET",
@@ -30,6 +36,10 @@ export function shardMapRoutes(authenticator: { readonly isOpen: boolean }): rea
           "count?": described("integer", "Number of segments"),
         }),
         tokenRequired: "boolean",
+        perProcessIds: described(
+          "boolean",
+          "A node with a URL has an ID that no copy of its data shares",
+        ),
         nodes: listSchema(objectSchema("LeaderNode", { id, url: "string|null" })),
         shards: described(
           listSchema(objectSchema("MappedShard", {
@@ -39,7 +49,7 @@ export function shardMapRoutes(authenticator: { readonly isOpen: boolean }): rea
           "In hash order; empty on a router",
         ),
       }),
-      handle(exchange) {
+      async handle(exchange) {
         const { cluster } = exchange.context;
         const { shardMap, identity: { clusterId } } = cluster;
         const members = cluster.members();
@@ -50,17 +60,22 @@ export function shardMapRoutes(authenticator: { readonly isOpen: boolean }): rea
         );
         const leaders = cluster.shardLeaders().map((nodeId) => hosts.get(nodeId ?? 0));
         const nodes = [...new Set(leaders)].filter((node) => node !== undefined);
+        const shards = leaders.map((leader, shard) => ({
+          start: shardMap.hashesOf(shard).start,
+          leader: leader === undefined ? null : nodes.indexOf(leader),
+        }));
+        // The client already reaches a sole node. A snapshot of its memory would even copy its ID.
+        const isSole = new Set(hosts.values()).size === 1;
         return exchange.answerObject({
           partitionKey: shardMap.rule,
           tokenRequired: !authenticator.isOpen,
-          nodes: nodes.map(({ nodeId, apiUrl }) => ({
-            id: publicId({ clusterId, nodeId }),
-            url: apiUrl.replace(/\/$/, "") || null,
+          perProcessIds: true,
+          nodes: await Promise.all(nodes.map(async ({ nodeId, apiUrl }) => {
+            const id = await processIds.of(nodeId);
+            const url = id === undefined || isSole ? "" : apiUrl.replace(/\/$/, "");
+            return { id: id ?? publicId({ clusterId, nodeId }), url: url || null };
           })),
-          shards: leaders.map((leader, shard) => ({
-            start: shardMap.hashesOf(shard).start,
-            leader: leader === undefined ? null : nodes.indexOf(leader),
-          })),
+          shards,
         });
       },
     }),
@@ -73,9 +88,18 @@ export function shardMapRoutes(authenticator: { readonly isOpen: boolean }): rea
       tag: "Cluster",
       summary: "Identify the node at an address before sending it a token",
       forms: ["json"],
-      answer: objectSchema("NodeIdentity", { id }),
+      answer: objectSchema("NodeIdentity", {
+        id,
+        memberId: described(
+          "string",
+          "Its ID in a map that does not know its process; copied with its data",
+        ),
+      }),
       handle: (exchange) =>
-        exchange.answerObject({ id: publicId(exchange.context.cluster.identity) }),
+        exchange.answerObject({
+          id: processIds.own,
+          memberId: publicId(exchange.context.cluster.identity),
+        }),
     }),
   ];
 }

@@ -15,6 +15,8 @@ interface Setup extends ConnectOptions {
   /** Scheme of the advertised addresses. */
   readonly scheme?: string;
   readonly tokenRequired?: boolean;
+  /** Set for servers whose IDs are copied with their data. */
+  readonly isOlder?: boolean;
   /** Replaces a response. */
   intercept?(url: string, serve: () => Promise<Response>): Response | Promise<Response> | false;
 }
@@ -37,6 +39,7 @@ class Fixture {
       return Response.json({
         partitionKey: shardMap.rule,
         tokenRequired,
+        perProcessIds: setup.isOlder ? undefined : true,
         nodes: [..."abc"].map((id) => ({ id, url: `${scheme}://${id}` })),
         shards: this.leaders.map((leader, at) => ({ start: shardMap.hashesOf(at).start, leader })),
       });
@@ -107,6 +110,21 @@ const cases: [name: string, setup: Setup, hosts: string][] = [
   ["credentials that the client does not control", { tokenRequired: true }, unrouted],
   ["a token and TLS", tls, "a b c"],
   ["a token and aliases", { token: "t", seeds: ["http://c1", "http://b1"] }, "c1 b1 c1"],
+  ["servers whose IDs may be copies", { isOlder: true }, unrouted],
+  ["such servers and TLS", { ...tls, isOlder: true }, unrouted],
+  ["such servers and their URLs", { isOlder: true, seeds: ["http://c1", "http://b1"] }, "c1 b1 c1"],
+  [
+    "a supplied and an advertised address of one node",
+    { seeds: ["http://c1", "http://b1"] },
+    "a b1 c1",
+  ],
+  ["a map that does not know a process", {
+    seeds: ["http://c1", "http://x"],
+    intercept: (url) => url === "http://x/v1/identity" && Response.json({ id: "x", memberId: "b" }),
+  }, "a x c1"],
+  ["a copy of a node at its advertised address", {
+    intercept: (url) => url.includes("//b/") && Response.json({ id: "x", memberId: "b" }),
+  }, "a proxy c"],
   ["an unreachable address", {
     intercept: (url) => url.includes("//b/") && Promise.reject(new TypeError("refused")),
   }, "a proxy c"],

@@ -36,6 +36,20 @@ export const clientBugs: readonly PlantedBug[] = [
     tests: ["tests/client/routing_test.ts"],
   },
   {
+    name: "the client abandons a slow node that answers its probes",
+    file: "client/liveness.ts",
+    find: "if (isAlive) node.answeredCount++;",
+    replace: "",
+    tests: ["tests/client/liveness_test.ts"],
+  },
+  {
+    name: "the client trusts the IDs of older servers, which a clone shares",
+    file: "client/routing.ts",
+    find: "if (!perProcessIds) return false;",
+    replace: "",
+    tests: ["tests/client/routing_test.ts"],
+  },
+  {
     name: "the client's watch loses the rest of a commit that was cut",
     file: "client/watch.ts",
     find: "if (id) yield { id, events",

@@ -12,7 +12,9 @@ Deno.test("The shard map names each leader by its identity, after a split and a 
       one: { start: number; leader: number },
     ) => [one.start, nodes[one.leader]?.id]);
   };
-  const [{ id: b }, { id: c }] = [await get("b", "/v1/identity"), await get("c", "/v1/identity")];
+  // These applications have no peer connections, over which they would learn process IDs.
+  const { memberId: b } = await get("b", "/v1/identity");
+  const { memberId: c } = await get("c", "/v1/identity");
   notEqual(b, c);
   deepEqual(await leaders(), [[0, b], [2 ** 31, c]]);
   await settle(cluster, { kind: "split", shard: 1 });
