@@ -8,10 +8,10 @@
  *    tunnel to the target, so routes grow to several relays where necessary.
  * 2. The target responds along that route with a new session ID. It reports the connection only when the first packet
  *    of the session arrives, so a delayed `open` disturbs nothing.
- * 3. Relays keep no state. The tunnel ends when it is silent, a relay lacks the next link, or the other process does
- *    not know the session.
+ * 3. Packets carry their route. The tunnel ends when it is silent, a relay loses the next link, or the other process
+ *    does not know the session. A relay that loses only its bulk connection reports that, and open calls fail.
  * 4. A new direct connection takes over once it has answered the session's pings for a while. That proves that it
- *    works in both directions and leads to the same process, so open calls continue.
+ *    carries large frames in both directions and leads to the same process, so open calls continue.
  *
  * Invariants:
  *
@@ -40,6 +40,7 @@ import {
   type RelayPacket,
   routeLengthMax,
 } from "./relay_wire.ts";
+import { RelayedSessions } from "./relayed_sessions.ts";
 import type {
   Lane,
   PeerAddress,
@@ -54,6 +55,8 @@ const tickMs = 250;
 const silentTickCountMax = 10;
 /** Longer than that, so a link that completes handshakes and then loses frames never takes over. */
 const probationTickCount = 16;
+/** Pads pings on the direct link beyond a jumbo frame, so a link with a wrong MTU never takes over. */
+const padding = new Uint8Array(10_000);
 /** After so many attempts the target is probably down, and only one tick in `slowTickCount` makes another. */
 const eagerTickCount = 20;
 const slowTickCount = 4;
@@ -104,6 +107,7 @@ export class RelayTransport implements Transport {
   readonly #peers = new Map<NodeId, Peer>();
   /** Nodes with a direct connection. */
   readonly #neighbors = new Set<NodeId>();
+  readonly #relayed: RelayedSessions;
   #handler: TransportHandler | undefined;
   #nodeId: NodeId = 0;
   #lastId: number;
@@ -113,6 +117,7 @@ export class RelayTransport implements Transport {
   constructor(config: RelayConfig) {
     this.#config = config;
     this.#direct = config.direct;
+    this.#relayed = new RelayedSessions(config.clock);
     this.#lastId = config.firstId;
   }
 
@@ -196,6 +201,7 @@ export class RelayTransport implements Transport {
 
   #directDown(nodeId: NodeId): void {
     this.#neighbors.delete(nodeId);
+    this.#reportLoss(nodeId, packetTypes.close);
     const peer = this.#peers.get(nodeId);
     if (peer !== undefined) peer.formerId = undefined;
     if (peer?.tunnel === undefined) this.#handler?.peerDown(nodeId);
@@ -214,6 +220,14 @@ export class RelayTransport implements Transport {
     if (this.#peers.get(nodeId)?.tunnel === undefined) this.#handler?.bulkLost?.(nodeId);
     for (const peer of this.#peers.values()) {
       if (peer.tunnel?.route[1] === nodeId) this.#handler?.bulkLost?.(peer.nodeId);
+    }
+    this.#reportLoss(nodeId, packetTypes.bulkLost);
+  }
+
+  /** Tells the senders whose packets this node passed to a neighbor. The link may be back before they send more. */
+  #reportLoss(nodeId: NodeId, type: number): void {
+    for (const { id, route } of this.#relayed.through(nodeId)) {
+      this.#pass({ type, id, route: route.toReversed() });
     }
   }
 
@@ -248,6 +262,7 @@ export class RelayTransport implements Transport {
       const target = route[route.length - 1];
       return this.#passOpen(packet, this.#peers.get(target)?.tunnel?.route[1] ?? target);
     }
+    if (type === packetTypes.ping) this.#relayed.pinged(packet, route[place + 1]);
     if (this.#canRelay(route[place + 1])) this.#pass(packet, lane);
     else if (type !== packetTypes.close) {
       this.#pass({ type: packetTypes.close, id, route: route.toReversed() });
@@ -286,7 +301,11 @@ export class RelayTransport implements Transport {
     }
     if (type === packetTypes.close) {
       if (peer.offer?.id === id) peer.offer = undefined;
-      if (peer.tunnel?.id === id) this.#endTunnel(peer);
+      if (peer.tunnel?.id === id) return this.#endTunnel(peer);
+    }
+    if (type === packetTypes.close || type === packetTypes.bulkLost) {
+      // After a takeover, calls that began in the tunnel may still be open.
+      if (id === (peer.tunnel?.id ?? peer.formerId)) this.#handler?.bulkLost?.(peer.nodeId);
       return;
     }
     const isDirect = route.length === 2;
@@ -299,7 +318,7 @@ export class RelayTransport implements Transport {
     if (tunnel !== undefined && isDirect && this.#neighbors.has(peer.nodeId)) {
       tunnel.directPongCount = (tunnel.directPongCount ?? 0) + (type === packetTypes.pong ? 1 : 0);
     }
-    if (type === packetTypes.ping) this.#pass({ type: packetTypes.pong, id, route: back });
+    if (type === packetTypes.ping) this.#pass({ type: packetTypes.pong, id, route: back, payload });
     else if (type === packetTypes.data) this.#handler?.frame(peer.nodeId, payload, lane);
   }
 
@@ -393,8 +412,8 @@ export class RelayTransport implements Transport {
   #reviewTunnel(peer: Peer, tunnel: Tunnel): void {
     if ((tunnel.directPongCount ?? 0) >= probationTickCount) return this.#takeOver(peer);
     if (++tunnel.silentTickCount > silentTickCountMax) return this.#endTunnel(peer);
-    for (const route of [tunnel.route, [this.#nodeId, peer.nodeId]]) {
-      this.#pass({ type: packetTypes.ping, id: tunnel.id, route });
-    }
+    const ping = { type: packetTypes.ping, id: tunnel.id };
+    this.#pass({ ...ping, route: tunnel.route });
+    this.#pass({ ...ping, route: [this.#nodeId, peer.nodeId], payload: padding });
   }
 }

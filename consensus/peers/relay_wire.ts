@@ -10,6 +10,7 @@
  * | `open`   | the attempt | u8 protocol version                  |
  * | `accept` | the attempt | u8 protocol version, u64 the session |
  * | `data`   | the session | a frame of the channel               |
+ * | `ping`   | the session | any padding, which `pong` returns    |
  * | others   | the session | none                                 |
  *
  * @module
@@ -20,7 +21,15 @@ import { itemKinds } from "./frames.ts";
 import { protocolSince } from "./protocol.ts";
 
 // On the wire since version 15: never renumber.
-export const packetTypes = { open: 1, accept: 2, data: 3, ping: 4, pong: 5, close: 6 } as const;
+export const packetTypes = {
+  open: 1,
+  accept: 2,
+  data: 3,
+  ping: 4,
+  pong: 5,
+  close: 6,
+  bulkLost: 7,
+} as const;
 
 /** Nodes of a route, including both ends. */
 export const routeLengthMax = 8;

@@ -117,6 +117,13 @@ export const replicaBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/peers/relay_test.ts"],
   },
   {
+    name: "a link with a wrong MTU takes over from a tunnel",
+    file: "consensus/peers/relay.ts",
+    find: "new Uint8Array(10_000)",
+    replace: "new Uint8Array(0)",
+    tests: ["tests/consensus/peers/relay_test.ts"],
+  },
+  {
     name: "a quiet group with a witness sleeps through flushes",
     file: "consensus/raft/heartbeat.ts",
     find: "if (core.safeIndex > leader.quietSafeIndex) wakeLeader(core, leader);",

@@ -1,7 +1,13 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { PeerChannel } from "../../../consensus/peers/channel.ts";
 import { protocolSince, protocolVersionMax } from "../../../consensus/peers/protocol.ts";
-import { encodePacket, isPacket, packetTypes } from "../../../consensus/peers/relay_wire.ts";
+import {
+  decodePacket,
+  encodePacket,
+  isPacket,
+  packetTypes,
+} from "../../../consensus/peers/relay_wire.ts";
+import type { TransportHandler } from "../../../consensus/peers/transport.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { numbersTo } from "../../share.ts";
 import { SimNetwork, type SimTransport } from "../../sim/cluster/sim_network.ts";
@@ -27,6 +33,7 @@ class Mesh {
   readonly random = new SeededRandom(1);
   readonly network = new SimNetwork(this.scheduler, this.random.fork("network"));
   readonly at: Record<number, Process> = {};
+  readonly handlers: Record<number, TransportHandler> = {};
   readonly peers: readonly { readonly nodeId: number; readonly address: string }[];
 
   constructor(versions: readonly number[] = Array(3).fill(protocolVersionMax)) {
@@ -41,6 +48,8 @@ class Mesh {
       protocolVersion,
       whenRunning: (run) => run(),
     });
+    const start = transport.start.bind(transport);
+    transport.start = (handler) => start(this.handlers[nodeId] = handler);
     const channel = new PeerChannel({ transport, clock, random, logger: silentLogger });
     const { events, handled } = this.at[nodeId] = {
       channel,
@@ -180,6 +189,69 @@ Deno.test("a link that connects and then loses frames in one direction never tak
     }
     deepEqual([mesh.at[1].events, mesh.at[3].events], [[], []]);
   }
+});
+
+Deno.test("a link that loses only large frames never takes over", async () => {
+  for (const [from, to] of [[1, 3], [3, 1]]) {
+    const mesh = new Mesh();
+    await mesh.cut([1, 3]);
+    mesh.network.tap = (frame, { source, target }) =>
+      source === from && target === to && frame.length > 8_000 ? [] : [{ frame, lateMs: 0 }];
+    mesh.network.heal();
+    await mesh.scheduler.run(10_000);
+    const large = [7, ...Array(20_000).fill(0)];
+    deepEqual(await mesh.scheduler.until(mesh.echo([from, to], large), 100), [from, 7]);
+    deepEqual(mesh.at[from].channel.relaysTo(to), [2]);
+  }
+});
+
+for (const lane of ["bulk", "control"]) {
+  Deno.test(`a brief loss of a ${lane} connection on any hop fails the open calls of both ends`, async () => {
+    for (const [one, other] of [[1, 2], [2, 3], [3, 4]]) {
+      const mesh = new Mesh(Array(4).fill(protocolVersionMax));
+      await mesh.cut([1, 3], [1, 4], [2, 4]);
+      await mesh.scheduler.run(1_000);
+      const open = [mesh.echo([1, 4], [7, 30]), mesh.echo([4, 1], [7, 30])];
+      await mesh.scheduler.run(10);
+      for (const [here, there] of [[one, other], [other, one]]) {
+        const handler = mesh.handlers[here];
+        if (lane === "bulk") handler.bulkLost?.(there);
+        else handler.peerDown(there), handler.peerUp(there);
+      }
+      for (const call of open) {
+        await rejects(mesh.scheduler.until(call, 500), { code: "outcome_unknown" });
+      }
+      await mesh.scheduler.run(1_000);
+      deepEqual(await mesh.scheduler.until(mesh.echo([1, 4], [8]), 100), [1, 8]);
+    }
+  });
+}
+
+Deno.test("a tunnel that ends on one side during a takeover fails the other side's open calls", async () => {
+  const mesh = new Mesh();
+  await mesh.cut([1, 3]);
+  // Node 3 gets no pongs on the direct link, so it stays in the tunnel.
+  mesh.network.tap = (frame, { source, target }) =>
+    source === 1 && target === 3 && isPacket(frame) && decodePacket(frame).type === packetTypes.pong
+      ? []
+      : [{ frame, lateMs: 0 }];
+  const open = mesh.echo([1, 3], [7, 30]);
+  mesh.network.heal();
+  await mesh.scheduler.run(6_000);
+  mesh.at[2].transport.kill();
+  await rejects(mesh.scheduler.until(open, 500), { code: "outcome_unknown" });
+  deepEqual([mesh.at[1].events, mesh.at[3].events], [["down 2"], ["down 2", "down 1", "up 1"]]);
+});
+
+Deno.test("the losses of a former relay fail no calls", async () => {
+  const mesh = new Mesh();
+  await mesh.cut([1, 3]);
+  mesh.network.heal();
+  await mesh.scheduler.run(10_000);
+  const open = mesh.echo([1, 3], [7, 1]);
+  mesh.handlers[2].bulkLost?.(3);
+  mesh.handlers[2].peerDown(3);
+  deepEqual(await mesh.scheduler.until(open, 2_000), [1, 7]);
 });
 
 Deno.test("a member of an older protocol receives no packets", async () => {
