@@ -33,10 +33,15 @@ interface Step {
 /** Time without a newly applied entry after which the commit index is stored. */
 const commitIdleMs = 500;
 
+interface RefusedProposals {
+  refused(fromIndex: number, error: unknown): void;
+  abandonAll?(cause: unknown): void;
+}
+
 export class GroupPersistence {
   readonly #group: GroupState<unknown>;
   /** Gets the entries for which the log has no room. */
-  readonly #proposals: { refused(fromIndex: number, error: unknown): void };
+  readonly #proposals: RefusedProposals;
   readonly #appendSizeBytesMax: number;
   #queue: Step[] = [];
   #appending: Step | undefined;
@@ -54,7 +59,7 @@ export class GroupPersistence {
 
   constructor(
     group: GroupState<unknown>,
-    proposals: { refused(fromIndex: number, error: unknown): void },
+    proposals: RefusedProposals,
   ) {
     this.#group = group;
     this.#proposals = proposals;
@@ -211,6 +216,10 @@ export class GroupPersistence {
     if (this.#isStopped) return;
     const code = error instanceof ConsensusError ? error.code : undefined;
     if (code === "disk_full") return this.#refused(error as ConsensusError);
+    // The log takes nothing after these records, so they leave no gap even if a restart finds them.
+    if (code === "outcome_unknown" && this.#group.log.hasLostFiles) {
+      return this.#refused(error as ConsensusError);
+    }
     // Any other failure of the log is one of the whole node, and the log has reported it.
     if (code === "proposal_too_large") this.#group.crash(error);
     else this.#group.stop(error);
@@ -233,6 +242,8 @@ export class GroupPersistence {
       return this.#group.crash(caught);
     }
     this.#group.run();
+    // This member will never apply the entries that others may commit.
+    if (log.hasLostFiles && node.role !== "leader") this.#proposals.abandonAll?.(error);
   }
 
   #drop(error: unknown): void {

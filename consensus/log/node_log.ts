@@ -21,6 +21,7 @@
  *     a frame whose write failed is erased, durably, before the callers hear.
  *  3. At most one frame is written and not yet synced, marks apart.
  *  4. After a failed sync nothing is written or acknowledged any more.
+ *  5. Nor after a file of the node was lost. Appends are then refused as on a full disk, so that reads go on.
  *
  * @module
  */
@@ -81,6 +82,14 @@ const frameKeptSizeBytesMax = 4 * 1_048_576;
 
 const running = { isRunning: true };
 
+/** Knows whether a restart would find the files that the node has written. */
+export interface LogFileGuard {
+  /** Set for good once it would not. Its code is `lost`. */
+  readonly loss: DiskError | undefined;
+  /** Compares an open segment with the file that has its name, and may set `loss`. */
+  verify(path: string): void;
+}
+
 /** Dependencies and options of a `NodeLog`. */
 export interface NodeLogConfig {
   readonly disk: Disk;
@@ -90,6 +99,7 @@ export interface NodeLogConfig {
   readonly logger: Logger;
   readonly options?: Partial<NodeLogOptions>;
   readonly newest?: NewestSegment;
+  readonly guard?: LogFileGuard;
   /** Called once, when the log cannot be trusted any more: the process must end. */
   onFatal(error: unknown): void;
 }
@@ -349,6 +359,11 @@ export class NodeLog {
     };
   }
 
+  /** True once a file of the node was lost: all appends are rejected from then on. */
+  get hasLostFiles(): boolean {
+    return this.#config.guard?.loss !== undefined;
+  }
+
   /** The failure for which the log takes no more, or only what frees room; undefined while it has room. */
   get shortage(): Error | undefined {
     if (this.#segments.isShort) return this.#segments.spareFailure;
@@ -367,7 +382,7 @@ export class NodeLog {
     this.#markTimer?.cancel();
     while (this.#storing !== undefined) await this.#storing;
     this.syncLatency.close();
-    if (!this.#hasFailed) await this.#closeWithMark();
+    if (!this.#hasFailed && !this.hasLostFiles) await this.#closeWithMark();
     await this.#segments.close();
   }
 
@@ -422,6 +437,8 @@ export class NodeLog {
     } catch (error) {
       return this.#refuse(batch, error);
     }
+    const { guard } = this.#config;
+    if (guard?.loss !== undefined) return this.#refuse(batch, guard.loss);
     const { writer, current } = segments;
     const place = { fileNumber: current.number, position: writer.position };
     try {
@@ -439,6 +456,12 @@ export class NodeLog {
     }
     // The sync of a new segment may have failed meanwhile.
     if (this.#hasFailed) return outcomeUnknown("the log has failed");
+    guard?.verify(current.file.path);
+    if (guard?.loss !== undefined) {
+      this.#refuse(batch, guard.loss);
+      // The frame is in the file, which may be put back.
+      return outcomeUnknown(guard.loss);
+    }
     this.#mark = { fileNumber: current.number, position: writer.position };
     if (this.#isRefusing) this.#config.logger.log("info", "log_write_resumed");
     this.#isRefusing = false;
@@ -578,7 +601,7 @@ export class NodeLog {
   /** Writes an empty frame with the mark of the last sync. It is not synced itself. */
   #writeMark(): boolean {
     const { writer } = this.#segments;
-    if (!this.#segments.hasRoom(frameHeaderSizeBytes)) return false;
+    if (this.hasLostFiles || !this.#segments.hasRoom(frameHeaderSizeBytes)) return false;
     startFrame(this.#markFrame);
     try {
       writer.write(writer.seal(this.#markFrame, this.#mark));

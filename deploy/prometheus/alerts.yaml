@@ -38,6 +38,13 @@ groups:
           summary: "{{ $labels.instance }} has no leader: writes and linearizable reads fail"
           runbook: docs/runbooks/lost_quorum.md
 
+      - alert: AnkyloDataFilesLost
+        expr: ankylo_data_files_lost > 0
+        labels: { severity: page }
+        annotations:
+          summary: "Data files of {{ $labels.instance }} were deleted or replaced: do not restart it yet"
+          runbook: docs/runbooks/deleted_files.md
+
       - alert: AnkyloDataDamaged
         expr: ankylo_data_damaged == 1
         for: 15m

@@ -63,6 +63,8 @@ export interface NodeCheckRequest {
   readonly shards: readonly Pick<ShardParts, "groupId" | "engine">[];
   readonly log: NodeLog;
   readonly clock: Clock;
+  /** Compares the open files with those that a restart would find. */
+  readonly guard?: { check(): Promise<readonly CheckProblem[]> };
   /** Called now and then while sstables are read. */
   readonly onProgress?: (progress: CheckProgress) => void;
 }
@@ -93,7 +95,9 @@ export async function checkNode(request: NodeCheckRequest): Promise<NodeCheckRep
     groupId,
     check: (tell: TellProgress) => engine.check(tell),
   }));
-  return reportOf(found, await checkTrees(trees, { progress, onProgress }));
+  const report = await checkTrees(trees, { progress, onProgress });
+  found.problems.unshift(...await request.guard?.check() ?? []);
+  return reportOf(found, report);
 }
 
 type TellProgress = (progress: CheckProgress) => void;

@@ -33,6 +33,9 @@ import { StandbyGate } from "../../sharding/shard/replica/standby_gate.ts";
 import type { Analysis } from "../../sharding/shard/maintenance/sampler.ts";
 import type { PrefixStatistics } from "../../sharding/shard/statistics/summary.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
+import { FileGuard } from "./files/file_guard.ts";
+import { machineIn } from "../../sharding/cluster/identity.ts";
+import { machineCount } from "../../sharding/cluster/machines.ts";
 import { checkNodeIndexes } from "./index_check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
@@ -178,9 +181,22 @@ export class Node {
    * @throws {ConsensusError} `corruption`, `unsupported_format`, `disk_full`.
    * @throws {DiskError}
    */
-  static async open(config: NodeConfig): Promise<Node> {
+  static async open(given: NodeConfig): Promise<Node> {
     await using opened = new AsyncDisposableStack();
+    const guard = new FileGuard(given);
+    const config = { ...given, disk: guard.disk, guard };
     const parts = await openParts(config, opened);
+    const isThread = machineIn(parts.identity) !== undefined;
+    guard.start({
+      machineDirectory: isThread
+        ? config.dataDirectory.replace(/\/threads\/\d+$/, "")
+        : config.dataDirectory,
+      hasPeers: () => machineCount(parts.control.members()) > 1,
+      // An empty frame shows whether the log's name still leads to the open file.
+      probeLog: () => void parts.log.append([]).catch(() => {}),
+      onChange: (report) => parts.control.noteFiles(report, guard.loss !== undefined),
+    });
+    opened.defer(() => guard.stop());
     const appliedIndex = sumOf([0, ...parts.shards.map(({ replica }) => replica.appliedIndex)]);
     const replayedCount = sumOf([
       0,
@@ -232,7 +248,8 @@ export class Node {
   /** Reads every byte that the node relies on, and reports damage as data. */
   check(onProgress?: (progress: CheckProgress) => void): Promise<NodeCheckReport> {
     const { log, shards } = this.#parts;
-    return checkNode({ shards, log, clock: this.#config.clock, onProgress });
+    const { clock, guard } = this.#config;
+    return checkNode({ shards, log, clock, guard, onProgress });
   }
 
   /** Returns the figures of the indexes of some versions, in each shard of this node. */

@@ -310,6 +310,7 @@ export async function openParts(
     stopping,
     formerShards,
     damagedSetCount: damagedSetCount(config),
+    guard: config.guard,
   };
 }
 
@@ -475,6 +476,7 @@ function openShards(
       current: shards.serving.map(({ record }) => record),
       epoch: Math.max(0, ...shards.serving.map(({ replica }) => replica.tenure.epoch)),
     }),
+    cannotStore: () => stores.log.hasLostFiles,
     freeBytes: () => disk.freeSpaceBytes(directory),
     replicaFigures: (groupId) => {
       const { engine, replica } = shardOf(groupId) ?? {};

@@ -131,6 +131,8 @@ export interface NodeStatistics {
 export interface DamageStatistics extends RepairStatistics {
   /** Damaged sets that were put aside before the start. */
   readonly keptCount: number;
+  /** Files that another program has deleted, replaced or truncated since the start. */
+  readonly lostFileCount: number;
 }
 
 /** Figures of the work with other nodes. */
@@ -173,6 +175,7 @@ export interface StatisticsSources {
   readonly host: GroupHost;
   readonly channel: PeerChannel;
   readonly damagedSetCount: number;
+  readonly guard?: { readonly faultCount: number };
 }
 
 /** The figures of no shard at all. */
@@ -247,6 +250,8 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
     damage: {
       ...plus(sumOf([noRepairs, ...shards.map(({ repair }) => repair.counts)]), former?.damage),
       keptCount: sources.damagedSetCount,
+      lostFileCount: sources.guard?.faultCount ?? 0,
+      ...sources.guard?.faultCount ? { isDamaged: true } : {},
     },
     tree: isEmpty ? undefined : {
       ...plus(sumOf(treeFigures.map((figures) => ({ ...figures, holders: [] }))), former?.tree),

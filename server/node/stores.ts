@@ -50,6 +50,7 @@ import {
 import { heldShards, type NodeIdentity } from "../../sharding/cluster/identity.ts";
 import { dataGroupId, idsOf, type ShardRecord } from "../../sharding/cluster/shards_state.ts";
 import { hashCount } from "../../sharding/shard/model/shard_map.ts";
+import type { FileGuard } from "./files/file_guard.ts";
 import type { NodeOptions } from "./options.ts";
 import type { ShardGroup, ShardTree } from "./shard.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
@@ -61,6 +62,8 @@ export interface StoresConfig {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  /** Watches the files on `disk`. Set by `Node.open`. */
+  readonly guard?: FileGuard;
   /** The data folder. Created if it is missing. */
   readonly dataDirectory: string;
   /** Merges sstables. Not closed by the node. */
@@ -127,6 +130,7 @@ export async function openStores(
     directory: logDirectory(dataDirectory),
     options: options.log,
     newest,
+    guard: config.guard,
     onFatal,
   });
   opened.defer(() => log.close());

@@ -128,7 +128,10 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
           "string|null",
           "Null if the event has expired or the caller lacks admin on all keys",
         ),
-        canWrite: described("boolean", "True if every shard has a leader that reaches the oracle"),
+        canWrite: described(
+          "boolean",
+          "True if every shard can store writes and has a leader that reaches the oracle",
+        ),
         canLoseCount: described(
           "integer",
           "Number of additional node failures that the cluster can tolerate",
@@ -269,10 +272,17 @@ function overviewOf(
       replicas.some(({ node, machine = node, move }) => machine === name && move !== "coming")
     )
   );
-  const spareCounts = [voters, ...shardVoters].map((group) =>
-    group.filter(({ alive }) => alive).length - Math.floor(group.length / 2) - 1
-  );
-  const canWrite = shards.every(({ leader }) => leader !== undefined) &&
+  const cannotStore = (name: string) => told.get(name)?.cannotStore === true;
+  const spareCounts = [voters, ...shardVoters].map((group, place) => {
+    // The first group is the meta group. A shard may be on a further thread, which has its own files.
+    const replicas = place === 0 ? [] : shards[place - 1].replicas;
+    const threadOn = (name: string) =>
+      replicas.find(({ machine, move }) => machine === name && move !== "coming")?.node ?? name;
+    const counted = group.filter(({ name, alive }) => alive && !cannotStore(threadOn(name)));
+    return counted.length - Math.floor(group.length / 2) - 1;
+  });
+  const isBlocked = figures.some((one) => one.cannotStore) && Math.min(...spareCounts) < 0;
+  const canWrite = !isBlocked && shards.every(({ leader }) => leader !== undefined) &&
     shardsWithoutOracle({ shards, told }).length === 0;
   const leads = cluster.events({ limit: 1_000 })
     .filter(({ groupId, kind }) => groupId === metaGroupId && leadKinds.includes(kind));

@@ -51,6 +51,8 @@ export interface NodeFigures extends PeerFigures {
   readonly archives: readonly ArchiveFigures[];
   /** Reasons why somebody should look at the node. */
   readonly damage: string | null;
+  /** Set if the node has lost files, and counts in no quorum. */
+  readonly cannotStore?: true;
   readonly shortage: string | null;
   readonly clockProblem: string | null;
   /** Absent while syncs are fast, and on older releases. */
@@ -89,6 +91,7 @@ export function figuresOf(
       }];
     }),
     damage: cluster.damage ?? null,
+    ...cluster.cannotStore === true && { cannotStore: true },
     shortage: node.shortage ?? null,
     clockProblem: cluster.clockProblem ?? null,
     slowSyncMs: cluster.slowSyncMs,

@@ -151,6 +151,11 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "Bytes fetched from other replicas to repair corrupt blocks",
   ],
   damage_is_damaged: ["gauge", "1 while this node has corrupt data", "data_damaged"],
+  damage_lost_files: [
+    "gauge",
+    "Data files that another program has deleted, replaced or truncated",
+    "data_files_lost",
+  ],
   damage_kepts: [
     "gauge",
     "Quarantined copies of corrupt data in the data directory",

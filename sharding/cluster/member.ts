@@ -350,6 +350,8 @@ export interface ClusterAdmin {
   readonly leaderless: string | undefined;
   /** The damage of this node's data; undefined while none is known. */
   readonly damage: string | undefined;
+  /** True once this node has lost files. It stores no entry and no vote until a restart. */
+  readonly cannotStore?: boolean;
   /** The problem of the clocks, as this node sees them; undefined if there is none. */
   readonly clockProblem: string | undefined;
   /** Sync latency of the log on this node, if it is slow enough to delay writes and elections. */

@@ -70,6 +70,8 @@ export interface ClusterParts {
   servingShards(): Pick<ShardsState, "current" | "epoch">;
   /** Tells whether this node has a replica, and will not give it up for a list of shards before a step. */
   keepsReplica?(groupId: number, step: number): boolean;
+  /** Tells whether this node has lost files, and stores nothing. */
+  cannotStore?(): boolean;
   /** Returns the room on the disk of this node; undefined if it is not known. */
   freeBytes(): number | undefined;
   /** Returns size and load of the replica of a data group. */

@@ -46,7 +46,7 @@ import type {
   WriteOptions,
 } from "./api/database.ts";
 import { commandOfOperation, runBatch } from "./database_batch.ts";
-import { checkDeadline, toShardError } from "./model/failures.ts";
+import { checkDeadline, isLogBlocked, toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import {
   firstKey,
@@ -609,7 +609,7 @@ export class LocalDatabase implements Database, ShardReader {
       const failure = toShardError(error);
       const code = failure instanceof ShardError ? failure.code : undefined;
       // The clock of this node is ahead; or reads have to go on, though no entry fits on the disk.
-      if (code === "version_to_come" || code === "disk_full") return found;
+      if (code === "version_to_come" || isLogBlocked(error)) return found;
       throw error;
     }
   }

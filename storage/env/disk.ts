@@ -17,12 +17,16 @@
  */
 import type { KeyRing } from "./key_ring.ts";
 
-/** The cause of a failed disk call. `denied`: missing permission. `io`: everything else. */
+/**
+ * The cause of a failed disk call. `denied`: missing permission. `lost`: another program has deleted or replaced
+ * files of the node. `io`: everything else.
+ */
 export type DiskErrorCode =
   | "not_found"
   | "already_exists"
   | "disk_full"
   | "denied"
+  | "lost"
   | "io"
   | "locked";
 
@@ -55,6 +59,10 @@ export interface DiskFile {
    */
   sync(): Promise<void>;
   sizeBytes(): number;
+  /** As `readSync`, for a few bytes that were written a moment ago. Statistics do not count it. */
+  peek?(target: Uint8Array, position: number): number;
+  /** Returns the number of names that the file has now. */
+  linkCount?(): number;
   /** Closes the file without a sync. */
   close(): void;
 }
@@ -83,6 +91,16 @@ export interface DiskEntry {
   readonly isSymlink?: boolean;
 }
 
+/** What a path leads to. */
+export interface FileStatus {
+  /** Device and inode number; undefined if there is none. On some file systems it changes by itself. */
+  readonly id: string | undefined;
+  readonly sizeBytes: number;
+  readonly modifiedMs: number;
+  /** 0 if the file system does not count names. */
+  readonly linkCount: number;
+}
+
 /** A file system. */
 export interface Disk {
   /** The keys of its files, if they are encrypted. The formats use them: the disk stores what it gets. */
@@ -94,6 +112,10 @@ export interface Disk {
   /** Creates a folder and its parents. Harmless if it exists. */
   createDirectory(directory: string): void;
   exists(path: string): boolean;
+  /** Returns undefined if the path leads nowhere. @throws {DiskError} if that is unknown. */
+  stat?(path: string): FileStatus | undefined;
+  /** As `DiskFile.peek`, from the file that has this name now. @throws {DiskError} */
+  peek?(path: string, target: Uint8Array, position: number): number;
   /** Removes a file. @throws {DiskError} `not_found`, `io`. */
   remove(path: string): void;
   /** As `remove`, off the calling thread. Only disks on which freeing a large file takes time have it. */

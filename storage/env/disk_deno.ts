@@ -21,6 +21,7 @@ import type {
   DiskErrorCode,
   DiskFile,
   DiskLock,
+  FileStatus,
   OpenMode,
   OpenOptions,
 } from "./disk.ts";
@@ -96,6 +97,28 @@ export class DenoDisk implements Disk {
 
   exists(path: string): boolean {
     return fs.existsSync(path);
+  }
+
+  stat(path: string): FileStatus | undefined {
+    try {
+      const { dev, ino, size, mtime, nlink } = Deno.statSync(path);
+      // Larger numbers are rounded, so that two files may seem to have the same.
+      const id = ino && Number.isSafeInteger(ino) ? `${dev}:${ino}` : undefined;
+      return { id, sizeBytes: size, modifiedMs: mtime?.getTime() ?? 0, linkCount: nlink ?? 0 };
+    } catch (error) {
+      const { NotFound, NotADirectory } = Deno.errors;
+      if (error instanceof NotFound || error instanceof NotADirectory) return undefined;
+      throw toDiskError(`stat ${path}`, error);
+    }
+  }
+
+  peek(path: string, target: Uint8Array, position: number): number {
+    const file = this.open(path, "read");
+    try {
+      return file.readSync(target, position);
+    } finally {
+      file.close();
+    }
   }
 
   remove(path: string): void {
@@ -281,6 +304,15 @@ class DenoDiskFile implements DiskFile {
   sizeBytes(): number {
     this.#checkOpen();
     return attempt(`stat ${this.path}`, () => fs.fstatSync(this.#descriptor).size);
+  }
+
+  peek(target: Uint8Array, position: number): number {
+    return this.readSync(target, position);
+  }
+
+  linkCount(): number {
+    this.#checkOpen();
+    return attempt(`stat ${this.path}`, () => fs.fstatSync(this.#descriptor).nlink);
   }
 
   close(): void {

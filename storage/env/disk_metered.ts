@@ -35,11 +35,15 @@ type Counters = { -readonly [Name in keyof Omit<DiskStatistics, "syncDuration">]
 /** Counts the calls of another {@linkcode Disk}. */
 export class MeteredDisk implements Disk {
   readonly keys: Disk["keys"];
+  readonly stat: Disk["stat"];
+  readonly peek: Disk["peek"];
   readonly #disk: Disk;
   readonly #meter: DiskMeter;
 
   constructor(disk: Disk, clock: Clock) {
     this.keys = disk.keys;
+    this.stat = disk.stat?.bind(disk);
+    this.peek = disk.peek?.bind(disk);
     this.#disk = disk;
     this.#meter = new DiskMeter(clock);
   }
@@ -113,11 +117,15 @@ export class MeteredDisk implements Disk {
 /** An open file. Reads make no closure, because a scan makes hundreds of thousands of them. */
 class MeteredFile implements DiskFile {
   readonly path: string;
+  readonly peek: DiskFile["peek"];
+  readonly linkCount: DiskFile["linkCount"];
   readonly #file: DiskFile;
   readonly #meter: DiskMeter;
 
   constructor(file: DiskFile, meter: DiskMeter) {
     this.path = file.path;
+    this.peek = file.peek?.bind(file);
+    this.linkCount = file.linkCount?.bind(file);
     this.#file = file;
     this.#meter = meter;
   }

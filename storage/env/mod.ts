@@ -27,6 +27,7 @@ export {
   DiskError,
   type DiskFile,
   type DiskLock,
+  type FileStatus,
   type OpenMode,
   type OpenOptions,
 } from "./disk.ts";

@@ -98,6 +98,7 @@ tests:
       - { series: 'ankylo_member_alive{instance="c",member="b"}', values: "1x27 0x2" }
       - { series: 'ankylo_member_relayed{instance="c",member="a"}', values: "1x30" }
       - { series: 'ankylo_member_relayed{instance="c",member="b"}', values: "0x27 1x2" }
+      - { series: 'ankylo_data_files_lost{instance="a"}', values: "1x30" }
       - { series: 'ankylo_data_damaged{instance="a"}', values: "1x30" }
       - { series: 'ankylo_data_damaged{instance="b"}', values: "0x20 1x9" }
       - { series: 'ankylo_clock_offset_seconds{instance="a"}', values: "-1x30" }
@@ -153,6 +154,7 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloNodeDown",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloMemberLost",member="a"}' }
           - { value: 1, labels: '{alertname="AnkyloMemberRelayed",member="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloDataFilesLost",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDataDamaged",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloClockWrong",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloCommitTimeOffset",instance="a"}' }

@@ -43,6 +43,7 @@ const layers: readonly (readonly string[])[] = [
 
   ["server/backup"],
   ["server/links"],
+  ["server/node/files"],
   ["server/node/admin"],
   ["server/node"],
 

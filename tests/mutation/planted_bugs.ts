@@ -55,6 +55,13 @@ const simulation = ["tests/sim/simulate_test.ts"];
 /** Bugs of a lone node: its log, its tree, its commands and its watches. */
 export const nodeBugs: readonly PlantedBug[] = [
   {
+    name: "a sync into a deleted segment is acknowledged until the next scan",
+    file: "consensus/log/node_log.ts",
+    find: "guard?.verify(current.file.path);",
+    replace: "",
+    tests: ["tests/server/node/file_guard_test.ts"],
+  },
+  {
     name: "the log is not synced",
     file: "consensus/log/node_log.ts",
     find: "await syncOrFail(current.file.path, () => current.file.sync());",

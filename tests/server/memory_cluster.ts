@@ -55,6 +55,8 @@ export class MemoryCluster implements ClusterAdmin {
   removal: string | undefined;
   leaderless: string | undefined;
   damage: string | undefined;
+  cannotStore = false;
+  whyJoining: string | undefined;
   clockProblem: string | undefined;
   slowSyncMs: number | undefined;
   readonly #observers = new Set<{ readonly roleChanged: () => void }>();

@@ -10,7 +10,7 @@
  */
 import { DiskError, invariant } from "../../storage/env/mod.ts";
 import type { Clock, Disk, DiskEntry, DiskFile, DiskLock } from "../../storage/env/mod.ts";
-import type { OpenMode } from "../../storage/env/mod.ts";
+import type { FileStatus, OpenMode } from "../../storage/env/mod.ts";
 import type { DiskOperation, FaultRule, OperationKind } from "./disk_faults.ts";
 import { failure, FaultPlan } from "./disk_faults.ts";
 import type { DiskChange } from "./disk_image.ts";
@@ -134,6 +134,26 @@ export class SimDisk implements Disk {
   exists(path: string): boolean {
     if (this.#isFrozen) throw new PowerLossError();
     return this.image.find(path) !== undefined;
+  }
+
+  /** Like `exists`, it is no operation: it takes no time and never fails. */
+  stat(path: string): FileStatus | undefined {
+    const node = this.image.find(path);
+    if (node?.kind !== "file") return undefined;
+    return { id: `${node.number}`, sizeBytes: node.current.sizeBytes, modifiedMs: 0, linkCount: 1 };
+  }
+
+  peek(path: string, target: Uint8Array, position: number): number {
+    const node = this.image.find(path);
+    if (node?.kind !== "file") throw notFound("read", path);
+    const bytes = node.current.view().subarray(position, position + target.length);
+    target.set(bytes);
+    return bytes.length;
+  }
+
+  /** Returns the number of names of a file. */
+  linkCountOf(number: number): number {
+    return this.image.files().filter(({ file }) => file.number === number).length;
   }
 
   remove(path: string): void {

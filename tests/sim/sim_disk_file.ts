@@ -29,6 +29,7 @@ export interface SimDiskHost {
   readonly isFullLate: boolean;
   readonly capacityBytes: number;
   usedBytes(): number;
+  linkCountOf(number: number): number;
 }
 
 /** A {@linkcode DiskFile} of a simulated disk. */
@@ -125,6 +126,16 @@ export class SimDiskFile implements DiskFile {
   sizeBytes(): number {
     this.#checkOpen();
     return this.#node.current.sizeBytes;
+  }
+
+  peek(target: Uint8Array, position: number): number {
+    const bytes = this.#node.current.view().subarray(position, position + target.length);
+    target.set(bytes);
+    return bytes.length;
+  }
+
+  linkCount(): number {
+    return this.#disk.linkCountOf(this.#node.number);
   }
 
   close(): void {

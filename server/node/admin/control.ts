@@ -106,8 +106,7 @@ const goneLookMs = 50;
 
 /** A {@linkcode ClusterAdmin} over this node's groups. */
 export class ClusterControl implements ClusterAdmin {
-  /** Set by the owner of the data. */
-  damage: string | undefined;
+  cannotStore = false;
   /** Resolves once this node, if it leads a new cluster, has written the members table or failed to. */
   created: Promise<void> = Promise.resolve();
   readonly #elections = new ElectionEventLimit();
@@ -126,6 +125,8 @@ export class ClusterControl implements ClusterAdmin {
   #map: { readonly of: ShardsState | undefined; readonly map: ShardMap } | undefined;
   readonly #background = new Set<Promise<void>>();
   #isStopped = false;
+  #damage: string | undefined;
+  #filesReport: string | undefined;
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
@@ -303,6 +304,16 @@ export class ClusterControl implements ClusterAdmin {
     return known.length === 0 || known.length < lags.length ? undefined : Math.max(...known);
   }
 
+  /** Lost files come first: the advice for them keeps an operator from a harmful restart. */
+  get damage(): string | undefined {
+    return this.#filesReport ?? this.#damage;
+  }
+
+  /** Set by the owner of the data. */
+  set damage(damage: string | undefined) {
+    this.#damage = damage;
+  }
+
   get removal(): string | undefined {
     return this.#peers.removal;
   }
@@ -410,6 +421,14 @@ export class ClusterControl implements ClusterAdmin {
   /** Writes damage of this node's data into the events. */
   noteDamage(reason: string): void {
     this.#noteEvent("damage", reason);
+  }
+
+  /** Takes note of deleted or replaced files. @param report Undefined once there are none. */
+  noteFiles(report: string | undefined, cannotStore: boolean): void {
+    const isFirst = this.#filesReport === undefined;
+    this.#filesReport = report;
+    this.cannotStore = cannotStore;
+    if (isFirst && report !== undefined && !this.#isStopped) this.noteDamage(report);
   }
 
   /** Tells that the judgement on this node's clock has changed. */

@@ -89,6 +89,8 @@ export class ClusterKeeper {
   #spreadCount = 0;
   /** When each group was last seen as the target of a split or merge. */
   readonly #comingAtMs = new WeakMap<AdminGroup, number>();
+  /** Groups that this node has tried to hand over after it lost files. */
+  readonly #givenUp = new WeakSet<AdminGroup>();
 
   constructor(parts: ClusterParts, balancer?: Balancing) {
     this.#parts = parts;
@@ -203,6 +205,12 @@ export class ClusterKeeper {
     }
     if (placement?.before !== undefined && await this.#endMove(group, placement, deadlineMs)) {
       return;
+    }
+    if (this.#parts.cannotStore?.() === true && !this.#givenUp.has(group)) {
+      // Once only: the others may have lost their files too. The next write ends the leadership anyway.
+      this.#givenUp.add(group);
+      const heir = this.bestVoter(group);
+      if (heir !== undefined) return await group.transfer(heir, { deadlineMs });
     }
     const own = members.find(({ nodeId }) => nodeId === identity.nodeId);
     if (own?.isDraining === true || time.isOff) {

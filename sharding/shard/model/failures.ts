@@ -68,6 +68,11 @@ const refusalCodes: ReadonlySet<string> = new Set(["refused", "invalid"]);
  */
 export function toShardError(error: unknown): unknown {
   if (error instanceof ConsensusError) {
+    // The log refuses appends after a loss of files as it does on a full disk, but space would not help.
+    const isLoss = error.cause instanceof DiskError && error.cause.code === "lost";
+    if (isLoss && error.code === "disk_full") {
+      return new ShardError("storage_failed", error.message, { cause: error });
+    }
     return new ShardError(consensusCodes[error.code], error.message, { cause: error });
   }
   if (error instanceof StorageError) {
@@ -111,6 +116,14 @@ export function toCallError(error: unknown): unknown {
   const isElsewhere = code === "no_leader" || code === "repairing" || code === "stopped";
   const details = oldestVersion === undefined ? {} : { oldestVersion };
   return new PeerCallError(isElsewhere ? "not_leader" : code, message, details);
+}
+
+/** Tells whether the log takes no entries for lack of space, or because files were lost. Reads must go on. */
+export function isLogBlocked(error: unknown): boolean {
+  const failure = toShardError(error);
+  if (!(failure instanceof ShardError)) return false;
+  const { code, cause } = failure;
+  return code === "disk_full" || (cause instanceof ConsensusError && cause.code === "disk_full");
 }
 
 /** Tells whether a call has failed without any effect, and another attempt may do better. */

@@ -29,6 +29,18 @@ Deno.test("GET /v1/overview counts the nodes that may fail by the shard with the
   equal(await canLoseCount(), 1);
 });
 
+Deno.test("GET /v1/overview does not count a node that has lost files", async () => {
+  for (const [nodeCount, want] of [[1, [false, 0]], [3, [true, 0]], [5, [true, 1]]] as const) {
+    const h = harness();
+    h.cluster.shown = Array.from({ length: nodeCount }, (_, at) => memberView(`node${at + 1}`));
+    h.server.context.peers.isConnected = () => true;
+    Object.assign(h.cluster, { cannotStore: true, damage: "NODE was deleted" });
+    const { canWrite, canLoseCount, problems } = await (await h.send("GET", "/v1/overview")).json();
+    deepEqual([canWrite, canLoseCount], want);
+    deepEqual([problems[0].code, problems[0].severity], ["data_damaged", "critical"]);
+  }
+});
+
 Deno.test("GET /v1/overview does without silent nodes, and knows nothing of them", async () => {
   const h = harness({}, idleNode(), undefined);
   h.cluster.shardMap = new ShardMap(4, { kind: "tag" });
