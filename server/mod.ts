@@ -41,7 +41,7 @@ export type { HostParts } from "./assemble.ts";
 // Time that a stop leaves clients to read their last answers.
 const readMsMax = 2_000;
 /** Health checks by which load balancers choose a node. */
-const healthPaths: readonly string[] = ["/readyz", "/leader", "/replica"];
+const healthPaths: readonly string[] = ["/readyz", "/readyz/replicas", "/leader", "/replica"];
 
 /** Options of {@linkcode createServer}. */
 export interface ServerOptions {

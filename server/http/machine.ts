@@ -40,6 +40,9 @@ const threadWork = {
   state: ({ node, cluster: { lagMs, damage, removal, slowSyncMs } }: Context, _: undefined) => (
     { lagMs, damage, removal, slowSyncMs, shortage: node.shortage, encryption: node.encryption() }
   ),
+  joining: ({ cluster: { whyJoining, cannotStore, damage, removal } }: Context, _: undefined) => (
+    { whyJoining, loss: cannotStore === true ? damage : undefined, removal }
+  ),
   figures: ({ node, meter }: Context, _: undefined) => (
     { load: meter?.load(), statistics: node.statistics() }
   ),
@@ -111,6 +114,18 @@ export async function machineState(context: Context) {
     encryption: { keyId: own.encryption.keyId, bytesByKeyId: sumByKeyId(sizes) },
     absence: absent.map(({ name, waiting = "it does not respond" }) => `${name}: ${waiting}`)
       .join("; "),
+  };
+}
+
+/** Returns why a replica on one of the machine's threads has not voted yet, and why one cannot store. */
+export async function machineVotes(context: Context) {
+  const told = await askThreads(context, "joining", { msMax: stateMsMax });
+  const states = [...told.values()].filter(({ removal }) => removal === undefined);
+  const absent = context.threads?.find(({ name }) => !told.has(name));
+  return {
+    whyJoining: states.find(({ whyJoining }) => whyJoining)?.whyJoining ??
+      (absent && `${absent.name}: ${absent.waiting ?? "it does not respond"}`),
+    loss: states.find(({ loss }) => loss)?.loss,
   };
 }
 

@@ -674,6 +674,7 @@ export const examples: Readonly<Record<string, Example>> = {
     },
   },
   getLive: { url: "/livez", response: { live: true } },
+  getReplicasReady: { url: "/readyz/replicas", response: { ready: true } },
   getReady: { url: "/readyz", response: { ready: true } },
   getLeader: { url: "/leader", response: { leader: true } },
   getReplica: { url: "/replica?max_lag=2s", response: { replica: true, lagMs: 0 } },

@@ -9,7 +9,7 @@ import type { ProblemCode, ProblemDetails } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
-import { machineState } from "../http/machine.ts";
+import { machineState, machineVotes } from "../http/machine.ts";
 import { duration } from "../wire/fields.ts";
 import { objectSchema } from "../wire/schemas.ts";
 
@@ -20,6 +20,9 @@ const probeTimeoutMs = 1_000;
 const open = { method: "GET", access: "open", forms: ["json"] } as const;
 const yes = { const: true };
 const problems: readonly ProblemCode[] = ["no_leader", "stopping", "removed"];
+
+/** The machines whose threads have all joined. A thread that is busy later must not fail the probe. */
+const joined = new WeakSet<ClusterAdmin>();
 
 /** Routes of a node's health. */
 export const healthRoutes: readonly Route[] = [
@@ -43,6 +46,17 @@ export const healthRoutes: readonly Route[] = [
     answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
     problems,
     handle: answerReady,
+  }),
+  route({
+    ...open,
+    path: "/readyz/replicas",
+    operation: "getReplicasReady",
+    traits: traits.localUnaudited,
+    tag: "Monitoring",
+    summary: "Check that the node is ready and that its replicas have begun to vote",
+    answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
+    problems,
+    handle: answerReplicasReady,
   }),
   route({
     ...open,
@@ -93,6 +107,19 @@ export const healthRoutes: readonly Route[] = [
     },
   }),
 ];
+
+/** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
+async function answerReplicasReady(exchange: Exchange): Promise<Response> {
+  const { closing, cluster } = exchange.context;
+  if (closing.aborted || cluster.removal !== undefined) return await answerReady(exchange);
+  const { whyJoining, loss } = await machineVotes(exchange.context);
+  // A single node stays in service, so that its data can be exported.
+  const hasPeers = cluster.members().filter(({ machine }) => machine === undefined).length > 1;
+  if (loss !== undefined && hasPeers) return exchange.problem("no_leader", `Not ready: ${loss}`);
+  if (whyJoining === undefined) joined.add(cluster);
+  if (!joined.has(cluster)) return exchange.problem("no_leader", `Not ready: ${whyJoining}`);
+  return await answerReady(exchange);
+}
 
 /** Answers whether a linearizable read succeeds and the server is not stopping. */
 async function answerReady(exchange: Exchange): Promise<Response> {

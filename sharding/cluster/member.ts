@@ -352,6 +352,8 @@ export interface ClusterAdmin {
   readonly damage: string | undefined;
   /** True once this node has lost files. It stores no entry and no vote until a restart. */
   readonly cannotStore?: boolean;
+  /** What this node's replicas lack to count in their quorums; undefined for good once they all have counted. */
+  readonly whyJoining?: string;
   /** The problem of the clocks, as this node sees them; undefined if there is none. */
   readonly clockProblem: string | undefined;
   /** Sync latency of the log on this node, if it is slow enough to delay writes and elections. */

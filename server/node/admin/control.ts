@@ -42,6 +42,7 @@ import {
 } from "../../../sharding/cluster/introduction.ts";
 import { ClusterJournal, whyLeaderless } from "../../../sharding/cluster/journal.ts";
 import { ElectionEventLimit } from "./election_events.ts";
+import { JoinProgress } from "./join_progress.ts";
 import { ClusterKeeper } from "./keeper.ts";
 import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/machines.ts";
 import type {
@@ -127,6 +128,7 @@ export class ClusterControl implements ClusterAdmin {
   #isStopped = false;
   #damage: string | undefined;
   #filesReport: string | undefined;
+  readonly #joining: JoinProgress;
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
@@ -140,6 +142,7 @@ export class ClusterControl implements ClusterAdmin {
       post: (command, deadlineMs) => this.#post(command, deadlineMs),
     });
     this.#context = { parts, keeper: this.#keeper };
+    this.#joining = new JoinProgress(parts, (group) => this.#lags.get(group)?.lagMs);
   }
 
   /** Starts, and answers other nodes from now on. The groups of the shards come by `add`. */
@@ -302,6 +305,10 @@ export class ClusterControl implements ClusterAdmin {
     const lags = read.map((group) => this.#lags.get(group)?.lagMs);
     const known = lags.filter((lagMs) => lagMs !== undefined);
     return known.length === 0 || known.length < lags.length ? undefined : Math.max(...known);
+  }
+
+  get whyJoining(): string | undefined {
+    return this.#joining.check();
   }
 
   /** Lost files come first: the advice for them keeps an operator from a harmful restart. */

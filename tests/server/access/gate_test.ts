@@ -64,6 +64,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
   open: [
     "GET /livez",
     "GET /readyz",
+    "GET /readyz/replicas",
     "GET /leader",
     "GET /replica",
     "GET /v1/identity",

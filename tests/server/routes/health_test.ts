@@ -7,6 +7,7 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { ShardError } from "../../../server/node/mod.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { harness, idleNode, problem } from "../harness.ts";
+import { memberView } from "../memory_cluster.ts";
 
 Deno.test("a healthy single node is live, ready, leader and replica", async () => {
   const h = harness();
@@ -23,6 +24,27 @@ Deno.test("a healthy single node is live, ready, leader and replica", async () =
   }
   await problem(await h.send("GET", "/replica?max_lag=2"), 400, "invalid_request");
   await problem(await h.send("GET", "/livez?verbose"), 400, "invalid_request");
+});
+
+Deno.test("/readyz/replicas waits for the replicas to vote, while /readyz does not", async () => {
+  const h = harness();
+  h.cluster.whyJoining = "shard 3: this node's replica does not vote yet";
+  equal((await h.send("GET", "/readyz")).status, 200);
+  const { detail } = await problem(await h.send("GET", "/readyz/replicas"), 503, "no_leader");
+  match(String(detail), /shard 3/);
+  h.cluster.whyJoining = undefined;
+  equal(await (await h.send("GET", "/readyz/replicas")).text(), '{"ready":true}');
+  h.closing.abort();
+  await problem(await h.send("GET", "/readyz/replicas"), 503, "stopping");
+});
+
+Deno.test("lost files fail /readyz/replicas on a member, but not on a single node", async () => {
+  const h = harness();
+  Object.assign(h.cluster, { cannotStore: true, damage: "NODE was deleted" });
+  equal((await h.send("GET", "/readyz/replicas")).status, 200);
+  h.cluster.shown = ["node1", "node2", "node3"].map((name) => memberView(name));
+  await problem(await h.send("GET", "/readyz/replicas"), 503, "no_leader");
+  equal((await h.send("GET", "/readyz")).status, 200);
 });
 
 Deno.test("a node with a wrong clock is ready, and says so", async () => {
