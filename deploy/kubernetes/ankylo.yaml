@@ -5,8 +5,14 @@
 #     --from-literal=secret=$(openssl rand -hex 32)
 #   kubectl apply -f deploy/kubernetes/ankylo.yaml
 #
-# Clients use http://ankylo:4512 with a token. Additional replicas join automatically. Before scaling down,
-# remove the members: `kubectl exec ankylo-0 -- ankylo remove ankylo-4`.
+# Clients use http://ankylo:4512 with a token. Additional replicas join automatically.
+#
+# To scale down, remove the last member, then its pod, then its volume claim. A removed member cannot
+# start again, so a claim that is kept would crash the pod of the next scale-up:
+#
+#   kubectl exec ankylo-0 -- ankylo remove ankylo-3
+#   kubectl scale statefulset ankylo --replicas=3
+#   kubectl delete pvc data-ankylo-3
 
 # Peer discovery, including pods that are not ready yet.
 apiVersion: v1
@@ -56,6 +62,10 @@ metadata:
 spec:
   replicas: 3
   serviceName: ankylo-peers
+  # Deleting claims automatically would destroy the data on a scale to zero.
+  persistentVolumeClaimRetentionPolicy:
+    whenDeleted: Retain
+    whenScaled: Retain
   # Bootstrap needs all initial members to be running.
   podManagementPolicy: Parallel
   # A replaced pod has a new address, and DNS caches the old one for 30 s. A rolling upgrade waits until all
@@ -122,6 +132,11 @@ spec:
             # A subdirectory, because the volume's root can contain other files.
             - name: ANKYLO_DATA_DIR
               value: /data/node
+            # In bytes. Not every container runtime lets a process find its own limit.
+            - name: ANKYLO_MEMORY_LIMIT
+              valueFrom:
+                resourceFieldRef:
+                  resource: limits.memory
             - name: ANKYLO_ACCESS_TOKEN_FILE
               value: /etc/ankylo/tokens
             - name: ANKYLO_CLUSTER_SECRET_FILE
@@ -139,9 +154,11 @@ spec:
             initialDelaySeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # The disruption budget and rolling updates count every ready pod as a voter, so a pod that has
+          # started is not ready until its replicas vote.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz/replicas
               port: api
             periodSeconds: 2
             timeoutSeconds: 2
