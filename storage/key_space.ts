@@ -27,7 +27,7 @@
  * | user, under a rule that counts | the same, but the rule's number of newest entries always stays |
  * | user, index, under a drop | also all that it hides, once it is at or below the key's horizon |
  * | change, request | all at or below the horizon of their space |
- * | expiry | all that expire at or below the horizon of expiries; obsolete ones written at or below it |
+ * | expiry | all that expire at or below the horizon of expiries; those that are obsolete as of it |
  *
  * The horizon of a user key is that of the longest rule whose prefix it begins with, or the watermark. So a reader of
  * a key with its record needs a hold that is not narrow (`mvcc/snapshot.ts`): that keeps both.

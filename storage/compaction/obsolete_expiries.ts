@@ -5,8 +5,12 @@
  * would therefore keep an entry for each of its versions. Such an entry is **obsolete**: readers check the value, find
  * that it does not expire at that version, and ignore the entry. Replicas may thus drop it at different times.
  *
- * Invariant: only entries at or below the durable expiry horizon are dropped. Their values have been flushed, even in
- * the target of a split, which receives the index before the values.
+ * Invariants:
+ *
+ *  1. Only entries at or below the durable expiry horizon are dropped. Their values have been flushed, even in the
+ *     target of a split, which receives the index before the values.
+ *  2. The write that makes an entry obsolete is at or below that horizon too. A full backup copies tables with writes
+ *     above its version, and a restore discards those writes but reuses the index.
  *
  * @module
  */
@@ -67,18 +71,38 @@ export function flushedView({ files, options }: Tree): TreeView {
   };
 }
 
-/** Tells whether an entry of the expiry index is obsolete. @throws {StorageError} */
-export function isObsolete({ key, version }: IndexEntry, view: TreeView): boolean {
+/**
+ * Returns a version as of which an entry of the expiry index is obsolete; `Infinity` if it is not. The result is at or
+ * below the expiry horizon exactly if the entry may be dropped.
+ *
+ * @throws {StorageError}
+ */
+export function obsoleteSince(entry: IndexEntry, view: TreeView): number {
+  const latest = replacedAt(entry, view, versionMax);
+  const horizon = view.horizons.expiryVersion;
+  if (latest === Infinity || latest <= horizon || entry.version > horizon) return latest;
+  // The newest version of a key that is touched constantly is always above the horizon.
+  return Math.min(latest, replacedAt(entry, view, horizon));
+}
+
+/** Returns the version of the write or drop that makes an entry obsolete for a read at `at`, or `Infinity`. */
+function replacedAt({ key, version }: IndexEntry, view: TreeView, at: number): number {
   const due = dueOf(key);
-  if (view.expiryFlag === undefined || due === Infinity) return false;
+  if (view.expiryFlag === undefined || due === Infinity) return Infinity;
   const valueKey = expiringKeyOf(key);
-  const value = view.find(valueKey, due - 1);
-  if (value === undefined) return true;
+  const last = Math.min(at, due - 1);
+  const value = view.find(valueKey, last);
+  if (value === undefined) return version;
   const { kind, source, valueStart, valueEnd } = value;
-  if (expiryOf(valueKey, kind, source, valueStart, valueEnd, view.expiryFlag) !== due) return true;
-  if (value.version <= hiddenThrough(dropsOf(view.horizons), valueKey, due - 1)) return true;
+  const written = Math.max(version, value.version);
+  if (expiryOf(valueKey, kind, source, valueStart, valueEnd, view.expiryFlag) !== due) {
+    return written;
+  }
+  const dropped = hiddenThrough(dropsOf(view.horizons), valueKey, last);
+  if (value.version <= dropped) return Math.max(version, dropped);
   // A write that keeps the expiry repeats the entry.
-  return value.version > version && (view.find(key, versionMax)?.version ?? 0) > version;
+  const repeated = written > version ? view.find(key, at)?.version ?? 0 : 0;
+  return repeated > version ? repeated : Infinity;
 }
 
 /** Tells whether a table has entries of the expiry index. */
@@ -138,8 +162,7 @@ export class ObsoleteExpiries {
           const view = flushedView(this.#tree);
           return mapReads(
             entries.slice(first, first + lookupCountAtOnce),
-            (entry) =>
-              Number(entry.version <= view.horizons.expiryVersion && isObsolete(entry, view)),
+            (entry) => Number(obsoleteSince(entry, view) <= view.horizons.expiryVersion),
           );
         });
         search.flags.set(flags, search.entryCount + first);

@@ -21,14 +21,14 @@ import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { dueOf, expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { ruleOf } from "../mvcc/retention.ts";
 import type { Tree } from "../tree.ts";
-import { flushedView, isObsolete } from "./obsolete_expiries.ts";
+import { flushedView, obsoleteSince } from "./obsolete_expiries.ts";
 
 /** Where newer versions are looked for: the entry's own table, all tables, or memtables too. */
 export type Scope = "own" | "flushed" | "applied";
 
 /**
  * One sampled entry. Each scope lists the versions that follow it, ascending, at most `keptCount`. An entry of the
- * expiry index lists its own version in the scopes in which it is obsolete (`obsolete_expiries.ts`).
+ * expiry index lists the version as of which it is obsolete, if any (`obsolete_expiries.ts`).
  */
 export interface SampledEntry extends Record<Scope, readonly number[]> {
   readonly key: string;
@@ -140,7 +140,7 @@ export function findNewerInMemtable(
     const { key, version, keptCount } = entry;
     if (key[0] === expirySpace && entry.applied.length === 0) {
       const value = memtable.get(expiringKeyOf(key), Math.min(lastVersion, dueOf(key) - 1));
-      if (value !== undefined && value.version > version) entry.applied = [version];
+      if (value !== undefined && value.version > version) entry.applied = [value.version];
     }
     if (entry.applied.length >= keptCount || memtable.get(key, versionMax) === undefined) continue;
     const found: number[] = [];
@@ -160,11 +160,12 @@ export async function findObsoleteExpiries(
   for (const entry of entries) {
     if (entry.key[0] !== expirySpace) continue;
     // Above the horizon, a value may be missing only because it has not been copied yet.
-    if (entry.flushed.length > 0 && entry.isFinal) continue;
-    entry.isFinal = entry.version <= tree.files.applied.horizons.expiryVersion;
+    if (entry.isFinal) continue;
     await pace();
-    const isFound = await readWithoutBlocking(() => isObsolete(entry, flushedView(tree)));
-    entry.flushed = isFound ? [entry.version] : noVersions;
+    const horizon = tree.files.applied.horizons.expiryVersion;
+    const since = await readWithoutBlocking(() => obsoleteSince(entry, flushedView(tree)));
+    entry.isFinal = since <= horizon;
+    entry.flushed = since < Infinity ? [since] : noVersions;
     entry.applied = entry.flushed;
   }
 }
@@ -176,7 +177,7 @@ export function isDead(
 ): boolean {
   const { key, version, kind, expiry, keptCount } = entry;
   const newer = entry[scope];
-  if (key[0] === expirySpace && newer.length > 0 && version <= horizons.expiryVersion) return true;
+  if (key[0] === expirySpace && newer.length > 0 && newer[0] <= horizons.expiryVersion) return true;
   const isCurrent = keptCount > 0 && newer.length === 0 && !isDeletion(entry);
   if (isCurrent && hiddenThrough(dropsOf(horizons), key, versionMax) === 0) return false;
   const collector = new Collector({ horizons, deeperRanges: [] });

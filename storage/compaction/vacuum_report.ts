@@ -33,7 +33,7 @@ import { expiryOf } from "../mvcc/expiry.ts";
 import { PendingReads } from "../pending_reads.ts";
 import type { Tree } from "../tree.ts";
 import { folderLayouts, ownEntries } from "../own_files.ts";
-import { isObsolete, type TreeView } from "./obsolete_expiries.ts";
+import { obsoleteSince, type TreeView } from "./obsolete_expiries.ts";
 
 const entriesPerStep = 256;
 const prefixCountMax = 100;
@@ -137,9 +137,10 @@ export async function vacuumReport(
       for (let count = 1; cursor.isValid && (end === undefined || cursor.key < end); count++) {
         // A memtable that is walked may get entries that came after the report began.
         if (cursor.version <= lastVersion) {
-          const isUnused = cursor.key[0] === expirySpace &&
-            (yield* inSteps(() => isObsolete(cursor, view), reads));
-          tally.add(cursor, sources[cursor.rank].figures, isUnused);
+          const unusedSince = cursor.key[0] === expirySpace
+            ? yield* inSteps(() => obsoleteSince(cursor, view), reads)
+            : Infinity;
+          tally.add(cursor, sources[cursor.rank].figures, unusedSince);
         }
         yield* mover.next();
         if (count % entriesPerStep > 0) continue;
@@ -236,8 +237,8 @@ class Tally {
     this.#expiryFlag = expiryFlag;
   }
 
-  /** @param isUnused Set for an obsolete entry of the expiry index. */
-  add(cursor: Cursor, figures: Figures, isUnused: boolean): void {
+  /** @param unusedSince Finite for an obsolete entry of the expiry index: see `obsoleteSince`. */
+  add(cursor: Cursor, figures: Figures, unusedSince: number): void {
     const { key, version, kind, source, valueStart, valueEnd } = cursor;
     const isUser = key[0] === userSpace;
     const isNewest = key !== this.#key;
@@ -247,9 +248,9 @@ class Tally {
     const expiry = expiryOf(key, kind, source, valueStart, valueEnd, this.#expiryFlag);
     const isOver = kind === EntryKind.tombstone || expiry <= this.#lastVersion ||
       version <= hiddenThrough(this.#drops, key, versionMax);
-    const isHeld = isUnused || hasHistory(key) && (!isNewest || isOver);
+    const isHeld = unusedSince < Infinity || hasHistory(key) && (!isNewest || isOver);
     const isDead = this.#collector.drops(key, version, kind, expiry) ||
-      isUnused && version <= this.#expiryHorizon;
+      unusedSince <= this.#expiryHorizon;
     const state = isDead ? "dead" : isHeld ? "held" : "live";
     figures.add(state, sizeBytes);
     if (isUser) this.#prefixFigures.add(state, sizeBytes);

@@ -529,8 +529,15 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the expiry entry of a value that is still being copied is dropped",
     file: "storage/compaction/obsolete_expiries.ts",
-    find: "entry.version <= view.horizons.expiryVersion && isObsolete(entry, view)",
-    replace: "isObsolete(entry, view)",
+    find: "if (value === undefined) return version;",
+    replace: "if (value === undefined) return 0;",
+    tests: ["tests/storage/compaction/obsolete_expiries_test.ts"],
+  },
+  {
+    name: "a full backup lacks the expiry entry of a value that is replaced meanwhile",
+    file: "storage/compaction/obsolete_expiries.ts",
+    find: "const written = Math.max(version, value.version);",
+    replace: "const written = version;",
     tests: ["tests/storage/compaction/obsolete_expiries_test.ts"],
   },
   {

@@ -1,8 +1,13 @@
-import { deepEqual } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
+import { buildTrees } from "../../../storage/archive/tree_builder.ts";
 import type { Engine } from "../../../storage/engine.ts";
+import { emptyCatalog } from "../../../storage/mod.ts";
 import { treeOptions } from "../../../storage/options.ts";
+import { cluster, folder, TestArchive } from "../archive/archive_fixture.ts";
 import {
   applyEntry,
+  directory,
+  drain,
   memoryDisk,
   openEngine,
   type TestWrite,
@@ -64,4 +69,48 @@ Deno.test("VACUUM keeps an expiry entry above the horizon, whose value may still
   deepEqual(await vacuumed(engine, 0), ["a 200@1"]);
   deepEqual(await vacuumed(engine, 1), []);
   await engine.close();
+});
+
+Deno.test("VACUUM keeps the expiry entry of a value that was replaced above the horizon", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  applyEntry(engine, ["deleted", "dropped", "repeated"].flatMap((name) => expiring(name, 200)));
+  applyEntry(engine, [{ key: "kdeleted", value: undefined }, ...expiring("repeated", 200)], 0, {
+    catalog: { ...emptyCatalog, drops: [{ prefix: "kdropped", version: 2 }] },
+  });
+  const all = ["deleted 200@1", "dropped 200@1", "repeated 200@1", "repeated 200@2"];
+  deepEqual(await vacuumed(engine, 1), all);
+  equal((await engine.vacuumReport()).totals.deadCount, 0);
+  await engine.surveyDead();
+  equal(engine.statistics().reclaimableBytes, 0);
+  deepEqual(await vacuumed(engine, 2), ["repeated 200@2"]);
+  await engine.close();
+});
+
+Deno.test("VACUUM drops the old expiry entries of a key whose last touch is above the horizon", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  for (const due of [201, 202, 203]) applyEntry(engine, expiring("a", due));
+  deepEqual(await vacuumed(engine, 2), ["a 202@2", "a 203@3"]);
+  await engine.close();
+});
+
+Deno.test("A restore has the expiry entry of a value that was deleted during its full backup", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const to = applyEntry(engine, expiring("a", 200));
+  applyEntry(engine, [{ key: "ka", value: undefined }]);
+  await vacuumed(engine, to);
+  const writes = [...engine.entries({ after: 0, through: Infinity })].flatMap((one) => one ?? []);
+  await engine.close();
+  const archive = new TestArchive();
+  await archive.backup({ from: 0, to }, [{ level: 1, writes }]);
+  const { store, scratch, clock, disk } = archive;
+  await buildTrees({
+    ...{ store, scratch, clock, folder, to, cluster, options, directories: [directory] },
+    treeOf: () => 0,
+    indexKeyOf: (due, key) => indexKeyOf(key.slice(1), due),
+    appliedOf: () => ({ ...engine.applied, lastVersion: to }),
+  });
+  const restored = await openEngine({ disk, options });
+  const keys = drain(restored.cursor({ start: "", end: undefined, version: to }));
+  deepEqual(keys.map((text) => text.split("=")[0]), [indexKeyOf("a", 200), "ka"]);
+  await restored.close();
 });
