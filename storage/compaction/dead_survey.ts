@@ -25,6 +25,7 @@ import {
   findObsoleteExpiries,
   isDead,
   type Pace,
+  type ReadBlock,
   type SampledEntry,
   type Scope,
   shareOf,
@@ -44,6 +45,8 @@ interface TableSample {
   readonly checked: WeakSet<TableMeta>;
   /** The index of the last flush for which its expiry entries were checked. */
   durableIndex?: number;
+  /** Set if a read has failed that may succeed later. The next survey draws the sample again. */
+  isPartial?: boolean;
 }
 
 /** The samples of one tree. */
@@ -135,6 +138,7 @@ export class DeadSurvey {
       const count = Math.min(tableSampleCountMax, Math.max(tableSampleCountMin, wanted));
       try {
         hasNews = await (this.#reading = this.#update(meta, { count, pace })) || hasNews;
+        if (this.#samples.get(meta)?.isPartial === true) isComplete = false;
       } catch (error) {
         // One unreadable table must not hide the dead bytes of the others.
         if (!(error instanceof StorageError)) throw error;
@@ -160,15 +164,24 @@ export class DeadSurvey {
         .map(({ prefix, versionCount }) => `${versionCount} ${prefix}`).join();
       let sample = this.#samples.get(meta);
       let hasNews = false;
-      if (sample?.countRules !== countRules) {
+      let isPartial = false;
+      const read: ReadBlock = async (table, block) => {
+        await pace();
+        const loaded = await table.peekBlock(block);
+        isPartial ||= loaded === undefined && table.damage === undefined &&
+          !table.damagedBlocks.has(block);
+        return loaded;
+      };
+      if (sample?.countRules !== countRules || sample.isPartial === true) {
         const { expiryFlag } = options.table;
-        const entries = await drawSample(found.table, { count, horizons, expiryFlag, pace });
-        sample = { entries, countRules, checked: new WeakSet() };
+        const entries = await drawSample(found.table, { count, horizons, expiryFlag, read });
+        sample = { entries, countRules, checked: new WeakSet(), isPartial };
         hasNews = true;
       }
       for (const table of found.newer) {
         if (sample.checked.has(table.meta)) continue;
-        await findNewerInTable(sample.entries, { table, pace });
+        await findNewerInTable(sample.entries, { table, read });
+        sample.isPartial = isPartial;
         sample.checked.add(table.meta);
         hasNews = true;
       }
@@ -180,8 +193,7 @@ export class DeadSurvey {
       for (const memtable of unflushed) {
         findNewerInMemtable(sample.entries, { memtable, lastVersion });
       }
-      // An empty sample means that no block could be read.
-      if (sample.entries.length > 0) this.#samples.set(meta, sample);
+      this.#samples.set(meta, sample);
       return hasNews;
     } finally {
       set.release();

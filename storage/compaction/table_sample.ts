@@ -47,6 +47,9 @@ export interface SampledEntry extends Record<Scope, readonly number[]> {
 /** Called before each block read. It may pause, or reject to end the work. */
 export type Pace = () => Promise<void>;
 
+/** Reads a block at the survey's pace. Resolves to undefined if it cannot be read. */
+export type ReadBlock = (table: SstableReader, block: number) => Promise<Block | undefined>;
+
 /** Rules that keep more versions than this are left to the sketches. */
 const keptCountMax = 4_096;
 /** Approximately what a block stores for an entry besides its key and value. */
@@ -56,11 +59,11 @@ const noVersions: readonly number[] = [];
 /** Draws one entry from each of `count` equal parts of a table's data. @throws {StorageError} */
 export async function drawSample(
   table: SstableReader,
-  { count, horizons, expiryFlag, pace }: {
+  { count, horizons, expiryFlag, read }: {
     readonly count: number;
     readonly horizons: Horizons;
     readonly expiryFlag: number | undefined;
-    readonly pace: Pace;
+    readonly read: ReadBlock;
   },
 ): Promise<SampledEntry[]> {
   const index = await readWithoutBlocking(() => table.index);
@@ -73,8 +76,7 @@ export async function drawSample(
   const entries: SampledEntry[] = [];
   const cursor = new BlockCursor();
   for (const [block, inside] of Map.groupBy(offsets, (at) => index.firstFrom(at + 1) - 1)) {
-    await pace();
-    const loaded = await table.peekBlock(block);
+    const loaded = await read(table, block);
     if (loaded === undefined) continue;
     const handle = index.handleOf(block);
     const weightOf = () =>
@@ -103,7 +105,7 @@ export async function drawSample(
         applied: noVersions,
       };
       if (entry.keptCount > 0 && table.meta.shadowedCount > 0) {
-        const found = await versionsAbove(entry, { table, pace, known: { block, loaded } });
+        const found = await versionsAbove(entry, { table, read, known: { block, loaded } });
         entry.own = entry.flushed = entry.applied = joined(entry, noVersions, found);
       }
       entries.push(entry);
@@ -115,7 +117,7 @@ export async function drawSample(
 /** Adds the versions in a newer table. Call it for older tables first. @throws {StorageError} */
 export async function findNewerInTable(
   entries: readonly SampledEntry[],
-  { table, pace }: { readonly table: SstableReader; readonly pace: Pace },
+  { table, read }: { readonly table: SstableReader; readonly read: ReadBlock },
 ): Promise<void> {
   const candidates = await readWithoutBlocking(() =>
     entries.filter(({ key, flushed, keptCount }) =>
@@ -123,7 +125,7 @@ export async function findNewerInTable(
     )
   );
   for (const entry of candidates) {
-    const found = await versionsAbove(entry, { table, pace });
+    const found = await versionsAbove(entry, { table, read });
     entry.flushed = joined(entry, entry.flushed, found);
     entry.applied = joined(entry, entry.applied, found);
   }
@@ -205,9 +207,9 @@ function keptCountOf(key: string, horizons: Horizons): number {
 /** Returns the versions of a key in a table that follow an entry: the first `keptCount` at least. */
 async function versionsAbove(
   { key, version, keptCount }: SampledEntry,
-  { table, pace, known }: {
+  { table, read, known }: {
     readonly table: SstableReader;
-    readonly pace: Pace;
+    readonly read: ReadBlock;
     readonly known?: { readonly block: number; readonly loaded: Block };
   },
 ): Promise<number[]> {
@@ -216,8 +218,7 @@ async function versionsAbove(
   const found: number[] = [];
   // Newer versions sort first.
   for (let block = Math.min(index.find(key, version), index.blockCount - 1);; block--) {
-    if (block !== known?.block) await pace();
-    const loaded = block === known?.block ? known.loaded : await table.peekBlock(block);
+    const loaded = block === known?.block ? known.loaded : await read(table, block);
     if (loaded === undefined) return found;
     cursor.seekIn(loaded, key, versionMax);
     for (; cursor.isValid && cursor.key === key && cursor.version > version; cursor.next()) {
