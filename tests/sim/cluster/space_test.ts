@@ -23,6 +23,20 @@ async function load(cluster: SpaceCluster, keys = keysOf("doc/", 80)): Promise<s
   return keys;
 }
 
+/** Writes small values with long keys, and builds indexes that take several times their space. */
+async function indexed(cluster: SpaceCluster): Promise<{ prefix: string; fields: string }[]> {
+  await cluster.put(keysOf(`doc/${"d".repeat(200)}`, 60), { sizeBytes: 100 });
+  const indexes = ["text", "text,a", "text,b"].map((fields) => ({ prefix: "doc/", fields }));
+  for (const index of indexes) {
+    const declaration = { action: "create_index", isUnique: false, ...index } as const;
+    await cluster.run([{ kind: "declare", declaration }]);
+  }
+  await cluster.scheduler.run(5_000);
+  await cluster.flush();
+  ok(Math.min(...cluster.sizes) > cluster.boundBytes, "The indexes are built");
+  return indexes;
+}
+
 /** Each leaves far more dead data than live data. */
 const causes: Record<string, (cluster: SpaceCluster) => Promise<void>> = {
   async "smaller values"(cluster) {
@@ -119,6 +133,33 @@ const causes: Record<string, (cluster: SpaceCluster) => Promise<void>> = {
     await cluster.delete(keys);
     await cluster.scheduler.run(5_000);
     equal(admin.shardMap.count, count + 1);
+  },
+  async "a dropped index"(cluster) {
+    const indexes = await indexed(cluster);
+    for (const index of indexes) {
+      await cluster.run([{ kind: "declare", declaration: { action: "drop_index", ...index } }]);
+    }
+  },
+  async "deletes of indexed values"(cluster) {
+    await indexed(cluster);
+    await cluster.delete([...cluster.retained.keys()]);
+  },
+  async "a drained queue"(cluster) {
+    for (let round = 0; round < 8; round++) {
+      const keys = keysOf(`queue/${round}/`, 20);
+      await cluster.put(keys, { sizeBytes: 1_000 });
+      await cluster.scheduler.run(cluster.random.below(1_000));
+      await cluster.delete(keys);
+    }
+  },
+  async "transactions across shards"(cluster) {
+    const keys = keysOf("doc/", 6);
+    const value = { bytes: new Uint8Array(2_000), contentType: "application/octet-stream" };
+    const mutations = keys.map((key) => ({ op: "set", key, value } as const));
+    for (let round = 0; round < 15; round++) {
+      await cluster.run([{ kind: "transaction", checks: [], mutations, reads: [] }]);
+    }
+    await cluster.put(keys, { sizeBytes: 5 });
   },
 };
 
