@@ -51,8 +51,11 @@ export async function judgeLogSizes(
   deepEqual(oversized(), [], `Logs exceed their bound: ${oversized().join(", ")}`);
 }
 
-/** The bound is checked when a segment begins, and the next segment is allocated in advance. */
-function allowedBytes({ options: { log } }: SimMember): number {
+/**
+ * The bound is checked when a segment begins, and the next segment is allocated in advance. The current segment may
+ * have the size of an earlier start.
+ */
+function allowedBytes({ options: { log }, segmentSizeBytesMax }: SimMember): number {
   ok(log?.logSizeBytesMax !== undefined && log.segmentSizeBytes !== undefined);
-  return log.logSizeBytesMax + 2 * log.segmentSizeBytes;
+  return log.logSizeBytesMax + segmentSizeBytesMax + log.segmentSizeBytes;
 }

@@ -100,6 +100,8 @@ export class SimMember {
   port = 4_513;
   /** Options of its last start. */
   options: Partial<NodeOptions> = {};
+  /** The largest log segment size of any start. */
+  segmentSizeBytesMax = 0;
   /** Number of starts. */
   startCount = 0;
   /** Raft snapshots that it has installed. The count of its node falls when a shard goes. */
@@ -297,7 +299,7 @@ export class SimMember {
       dataDirectory,
       nodeName: name,
       executor: new InlineCompactionExecutor({ disk, clock }),
-      options: this.options = this.world.options ?? drawOptions(this.#random, this.world.common),
+      options: this.#nextOptions(),
       layout: { shardCount: this.world.shardCount },
       replicaCount: this.world.replicaCount,
       archives: this.world.archive === undefined ? [] : [this.world.archive.target()],
@@ -326,6 +328,13 @@ export class SimMember {
       if (this.#process !== process) throw new Error("The connection is gone");
       return response;
     };
+  }
+
+  #nextOptions(): Partial<NodeOptions> {
+    this.options = this.world.options ?? drawOptions(this.#random, this.world.common);
+    const sizeBytes = this.options.log?.segmentSizeBytes ?? 0;
+    this.segmentSizeBytesMax = Math.max(this.segmentSizeBytesMax, sizeBytes);
+    return this.options;
   }
 
   pause(): void {
