@@ -39,6 +39,7 @@ export {
   readOffsetSamples,
 } from "./peers/time_offsets.ts";
 export type { Transport } from "./peers/transport.ts";
+export { whyHandshakeFails } from "./peers/tls_trial_deno.ts";
 export { TcpTransport } from "./peers/transport_tcp_deno.ts";
 export { encodeMembership } from "./raft/membership.ts";
 export type { FollowerStatus } from "./raft/ready.ts";

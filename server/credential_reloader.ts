@@ -18,6 +18,7 @@ import {
   renewableParts,
   renewPart,
 } from "./config/credentials.ts";
+import { whyHandshakeFails } from "./node/mod.ts";
 
 /** Dependencies of a {@linkcode CredentialReloader}. */
 export interface CredentialReloaderConfig {
@@ -30,6 +31,8 @@ export interface CredentialReloaderConfig {
   renewListener(tls: NonNullable<Credentials["tls"]>): Promise<void>;
   /** Gives the rest of the node its credentials. @throws if the transport refuses them. */
   renew(credentials: Credentials): void;
+  /** Replaces the trial handshake, which uses the real time, for tests. */
+  readonly tryHandshake?: typeof whyHandshakeFails;
 }
 
 /** Holds the credentials in use. */
@@ -123,6 +126,7 @@ export class CredentialReloader {
     const refused = this.#refused.get(part);
     if (refused?.text === text) throw refused.error;
     try {
+      if (renewed.peerTls !== undefined) await this.#tryPeerTls(renewed.peerTls);
       if (renewed.tls !== undefined) await renewListener(renewed.tls);
       renew({ ...this.#credentials, ...renewed });
     } catch (error) {
@@ -133,6 +137,20 @@ export class CredentialReloader {
     this.#refused.delete(part);
     this.#credentials = { ...this.#credentials, ...renewed };
     health.use(this.#credentials);
+  }
+
+  /** @throws if peers could not connect with new certificates, although they can with those in use. */
+  async #tryPeerTls(renewed: NonNullable<Credentials["peerTls"]>): Promise<void> {
+    const { config, tryHandshake = whyHandshakeFails } = this.#parts;
+    const why = await tryHandshake(renewed);
+    if (why === undefined) return;
+    const { peerTls = renewed } = this.#credentials;
+    // After an expiry, or on a runtime that cannot run the trial, a renewal must remain possible.
+    if (await tryHandshake(peerTls) !== undefined) return;
+    throw new Error(
+      `Cannot use peerTlsCert=${config.word("peerTlsCert")}: a trial handshake failed (${why}); ` +
+        "check the certificate's key type, signature algorithm and extensions",
+    );
   }
 
   #logReloaded(changed: readonly RenewablePart[]): void {

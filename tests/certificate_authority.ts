@@ -11,6 +11,10 @@ export interface IssueOptions {
   readonly from?: number;
   readonly to?: number;
   readonly purposes?: string;
+  /** An elliptic curve, as OpenSSL names it. */
+  readonly curve?: string;
+  /** More lines for OpenSSL's file of extensions. */
+  readonly extensions?: string;
   readonly isAuthority?: boolean;
   /** Self-signed unless given. */
   readonly issuer?: Certificates;
@@ -27,6 +31,7 @@ export function authority(name: string, options: IssueOptions = {}): Promise<Cer
 /** Returns a certificate for 127.0.0.1, its key, and its root. */
 export async function issue(name: string, options: IssueOptions): Promise<Certificates> {
   const { from = -10, to = 90, purposes = "serverAuth,clientAuth", issuer } = options;
+  const { curve = "prime256v1", extensions = "" } = options;
   const cwd = await Deno.makeTempDir();
   const stamp = (days: number): string =>
     `${new Date(Date.now() + days * 86_400_000).toISOString().replace(/\D/g, "").slice(2, 14)}Z`;
@@ -36,7 +41,7 @@ export async function issue(name: string, options: IssueOptions): Promise<Certif
     serial: `01${crypto.getRandomValues(new Uint8Array(8)).toHex()}\n`,
     extensions: options.isAuthority
       ? "basicConstraints=critical,CA:true\nkeyUsage=keyCertSign\n"
-      : `subjectAltName=IP:127.0.0.1\nextendedKeyUsage=${purposes}\n`,
+      : `subjectAltName=IP:127.0.0.1\nextendedKeyUsage=${purposes}\n${extensions}`,
     issuer: issuer ? issuer.cert + issuer.key : "",
   };
   try {
@@ -44,7 +49,7 @@ export async function issue(name: string, options: IssueOptions): Promise<Certif
       Deno.writeTextFileSync(`${cwd}/${file}`, text);
     }
     await sh(
-      `openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -pkeyopt ec_param_enc:named_curve \\
+      `openssl req -newkey ec -pkeyopt ec_paramgen_curve:${curve} -pkeyopt ec_param_enc:named_curve \\
         -nodes -subj /CN=${name} -keyout key -out request
       openssl ca -batch -notext -config configuration -extfile extensions -in request -out cert \\
         ${issuer ? "-cert issuer -keyfile issuer" : "-selfsign -keyfile key"} \\

@@ -39,6 +39,7 @@ export type {
 export { type ArchivedConfiguration, readConfiguration } from "../backup/archived_configuration.ts";
 export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
+export { whyHandshakeFails } from "../../consensus/mod.ts";
 export type { TimeScale } from "./offset_recorder.ts";
 export type { ArchiveTarget } from "../backup/archive_work.ts";
 export type { BackupSchedule, NextTime } from "../backup/schedule.ts";

@@ -5,7 +5,7 @@ import { CertificateHealth } from "../../server/config/certificate_health.ts";
 import { readConfig } from "../../server/config/config.ts";
 import { readCredentials } from "../../server/config/credentials.ts";
 import { CredentialReloader } from "../../server/credential_reloader.ts";
-import type { Clock, Logger } from "../../storage/env/mod.ts";
+import { type Clock, type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { authority, issue, mount } from "../certificate_authority.ts";
 import { type Certificates, hasOpenssl } from "../certificates.ts";
 import { settled } from "../storage/env/held_lookups.ts";
@@ -44,6 +44,7 @@ function follow(folder: string, first: Certificates) {
     ...parts,
     config,
     renew: (credentials) => state.inUse = credentials,
+    tryHandshake: () => Promise.resolve(undefined),
     renewListener: () => {
       state.renewalCount++;
       return state.fails ? Promise.reject(new Error("unsupported key")) : Promise.resolve();
@@ -125,6 +126,49 @@ test(
       await poll();
       deepEqual(problems(), []);
     }
+  },
+);
+
+test(
+  "a peer certificate that fails handshakes never replaces a good one",
+  async (folder, issuer) => {
+    const good = await issue("node", { issuer });
+    mount(folder, good);
+    const config = readConfig({
+      flags: {
+        peerTlsCert: `${folder}/cert`,
+        peerTlsKey: `${folder}/key`,
+        peerTlsCa: `${folder}/ca`,
+      },
+    });
+    let inUse = readCredentials(config);
+    const health = new CertificateHealth(inUse, config.number("certWarning"));
+    const reloader = new CredentialReloader(inUse, {
+      config,
+      health,
+      clock: new SystemClock(),
+      logger: silentLogger,
+      closing: new AbortController().signal,
+      renew: (credentials) => inUse = credentials,
+      renewListener: () => Promise.resolve(),
+    });
+    const unusable = [
+      { curve: "secp256k1" },
+      { extensions: "basicConstraints=critical,CA:true" },
+      { extensions: "1.2.3.4=critical,ASN1:NULL" },
+    ];
+    for (const options of unusable) {
+      mount(folder, await issue("node", { issuer, ...options }));
+      await reloader.reloadCertificates("peerTls");
+      deepEqual(inUse.peerTls, good);
+      match(health.rejections.get("peerTls") ?? "", /trial handshake failed/);
+    }
+    const middle = await authority("middle", { issuer });
+    const leaf = await issue("node", { issuer: middle, curve: "secp384r1" });
+    const renewed = { ...leaf, cert: leaf.cert + middle.cert };
+    mount(folder, renewed);
+    await reloader.reloadCertificates("peerTls");
+    deepEqual([inUse.peerTls, health.rejections.size], [renewed, 0]);
   },
 );
 
