@@ -166,11 +166,11 @@ class NodeServer implements Server {
     const { count: frontCount, lack } = isAlone === true || parts !== undefined
       ? { count: 0, lack: undefined }
       : frontCountOf(config);
-    await preloadChain([...archives.map(({ url }) => url), config.text("follow") ?? ""]);
     // Before the folder is opened: the system may choose the port, and other nodes need it.
     const listener = isAlone === true ? undefined : this.#listen(credentials.tls ?? {}, frontCount);
     this.#listener = listener;
     try {
+      await preloadChain([...archives.map(({ url }) => url), config.text("follow") ?? ""]);
       this.#assembly = await assemble({
         config,
         setup,
