@@ -103,7 +103,7 @@ const listQuery = {
       const version = moment.parse(given, times);
       return version === undefined
         ? undefined
-        : { version, isRelative: parseMoment(String(given)) === undefined };
+        : { version, isFixed: parseMoment(String(given)) === version };
     },
   },
   ...queryParameters,
@@ -390,8 +390,9 @@ function readToken(
   decoded: CursorToken,
 ): CursorToken {
   const token = { ...decoded, range: orderedRange(decoded.range) };
-  // A paging loop repeats its parameters, and `at=5m` is a later time on each page.
-  if (query.at?.isRelative === false && at !== token.version) {
+  // A paging loop repeats its parameters, and `at=5m` is a later time on each page. After a step of the clocks,
+  // each node translates a time by its own measurements.
+  if (query.at?.isFixed === true && at !== token.version) {
     throw unreadable({ parameter: "at" }, "it differs from the cursor's version");
   }
   const isSame = (!hasRange(query) ||

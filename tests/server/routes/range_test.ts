@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, notEqual } from "node:assert/strict";
 import { appConfig } from "../../../server/http/context.ts";
 import { unpackMessage } from "../../../server/wire/message_pack.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
@@ -283,6 +283,20 @@ Deno.test("at= shows lists and counts as they were, on every page", async () => 
     "k0003",
     "k0004",
   ]);
+});
+
+Deno.test("at= with a time pages across nodes that measured a clock step differently", async () => {
+  const [time, wallMicros] = ["2026-09-21T14:13:20.5Z", 1_790_000_000_500_000];
+  const sample = { version: wallMicros - 5e6, offsetMicros: 1e6 };
+  const scale = { samples: [sample], oldestVersion: 0, versionNow: wallMicros + 5e6 };
+  const h = harness({}, idleNode({ timeScale: () => scale }));
+  for (const key of "ab") await put(h, key, "1");
+  h.clock.advance(5_000);
+  const first = await list(h, `limit=1&at=${time}`);
+  notEqual(first.versionstamp, versionstampText(wallMicros));
+  sample.offsetMicros += 57;
+  const second = await list(h, `limit=1&at=${time}&cursor=${first.cursor}`);
+  deepEqual([keysOf(second), second.versionstamp], [["b"], first.versionstamp]);
 });
 
 Deno.test("at= refuses a future version, one that is not the cursor's, and a vacuumed one", async () => {
