@@ -8,6 +8,7 @@
  * groups/<16 hex digits>/  the tree of one group's replica (storage)
  * audit/                   the trail of the audit (server); it outlasts damage and a restore
  * threads/<number>/        the same once more, for each further thread (machines.ts)
+ * CLOCK                    the steps of the wall clocks, if there were any (server)
  * GATHERING                a note that recover-quorum has not ended (thread_folders.ts)
  * DAMAGED                  a note that the log lacks acknowledged entries (damaged_data.ts)
  * *.damaged-<number>       damaged data, put aside (damaged_data.ts)

@@ -5,6 +5,7 @@ import {
   type NodeIdentity,
   writeIdentity,
   writeRemoval,
+  writeText,
 } from "../../../sharding/cluster/identity.ts";
 import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
 import { emptyMetaState } from "../../../sharding/cluster/meta_state.ts";
@@ -50,6 +51,7 @@ Deno.test("checkThreadCount() takes data without an identity for that of a membe
 Deno.test("tidyThread() deletes only the folder of a removed member without shards", async () => {
   for (const [fields, left] of [[noShards, []], [{}, ["2.removed-7"]]] as const) {
     const folder = await folderWith(fields);
+    await writeText(folder.disk, { directory, name: "CLOCK", text: "{}" });
     equal(await tidyThread(folder, 2), false);
     deepEqual(folder.names(), ["2"]);
     await folder.remove();
