@@ -62,7 +62,9 @@ export function meaningsOf(samples: readonly OffsetSample[], wallMicros: number)
     }
     const versionOf = (micros: number) =>
       Math.max(0, Math.min(versionAfter(sample, micros), next?.version ?? Infinity));
-    if (start <= wallMicros && wallMicros < end) recorded.push(versionOf(wallMicros));
+    // The clocks may have been stepped over a time at which no node ran.
+    const isRunning = versionAfter(sample, wallMicros) <= (next?.version ?? Infinity);
+    if (start <= wallMicros && wallMicros < end && isRunning) recorded.push(versionOf(wallMicros));
     const shownMicros = wallMicros - laterStepsMicros;
     if (shownMicros >= start) corrected ??= versionOf(shownMicros);
   }
@@ -76,7 +78,8 @@ export function likelyVersions(
 ): number[] {
   // The latest clocks have shown this time themselves, so an earlier reading of it was the wrong one.
   if (recorded.includes(corrected) && isAvailable(corrected)) return [corrected];
-  const versions = [corrected, ...recorded].filter(isAvailable);
+  // A recorded one is exact, while the other adds up the errors of all later steps.
+  const versions = [...recorded, corrected].filter(isAvailable);
   // A time that the clocks skipped is still a commit time, if it was the step that was wrong.
   const isSkipped = versions.length === 0 && recorded.length === 0 && isAvailable(wallMicros);
   return isSkipped ? [wallMicros] : versions;

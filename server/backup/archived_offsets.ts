@@ -5,7 +5,8 @@
  * <timeline>/clock/<version>.json   {"samples":[…]}, named after the last one
  * ```
  *
- * A timeline has these notes only if its clocks have stepped. Older releases do not list them.
+ * A timeline has these notes only if its clocks have stepped. Older releases do not list them. A pending log has its
+ * own, since its writer may be a clone with other clocks.
  *
  * @module
  */
@@ -106,7 +107,9 @@ export async function versionOfWallTime(
 /** Returns the samples of all archivers of a timeline, oldest first. */
 async function readOffsets(store: ObjectStore, folder: string): Promise<OffsetSample[]> {
   const byVersion = new Map<number, OffsetSample>();
-  for (const { name } of await store.list(`${folder}clock/`)) {
+  const folders = [folder, ...store.pendingFolders?.filter((one) => one.startsWith(folder)) ?? []];
+  const lists = await Promise.all(folders.map((one) => store.list(`${one}clock/`)));
+  for (const { name } of lists.flat()) {
     const note = await getNote<{ readonly samples?: unknown }>(store, name).catch((error) => {
       if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
       const message = `${error.message}; use a versionstamp or a restore point in place of a time`;

@@ -337,7 +337,6 @@ export class LogShipping {
     const startMs = clock.monotonicMs();
     await this.#store.call(() => this.#survey());
     for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
-      await this.#writeOffsets();
       await this.#pause(watchPauseMs);
       for (const piece of await this.#logPieces(lastWindow)) {
         if (known.has(pieceName(piece))) continue;

@@ -20,6 +20,7 @@ import {
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ArchiveWork } from "./archive_work.ts";
+import { OffsetLog } from "./archived_offsets.ts";
 import type { ConfigurationLog } from "./configuration_log.ts";
 import { endingStore, unlessAborted } from "./ending_store.ts";
 import { type ComparedWork, compareLog } from "./log_comparison.ts";
@@ -27,7 +28,9 @@ import { type LogPart, readLog } from "./log_reader.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
 export interface PendingShippingConfig {
-  readonly work: ComparedWork & Pick<ArchiveWork, "folder" | "random" | "logger" | "present">;
+  readonly work:
+    & ComparedWork
+    & Pick<ArchiveWork, "folder" | "random" | "logger" | "present" | "offsets">;
   /** The committed archive position. */
   readonly position: number;
   readonly everyMs: number;
@@ -48,6 +51,7 @@ export class PendingShipping {
   readonly #config: PendingShippingConfig;
   readonly #stopping = new AbortController();
   readonly #store: ObjectStore;
+  readonly #offsets = new OffsetLog();
   readonly #running: Promise<void>;
   /** The ends of the written pieces. */
   readonly #ends: number[] = [];
@@ -147,6 +151,7 @@ export class PendingShipping {
   async #shipNext(folder: string): Promise<boolean> {
     const { work, configuration, encode } = this.#config;
     await configuration.writeRevocations(this.#store);
+    await this.#offsets.write(this.#store, { folder, samples: work.offsets?.samples() ?? [] });
     const after = this.#ends.at(-1) ?? this.#base;
     const isDue = configuration.has(after, Infinity) ||
       work.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;

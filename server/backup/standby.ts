@@ -273,11 +273,7 @@ export class Standby {
     }
     try {
       const archive = await open(request.from);
-      const { past = archive.past, until: wallMicros } = request;
-      const until = request.isWallTime === true && wallMicros !== undefined
-        ? await versionOfWallTime(archive.store, { wallMicros, past })
-        : request.until;
-      const found = await this.#findSource(archive, { ...request, until });
+      const found = await this.#findSource(archive, request);
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
       const outdated = olderMember(this.#config, protocolSince.configurationImport);
@@ -466,16 +462,19 @@ export class Standby {
   /** Finds the timeline, the recovery target, and the pending log that it lies in. @throws {ArchiveError} */
   async #findSource(
     archive: Awaited<ReturnType<OpenArchive>>,
-    { past = archive.past, until, pendingLog: choice }: Partial<
-      Pick<FollowRequest, "past" | "until" | "pendingLog">
+    { past = archive.past, until: asked, isWallTime, pendingLog: choice }: Partial<
+      Pick<FollowRequest, "past" | "until" | "pendingLog"> & { readonly isWallTime: boolean }
     >,
   ): Promise<
     Pick<FollowRequest, "past" | "until" | "pendingLog"> | { code: string; reason: string }
   > {
-    if (until === undefined) return await this.#findPast(archive, { past });
+    if (asked === undefined) return await this.#findPast(archive, { past });
     const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
     const store = selected.reduce(withPendingLog, archive.store);
     const only = choice === undefined ? past : selected.at(0)?.past ?? past;
+    const until = isWallTime === true
+      ? await versionOfWallTime(store, { wallMicros: asked, past: only })
+      : asked;
     const found = await this.#findPast({ store }, { past: only, until });
     if ("reason" in found) return found;
     const { until: reached = 0 } = found;

@@ -3,7 +3,12 @@
  *
  * @module
  */
-import { type ObjectStore, type SurveyedPast, translateTime } from "../node/mod.ts";
+import {
+  distinctVersions,
+  type ObjectStore,
+  type SurveyedPast,
+  translateTime,
+} from "../node/mod.ts";
 import { parseVersionstamp, timeText, versionstampText } from "../wire/times.ts";
 import { localTimeText, withLocalTimes } from "./moment_argument.ts";
 
@@ -38,7 +43,8 @@ export async function placeTime(
   if (!hasSteps) return { version: time };
   const [version = corrected, ...others] = versions;
   const isMoved = Math.abs(version - time) >= notedMicrosMin;
-  if (!isMoved && others.length === 0 && version === corrected) return { version };
+  const isSingle = distinctVersions([...versions, corrected]).length === 1;
+  if (!isMoved && isSingle) return { version };
   // Commands print commit times in these forms, to be pasted.
   const isCommitTime = time % 1_000 !== 0 && [localTimeText(time), timeText(time)].includes(text);
   if (isCommitTime && past.reach.some(({ from, to }) => from <= time && time <= to)) {

@@ -34,6 +34,13 @@ export interface TimeScale {
   readonly versionNow: number;
 }
 
+/** Cluster time, the time of the wall clocks and the monotonic clock, read together. */
+interface Measurement {
+  readonly version: number;
+  readonly agreed: number;
+  readonly monotonicMs: number;
+}
+
 const fileName = "CLOCK";
 const sampleCountMax = 256;
 /** Part by which cluster time may differ from the monotonic clock without a leap. */
@@ -47,7 +54,7 @@ export class OffsetRecorder {
   #storing: Promise<void> | undefined;
   #hasWarned = false;
   #isStopped = false;
-  #previous: { readonly version: number; readonly monotonicMs: number } | undefined;
+  #previous: Measurement | undefined;
 
   constructor(config: OffsetRecorderConfig) {
     this.#config = config;
@@ -60,25 +67,23 @@ export class OffsetRecorder {
     const agreed = time.agreedMicros();
     if (agreed === undefined || !time.isSet || this.#isStopped) return this.#samples;
     const version = time.wallMicros();
-    const monotonicMs = clock.monotonicMs();
-    const last = this.#samples.at(-1);
-    const expected = offsetAt(last, version);
+    const now = { version, agreed, monotonicMs: clock.monotonicMs() };
+    const expected = offsetAt(this.#samples.at(-1), version);
     const offsetMicros = Math.abs(version - agreed) > offsetNoiseMicros ? version - agreed : 0;
     // The thread may have been descheduled between the two readings.
     const isExact = Math.abs((time.agreedMicros() ?? 0) - agreed) < offsetNoiseMicros / 2;
     if (!isExact) return this.#samples;
     if (Math.abs(offsetMicros - expected) > 2 * offsetNoiseMicros) {
-      const isLeap = this.#hasLeapt({ version, monotonicMs }) ??
-        // While the cluster is down, the clocks catch up with its time.
-        (offsetMicros === 0 || (offsetMicros > 0 && offsetMicros < expected));
-      const sample = {
-        version: Math.round(Math.max(version, (last?.version ?? 0) + 1)),
-        offsetMicros: Math.round(offsetMicros),
-        ...isLeap && { isLeap },
-      };
-      this.#samples = [...this.#samples.slice(1 - sampleCountMax), sample];
+      const previous = this.#previous;
+      const isLeap = previous === undefined
+        ? this.#isLeapAtStart({ version, offsetMicros })
+        : jumpOf("version", previous, now) !== 0;
+      // Clocks that return to within the bound of cluster time make it leap the rest of the way.
+      const stepMicros = isLeap && previous !== undefined ? jumpOf("agreed", previous, now) : 0;
+      if (stepMicros !== 0) this.#add({ version, offsetMicros: expected - stepMicros });
+      this.#add({ version, offsetMicros, ...isLeap && { isLeap } });
     }
-    this.#previous = { version, monotonicMs };
+    this.#previous = now;
     if (this.#stored !== this.#samples) {
       this.#storing ??= this.#store().finally(() => this.#storing = undefined);
     }
@@ -91,13 +96,20 @@ export class OffsetRecorder {
     await this.#storing;
   }
 
-  /** Returns undefined for the first measurement of this process. */
-  #hasLeapt(now: { readonly version: number; readonly monotonicMs: number }): boolean | undefined {
-    const previous = this.#previous;
-    if (previous === undefined) return undefined;
-    const elapsedMicros = (now.monotonicMs - previous.monotonicMs) * 1_000;
-    return Math.abs(now.version - previous.version - elapsedMicros) >
-      offsetNoiseMicros + elapsedMicros * rateErrorMax;
+  #add(sample: OffsetSample): void {
+    const version = Math.round(Math.max(sample.version, (this.#samples.at(-1)?.version ?? 0) + 1));
+    const rounded = { ...sample, version, offsetMicros: Math.round(sample.offsetMicros) };
+    this.#samples = [...this.#samples.slice(1 - sampleCountMax), rounded];
+  }
+
+  /** Tells whether a restart explains the first measurement, without a step of the clocks. */
+  #isLeapAtStart({ version, offsetMicros }: OffsetSample): boolean {
+    const last = this.#samples.at(-1);
+    const expected = offsetAt(last, version);
+    // While the cluster is down, clocks that are behind its time catch up with it.
+    if (expected > 0) return offsetMicros >= 0 && offsetMicros < expected;
+    // A leap to clocks that are ahead would have added the offset to the version.
+    return offsetMicros === 0 && version - (last?.version ?? 0) >= -expected;
   }
 
   #load(): readonly OffsetSample[] {
@@ -131,4 +143,11 @@ export class OffsetRecorder {
       this.#hasWarned = true;
     }
   }
+}
+
+/** Returns how far a time has jumped between two measurements; 0 if it has kept up with the monotonic clock. */
+function jumpOf(time: "version" | "agreed", previous: Measurement, now: Measurement): number {
+  const elapsedMicros = (now.monotonicMs - previous.monotonicMs) * 1_000;
+  const jumpMicros = now[time] - previous[time] - elapsedMicros;
+  return Math.abs(jumpMicros) > offsetNoiseMicros + elapsedMicros * rateErrorMax ? jumpMicros : 0;
 }

@@ -18,7 +18,7 @@ const inTimeline: readonly string[] = [
   `point/${label}`,
   `(?:drill|config|clock)/${version}[.]json`,
   `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
-  `pending/${version}-${version}-[0-9a-f]{8}/config/${version}[.]json`,
+  `pending/${version}-${version}-[0-9a-f]{8}/(?:config|clock)/${version}[.]json`,
 ];
 
 /** For each kind of object, the patterns of the segments of its name. */

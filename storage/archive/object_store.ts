@@ -56,6 +56,8 @@ export interface ObjectStore {
   readonly remarks?: ReadonlySet<string>;
   /** The time of the store's own clock at its last answer, in milliseconds since the Unix epoch. */
   readonly answeredAtMs?: number;
+  /** The folders of the pending logs that this view reads (`pending_log.ts`). */
+  readonly pendingFolders?: readonly string[];
   /** Stores an object, durably. `bytes` must not change until it resolves. */
   put(name: string, bytes: Uint8Array): Promise<void>;
   /** Returns the content of an object, which is the caller's; undefined if there is none. */

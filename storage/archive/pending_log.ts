@@ -4,6 +4,7 @@
  * ```
  * <timeline>/pending/<start>-<base>-<id>/<to>-<from>.sst        log pieces
  * <timeline>/pending/<start>-<base>-<id>/config/<version>.json  configuration snapshots
+ * <timeline>/pending/<start>-<base>-<id>/clock/<version>.json   steps of the clocks
  * ```
  *
  * A pending log has one writer. Up to its base, that writer's cluster and the timeline have the same history. A
@@ -38,7 +39,7 @@ export interface PendingSelection {
 const time = String.raw`(?:0|\d{8}T\d{6}\.\d{6})`;
 const objectPattern = new RegExp(
   String.raw`^[^/]+/pending/(${time}-${time}-[0-9a-f]{8})/` +
-    String.raw`(?:(${time})-${time}\.sst|config/${time}\.json)$`,
+    String.raw`(?:(${time})-${time}\.sst|(?:config|clock)/${time}\.json)$`,
 );
 
 /** Tells whether an object belongs to a pending log. */
@@ -144,6 +145,7 @@ export function withPendingLog(
   const storedName = (name: string): string =>
     name.startsWith(logFolder) && isReplaced(name) ? folder + name.slice(logFolder.length) : name;
   return {
+    pendingFolders: [...store.pendingFolders ?? [], folder],
     get: (name) => store.get(storedName(name)),
     put: (name, bytes) => store.put(name, bytes),
     delete: (name) => store.delete(storedName(name)),

@@ -228,4 +228,11 @@ export const replicaBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/sharding/cluster/peer_book_test.ts"],
   },
+  {
+    name: "a clock step is not recorded if cluster time leaps with it",
+    file: "server/node/offset_recorder.ts",
+    find: "if (stepMicros !== 0) this.#add(",
+    replace: "if (stepMicros === Infinity) this.#add(",
+    tests: ["tests/server/backup/archived_offsets_test.ts"],
+  },
 ];

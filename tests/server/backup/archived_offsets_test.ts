@@ -4,6 +4,7 @@ import { placeTime } from "../../../server/cli/archive_clock.ts";
 import type { SurveyedPast } from "../../../server/node/mod.ts";
 import { timeText, versionstampText } from "../../../server/wire/times.ts";
 import { versionOfMoment } from "../../../server/wire/wall_times.ts";
+import { withSelectedLogs } from "../../../storage/mod.ts";
 import { ArchivedCluster } from "./archive_fixture.ts";
 
 const yearMs = 31_536_000_000;
@@ -120,3 +121,75 @@ for (const aheadMs of [-yearMs, 60_000]) {
     ok(isRight(versionOfMoment(text, cluster.member().node)));
   });
 }
+
+for (const stepMs of [-3_600_000, 3_600_000]) {
+  for (const wrongMs of [3_000, 20_000, 35_000, 70_000]) {
+    Deno.test(`A step of ${stepMs} ms that is undone after ${wrongMs} ms leaves earlier times as they are`, async () => {
+      await using cluster = await ArchivedCluster.open();
+      await cluster.shipping();
+      const { time, text } = await writeAround(cluster);
+      const { clock, node } = cluster.member();
+      clock.jump(stepMs);
+      await cluster.run(wrongMs);
+      clock.jump(-stepMs);
+      await cluster.run(3_000);
+      const placed = await placeTime(cluster.store, timelineOf(cluster, 0), {
+        text,
+        version: time,
+      });
+      deepEqual(placed, { version: time });
+      equal(versionOfMoment(text, node), time);
+    });
+  }
+}
+
+for (const stepMs of [-3_600_000, 3_600_000]) {
+  Deno.test(`A step of ${stepMs} ms that is undone during a restart does not move earlier targets`, async () => {
+    await using cluster = await ArchivedCluster.open();
+    await cluster.shipping();
+    const { time, text } = await writeAround(cluster);
+    cluster.member().clock.jump(stepMs);
+    await cluster.run(5_000);
+    const image = cluster.kill("a");
+    await cluster.run(5_000);
+    await cluster.start([["a", image]]);
+    await cluster.run(3_000);
+    const store = await withSelectedLogs(cluster.store);
+    equal((await placeTime(store, timelineOf(cluster, 0), { text, version: time })).version, time);
+  });
+}
+
+Deno.test("The clock of a clone does not move the recovery targets of the original", async () => {
+  await using production = await ArchivedCluster.open();
+  await production.shipping();
+  const { good: first } = await writeAround(production);
+  const { store } = production;
+  await using clone = ArchivedCluster.closed(["a"], { store });
+  await clone.run(production.world.scheduler.nowMs);
+  await clone.start([["a", production.member().disk.image.fork()]], { clockAheadMs: -8_000 });
+  await clone.run(5_000);
+  ok(clone.member().node.timeScale() !== undefined);
+  await production.run(10_000);
+  const { time, text } = await writeAround(production);
+  await production.run(10_000);
+  const past = timelineOf(production, first);
+  const placed = await placeTime(await withSelectedLogs(store), past, { text, version: time });
+  deepEqual(placed, { version: time });
+});
+
+Deno.test("A step right after a restart is archived at once, and later in the timeline", async () => {
+  const opened = await openWrong(["a"], -8_000);
+  await using cluster = opened.cluster;
+  const { good: first } = await writeAround(cluster);
+  await cluster.start([["a", cluster.kill("a")]], { clockAheadMs: -8_000 });
+  await cluster.run(2_000);
+  await opened.correct();
+  const { time, text, isRight } = await writeAround(cluster);
+  await cluster.run(2_000);
+  equal(cluster.figures().phase, "watching");
+  const [past, asked] = [timelineOf(cluster, first), { text, version: time }];
+  ok(isRight((await placeTime(await withSelectedLogs(cluster.store), past, asked)).version));
+  await cluster.shipping();
+  await cluster.run(2_000);
+  ok(isRight((await placeTime(cluster.store, past, asked)).version));
+});
