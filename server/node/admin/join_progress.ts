@@ -21,16 +21,19 @@ type Parts = Pick<
 >;
 
 const lagMsMax = 1_000;
-/** Time after the start for which a voter waits to hear from a leader. The shard may have none. */
+/** Time for which a voter waits to hear from the leader of a shard. The shard may have none. */
 const leaderWaitMsMax = 10_000;
-/** Time after the start for which a voter waits to catch up. Under overload it may never do so. */
+/** Time for which a voter waits to catch up. Under overload it may never do so. */
 const catchUpMsMax = 300_000;
 
 /** Follows the replicas of a node until they have all counted once. */
 export class JoinProgress {
   readonly #parts: Parts;
   readonly #lagMsOf: (group: AdminGroup) => number | undefined;
-  readonly #startMs: number;
+  /** The start of the node, or the last time at which it was cut off or not yet a voter. */
+  #waitStartMs: number;
+  /** The last time at which a group had a leader, and was not ready. An election then is no lasting outage. */
+  #busyAtMs = -Infinity;
   /** Groups in which this node has counted. */
   readonly #joined = new WeakSet<AdminGroup>();
   #isDone = false;
@@ -38,7 +41,7 @@ export class JoinProgress {
   constructor(parts: Parts, lagMsOf: (group: AdminGroup) => number | undefined) {
     this.#parts = parts;
     this.#lagMsOf = lagMsOf;
-    this.#startMs = parts.clock.monotonicMs();
+    this.#waitStartMs = parts.clock.monotonicMs();
   }
 
   /** Returns what is missing; undefined for good once nothing was. */
@@ -73,26 +76,40 @@ export class JoinProgress {
     group: AdminGroup | undefined,
     { isVoter, isNewest }: { readonly isVoter: boolean; readonly isNewest: boolean },
   ): string | undefined {
-    if (group === undefined) return "this node has no replica yet";
+    if (group === undefined) return this.#restartWait("this node has no replica yet");
     if (this.#joined.has(group)) return undefined;
     const { identity: { nodeId }, machine: { state }, metaGroup, holdsData, clock } = this.#parts;
     const { voters, votersOutgoing, learners } = group.membership;
     if (!voters.includes(nodeId) && (isVoter || !learners.includes(nodeId))) {
-      return `this node's replica ${isVoter ? "does not vote" : "has not been added"} yet`;
+      const lack = isVoter ? "does not vote" : "has not been added";
+      return this.#restartWait(`this node's replica ${lack} yet`);
     }
-    const upMs = clock.monotonicMs() - this.#startMs;
+    const nowMs = clock.monotonicMs();
+    const waitedMs = nowMs - this.#waitStartMs;
     if (group.leaderId === undefined) {
-      return upMs < leaderWaitMsMax ? "no leader is known yet" : undefined;
+      const lack = "no leader is known yet";
+      // A node that is cut off cannot tell whether a shard has a leader.
+      if (group === metaGroup) return this.#restartWait(lack);
+      return Math.min(waitedMs, nowMs - this.#busyAtMs) < leaderWaitMsMax ? lack : undefined;
     }
     // Until then a quorum may still need the vote of the node that this one replaces.
     const isSettling = group.isChanging || votersOutgoing.length > 0 ||
       voters.some((voter) => state.removedIds.includes(voter));
-    if (isSettling && (isNewest || upMs < leaderWaitMsMax)) return "its membership is changing";
     const isBehind = holdsData && group !== metaGroup &&
       (this.#lagMsOf(group) ?? Infinity) > lagMsMax;
-    if (isBehind && upMs < catchUpMsMax) return "this node's replica is catching up";
-    this.#joined.add(group);
-    return undefined;
+    const lack = isSettling && (isNewest || waitedMs < leaderWaitMsMax)
+      ? "its membership is changing"
+      : isBehind && waitedMs < catchUpMsMax
+      ? "this node's replica is catching up"
+      : undefined;
+    if (lack === undefined) this.#joined.add(group);
+    else this.#busyAtMs = nowMs;
+    return lack;
+  }
+
+  #restartWait(lack: string): string {
+    this.#waitStartMs = this.#parts.clock.monotonicMs();
+    return lack;
   }
 
   /** Tells whether a placed shard has fewer replicas than it should, without those on their way. */

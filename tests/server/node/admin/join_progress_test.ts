@@ -1,7 +1,8 @@
 /**
  * When a node that has started counts in its quorums, as Kubernetes asks before it stops the next one.
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { JoinProgress } from "../../../../server/node/admin/join_progress.ts";
 import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
 import { SimMember } from "../../../sharding/cluster/sim_members.ts";
 import { all, setAll, textsAt } from "../../../sharding/resharding/resharded_cluster.ts";
@@ -86,4 +87,57 @@ Deno.test("all nodes join after a scale-down below the number of replicas", asyn
   cluster.kill("c");
   await restartAll(cluster, ["a", "b"]);
   await untilJoined(cluster, ["a", "b"]);
+});
+
+Deno.test("a node that was cut off after its start has not joined until it has caught up", async () => {
+  await using cluster = await unplacedCluster();
+  const image = cluster.kill("c");
+  await cluster.run(3_000);
+  await setAll(cluster, "1");
+  const opening = SimMember.open(cluster.world, "c", image);
+  cluster.world.hub.isolate("c");
+  cluster.members.set("c", await cluster.world.scheduler.until(opening, 120_000));
+  await cluster.run(30_000);
+  ok(cluster.member("c").node.cluster.whyJoining !== undefined);
+  cluster.world.hub.heal();
+  await untilJoined(cluster, ["c"]);
+  ok((cluster.member("c").node.cluster.lagMs ?? Infinity) <= 1_000);
+});
+
+Deno.test("neither a long copy nor an election during it uses up the waits of a new voter", () => {
+  let nowMs = 0;
+  let lagMs = 60_000;
+  const groupOf = (groupId: number, voters: number[]) => ({
+    groupId,
+    leaderId: 1 as number | undefined,
+    membership: { voters, votersOutgoing: [], learners: [] },
+  });
+  const shard = groupOf(2, [1]);
+  const parts = {
+    identity: { nodeId: 2 },
+    machine: {
+      state: {
+        members: [1, 2].map((nodeId) => ({ nodeId, name: `n${nodeId}`, role: "data" })),
+        removedIds: [],
+        shards: { current: [{ groupId: 2 }] },
+      },
+    },
+    metaGroup: groupOf(1, [1, 2]),
+    dataGroups: [shard],
+    holdsData: true,
+    clock: { monotonicMs: () => nowMs },
+  } as unknown as ConstructorParameters<typeof JoinProgress>[0];
+  const progress = new JoinProgress(parts, () => lagMs);
+  const checkAfter = (ms: number) => {
+    nowMs += ms;
+    return progress.check() ?? "joined";
+  };
+  match(checkAfter(600_000), /does not vote/);
+  shard.membership.voters.push(2);
+  match(checkAfter(20_000), /catching up/);
+  shard.leaderId = undefined;
+  match(checkAfter(2_000), /no leader/);
+  shard.leaderId = 1;
+  lagMs = 0;
+  equal(checkAfter(2_000), "joined");
 });
