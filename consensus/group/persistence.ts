@@ -133,7 +133,7 @@ export class GroupPersistence {
     const stored = this.#hardState;
     if (stored === undefined || commit <= Math.max(stored.commit, machine.durableIndex)) return;
     // A refused append would cost a leader its role.
-    if (this.failure !== undefined || log.shortage !== undefined || log.hasLostFiles) return;
+    if (this.failure !== undefined || log.shortage !== undefined || log.findsLostFiles()) return;
     this.#hardState = { ...stored, commit };
     this.#add({ kind: "hardState", groupId, hardState: this.#hardState });
     this.#startNext();

@@ -497,6 +497,8 @@ export class RaftGroup<Result> implements Ticked {
   step(message: Message): void {
     if (this.#snapshots.isInstalling && !isHeardWhileInstalling(message)) return;
     this.#input((nowMs) => {
+      // An election that this member cannot store would only depose the leader, which may be the last one.
+      if (message.kind === "timeoutNow" && this.#group.log.findsLostFiles()) return;
       this.#group.node.step(message, nowMs);
       takeNote(this.#group, message);
       // It may raise the safe index, and be the last input before the group sleeps.

@@ -30,6 +30,7 @@ import {
   type Clock,
   type Disk,
   DiskError,
+  type DiskFile,
   invariant,
   type Logger,
   type Timer,
@@ -364,6 +365,12 @@ export class NodeLog {
     return this.#config.guard?.loss !== undefined;
   }
 
+  /** As `hasLostFiles`, but inspects the current segment first. For a write that is better skipped than refused. */
+  findsLostFiles(): boolean {
+    if (!this.#isClosed) this.#config.guard?.verify(this.#segments.current.file.path);
+    return this.hasLostFiles;
+  }
+
   /** The failure for which the log takes no more, or only what frees room; undefined while it has room. */
   get shortage(): Error | undefined {
     if (this.#segments.isShort) return this.#segments.spareFailure;
@@ -458,8 +465,9 @@ export class NodeLog {
     if (this.#hasFailed) return outcomeUnknown("the log has failed");
     guard?.verify(current.file.path);
     if (guard?.loss !== undefined) {
+      await this.#withdraw(current.file, place.position);
       this.#refuse(batch, guard.loss);
-      // The frame is in the file, which may be put back.
+      // Another program may have copied the frame.
       return outcomeUnknown(guard.loss);
     }
     this.#mark = { fileNumber: current.number, position: writer.position };
@@ -513,6 +521,20 @@ export class NodeLog {
       }
     }
     return this.#refuse(batch, cause);
+  }
+
+  /**
+   * Erases a synced frame that cannot be acknowledged. Reads go on without it, so it would change their past if
+   * the file were put back.
+   */
+  async #withdraw(file: DiskFile, position: number): Promise<void> {
+    try {
+      file.writeSync(new Uint8Array(frameHeaderSizeBytes), position);
+      await file.sync();
+    } catch (error) {
+      // Nothing more is written, and the process may have the last copy of the data.
+      if (!(error instanceof DiskError)) throw error;
+    }
   }
 
   /** Turns the failure of the disk into the answer of a batch that is not in the log. */

@@ -263,3 +263,4 @@ export {
   linksOf,
   unnamedLinks,
 } from "../../sharding/shard/conflicts/settings.ts";
+export { isFilesReport } from "./files/file_guard.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type ClusterAdmin, ShardError } from "../node/mod.ts";
+import { type ClusterAdmin, isFilesReport, ShardError } from "../node/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
@@ -170,7 +170,7 @@ async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
   const warnings = [
     lack,
     absence && `A data thread is unavailable: ${absence}`,
-    damage && `Data is corrupt: ${damage}`,
+    damage && `${isFilesReport(damage) ? "Data files were lost" : "Data is corrupt"}: ${damage}`,
     shortage && `The disk is full: ${shortage}`,
     slowSyncMs && slowSyncs(slowSyncMs),
     clockProblem,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { LinkView, ShardView } from "../node/mod.ts";
+import { isFilesReport, type LinkView, type ShardView } from "../node/mod.ts";
 import { bundleEndMs } from "../config/certificate_chain.ts";
 import { expiryProblem } from "../config/certificate_health.ts";
 import { withTimes } from "../wire/errors.ts";
@@ -110,7 +110,12 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     add("shard_lagging", [...new Set(names)], `${some} a lagging replica`);
   }
   for (const [name, { damage, shortage, clockProblem, slowSyncMs, disk }] of told) {
-    if (damage !== null) add("data_damaged", [name], `Data on ${name} is corrupt: ${damage}`);
+    if (damage !== null) {
+      const what = isFilesReport(damage)
+        ? `Data files on ${name} were lost`
+        : `Data on ${name} is corrupt`;
+      add("data_damaged", [name], `${what}: ${damage}`);
+    }
     if (shortage !== null) add("disk_full", [name], `The disk of ${name} is full: ${shortage}`);
     if (clockProblem !== null) add("clock_wrong", [name], `${name}: ${clockProblem}`);
     if (slowSyncMs !== undefined) {

@@ -62,6 +62,13 @@ export const nodeBugs: readonly PlantedBug[] = [
     tests: ["tests/server/node/file_guard_test.ts"],
   },
   {
+    name: "a write into a deleted segment comes back below versions that were read",
+    file: "consensus/log/node_log.ts",
+    find: "await this.#withdraw(current.file, place.position);",
+    replace: "",
+    tests: ["tests/server/node/file_guard_test.ts"],
+  },
+  {
     name: "the log is not synced",
     file: "consensus/log/node_log.ts",
     find: "await syncOrFail(current.file.path, () => current.file.sync());",

@@ -63,6 +63,11 @@ const pauseMsMin = 100;
 const settleMs = 1_000;
 const listedCountMax = 100;
 
+/** Tells a guard's report from one of corruption. Both reach other threads and nodes as text. */
+export function isFilesReport(damage: string): boolean {
+  return / was (?:deleted|truncated|replaced) while the node ran/.test(damage);
+}
+
 /** Watches the files of one data directory. */
 export class FileGuard {
   /** The disk that the node must use. */

@@ -96,7 +96,10 @@ export async function rescueFiles(
     // The output of a compaction that could not be installed.
     if (file.source === undefined || !isWanted()) continue;
     const copy = `${target}/${guarded.nameOf(path)}`;
-    await rewriteFile(disk, { path: copy, root, source: file.source, isWanted });
+    await rewriteFile(disk, { path: copy, root, source: file.source, isWanted }).catch((error) => {
+      // The input of a finished compaction has lost its last reader.
+      if (isWanted() || file.kind !== "table") throw error;
+    });
   }
   return target;
 }

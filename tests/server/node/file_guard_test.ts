@@ -2,7 +2,11 @@
  * Another program deletes, replaces or truncates the files of a running node.
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { FileGuard, sliceFileCountMax } from "../../../server/node/files/file_guard.ts";
+import {
+  FileGuard,
+  isFilesReport,
+  sliceFileCountMax,
+} from "../../../server/node/files/file_guard.ts";
 import { DenoDisk, type Disk, type FileStatus, silentLogger } from "../../../storage/env/mod.ts";
 import { openMembers, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
@@ -146,6 +150,7 @@ for (const [name, lose, advice, active] of losses) {
     await rejects(member.put("late", "1"), { code: "storage_failed" });
     await scheduler.run(3_000);
     match(member.node.cluster.damage ?? "", advice);
+    ok(isFilesReport(member.node.cluster.damage ?? ""));
     equal((await scheduler.until(member.node.check())).isSound, false);
     await assertAllKeys(member);
     deepEqual(member.fatal, []);
@@ -164,6 +169,21 @@ for (const [name, lose, advice, active] of losses) {
     deepEqual(given.member.fatal, []);
   });
 }
+
+Deno.test("a write that met a deleted log does not appear below a version that was read since", async () => {
+  const given = await filled();
+  const { member: { node: { database } }, member, world: { scheduler } } = given;
+  await member.put("k0", "last");
+  remove(/\.log$/)(given);
+  await rejects(member.put("k0", "late"), { code: "outcome_unknown" });
+  await scheduler.run(300);
+  const at = await scheduler.until(Promise.resolve(database.fresh(member.soon)));
+  const before = await scheduler.until(database.get("k0", { ...member.soon, at }));
+  const again = await restarted(given);
+  const options = { ...again.soon, at };
+  const after = await scheduler.until(again.node.database.get("k0", options));
+  equal(after.value?.version, before.value?.version);
+});
 
 Deno.test("check fails at once, and a stop before any scan still saves the files", async () => {
   const checked = await filled();
@@ -241,6 +261,21 @@ for (const role of ["leader", "follower"]) {
     deepEqual(lost.fatal, []);
   });
 }
+
+Deno.test("an idle cluster keeps its leader when all members lose files just after a write", async () => {
+  const world = simWorld();
+  const members = await openMembers(world);
+  await members[0].put("k", "1");
+  await world.scheduler.run(5_000);
+  await members[0].put("k", "2");
+  await world.scheduler.run(100);
+  const leaders = () => members.map(({ node }) => node.cluster.isDataLeader);
+  const before = leaders();
+  for (const { disk } of members) pathsOf(disk, /\.log$/).forEach((path) => disk.remove(path));
+  await world.scheduler.run(10_000);
+  deepEqual(leaders(), before);
+  for (const member of members) equal(await member.text("k"), "2");
+});
 
 Deno.test("a write that meets the deleted log of a leader does not wait for its deadline", async () => {
   const world = simWorld();
@@ -363,4 +398,24 @@ Deno.test("the host's file system shows each change to a segment, and no hard li
     guard.verify(path);
     equal(guard.loss?.code, ["linked", "touched"].includes(name) ? undefined : "lost", name);
   }
+});
+
+Deno.test("a rescue goes on when a table becomes obsolete while it is copied", async () => {
+  const scheduler = new Scheduler();
+  const clock = new SimClock(scheduler);
+  const disk = new SimDisk();
+  const guard = new FileGuard({ disk, clock, logger: silentLogger, dataDirectory: root });
+  const table = `${root}/groups/0000000000000002/000001.sst`;
+  for (const path of [table, `${root}/NODE`]) write(disk, [path, new Uint8Array(1)]);
+  read(guard.disk, `${root}/NODE`);
+  const file = guard.disk.open(table, "read", { isImmutable: true });
+  guard.start({ ...idleNode, machineDirectory: root });
+  disk.removeDirectory(root);
+  const open = disk.open.bind(disk);
+  disk.open = (path, mode) => {
+    if (path.endsWith(".sst.rewritten")) file.close();
+    return open(path, mode);
+  };
+  await scheduler.until(guard.stop());
+  ok(disk.exists(`${root}/rescued/NODE`));
 });

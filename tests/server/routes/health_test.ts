@@ -116,6 +116,8 @@ Deno.test("a node with damaged data is ready, and names the damage", async () =>
     ready: true,
     warning: "Data is corrupt: Cannot read 000001.sst at 4096",
   });
+  h.cluster.damage = "NODE was deleted while the node ran";
+  match((await (await h.send("GET", "/readyz")).json()).warning, /^Data files were lost: NODE/);
 });
 
 Deno.test("a removed node says so, and only answers requests about itself", async () => {

@@ -34,9 +34,10 @@ Deno.test("GET /v1/overview does not count a node that has lost files", async ()
     const h = harness();
     h.cluster.shown = Array.from({ length: nodeCount }, (_, at) => memberView(`node${at + 1}`));
     h.server.context.peers.isConnected = () => true;
-    Object.assign(h.cluster, { cannotStore: true, damage: "NODE was deleted" });
+    Object.assign(h.cluster, { cannotStore: true, damage: "NODE was deleted while the node ran" });
     const { canWrite, canLoseCount, problems } = await (await h.send("GET", "/v1/overview")).json();
     deepEqual([canWrite, canLoseCount], want);
+    equal(problems[0].detail, "Data files on node1 were lost: NODE was deleted while the node ran");
     deepEqual([problems[0].code, problems[0].severity], ["data_damaged", "critical"]);
   }
 });
