@@ -7,6 +7,10 @@
  */
 const momentOf = (time) => Date.parse(time) + 1;
 
+/** Returns the versionstamp of a commit time in ms. The server would translate a time after a clock step. */
+export const stampAt = (ms) =>
+  ms ? `${(ms * 1_000).toString(16).padStart(16, "0")}0000` : undefined;
+
 /**
  * Returns all that is to be seen of a key at a time; null for now.
  *

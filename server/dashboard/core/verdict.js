@@ -91,7 +91,11 @@ function judgeStandby({ from, isRestore, lagMs, delayMs }) {
   };
 }
 
+const kindOf = ({ code, detail }) =>
+  code === "data_damaged" && /^Data files on/.test(detail) ? "files_lost" : code;
+
 const nextSteps = {
+  files_lost: "Do not restart the node yet: its open files may be the last copy",
   no_quorum: "Restart the unreachable nodes; writes resume once there is a quorum",
   oracle_unreachable: "If this persists, restore the network between the nodes",
   data_damaged:
@@ -114,12 +118,13 @@ const nextSteps = {
 };
 
 /** The next step for a problem. */
-export const nextStep = ({ code }) => nextSteps[code] ?? "Read the log of the node";
+export const nextStep = (problem) => nextSteps[kindOf(problem)] ?? "Read the log of the node";
 
 const runbooks = {
   no_quorum: "lost_quorum",
   oracle_unreachable: "broken_link",
   data_damaged: "replace_a_node",
+  files_lost: "deleted_files",
   disk_full: "disk_full",
   node_silent: "replace_a_node",
   peer_link_down: "broken_link",
@@ -138,8 +143,10 @@ const runbooks = {
 };
 
 /** The runbook of a problem, as the alerts name it: from the root of the repository. */
-export const runbookOf = ({ code }) =>
-  code in runbooks ? `docs/runbooks/${runbooks[code]}.md` : "docs/operations.md";
+export const runbookOf = (problem) =>
+  kindOf(problem) in runbooks
+    ? `docs/runbooks/${runbooks[kindOf(problem)]}.md`
+    : "docs/operations.md";
 
 const lagMsMax = 1_000;
 const rpoMsMax = 60_000;

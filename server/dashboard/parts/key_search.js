@@ -5,6 +5,7 @@
  */
 import { ask, queryOf } from "../core/ask.js";
 import { nameOf, showKey } from "../core/key_names.js";
+import { stampAt } from "../core/past.js";
 import { go, linkTo } from "../core/place.js";
 import { html, useEffect, useRef, useState } from "../core/view.js";
 import { count, many } from "../core/words.js";
@@ -39,7 +40,7 @@ export function SearchResults({ search, at, isAlone }) {
       while (start !== null && scanned < scanEnd && names.length < matchEnd && !isOver.current) {
         setState({ names, scanned, start, isBusy: true });
         // A cursor would expire while the user reads the results.
-        const query = queryOf({ start: start || undefined, keys_only: true, limit: pageSize, at, consistency });
+        const query = queryOf({ start: start || undefined, keys_only: true, limit: pageSize, at: stampAt(Date.parse(at)), consistency });
         const { entries, cursor } = await ask(`/v1/kv?${query}`, { timeoutMs: 60_000 });
         names = [...names];
         let read = 0;

@@ -1,5 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { findSpans, lookAt, nextMark } from "../../../../server/dashboard/core/past.js";
+import { findSpans, lookAt, nextMark, stampAt } from "../../../../server/dashboard/core/past.js";
+import { versionstampText } from "../../../../server/wire/times.ts";
 
 const startMs = Date.UTC(2026, 0, 1);
 const time = (second: number) => new Date(startMs + second * 1_000).toISOString();
@@ -49,4 +50,9 @@ Deno.test("nextMark() goes from mark to mark, and ends at the last one", () => {
   equal(nextMark(marks, 30, -1), 10);
   equal(nextMark(marks, 30, 1), 40);
   equal(nextMark(marks, 40, 1), undefined);
+});
+
+Deno.test("stampAt() names a commit time as a versionstamp, which no clock step moves", () => {
+  equal(stampAt(startMs + 7), versionstampText((startMs + 7) * 1_000));
+  deepEqual([stampAt(null), stampAt(NaN)], [undefined, undefined]);
 });

@@ -150,3 +150,9 @@ Deno.test("answerQuestions() does not call the copy of a silent node up to date"
   equal(answerQuestions(overview({ shards }))[1].detail, "all replicas are up to date");
   match(answerQuestions(overview({ shards, nodes: silent }))[1].detail, /reachable replicas/);
 });
+
+Deno.test("Lost files get other advice than corruption", () => {
+  const lost = { code: "data_damaged", detail: "Data files on a were lost: NODE was deleted" };
+  equal(runbookOf(lost), "docs/runbooks/deleted_files.md");
+  equal(nextStep(lost).startsWith("Do not restart"), true);
+});
