@@ -134,7 +134,11 @@ export async function runArchiveTask(
     case "keep": {
       if (name === undefined) throw missing("name", "the name under which it is kept");
       const at = given.at?.isTime === true
-        ? await versionOfWallTime(store, { wallMicros: given.at.micros, past })
+        ? await versionOfWallTime(store, {
+          wallMicros: given.at.micros,
+          mayBeCommitTime: given.at.mayBeCommitTime,
+          past,
+        })
         : given.at?.micros;
       const request = { store, clock, scratch: tools.scratch(), name, at, past, own: tools.past };
       const { version, sizeBytes } = await keepMoment(request);

@@ -80,12 +80,17 @@ export async function translateTime(
 /**
  * Returns the version of a wall time, for callers that cannot show a warning.
  *
+ * @param options.mayBeCommitTime The untranslated time is another meaning, if it is restorable.
  * @param options.past The only timeline to look at.
  * @throws {ArchiveError} `invalid_archive` if the time has several meanings; as the store.
  */
 export async function versionOfWallTime(
   store: ObjectStore,
-  { wallMicros, past }: { readonly wallMicros: number; readonly past?: string },
+  { wallMicros, mayBeCommitTime = false, past }: {
+    readonly wallMicros: number;
+    readonly mayBeCommitTime?: boolean;
+    readonly past?: string;
+  },
 ): Promise<number> {
   const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
   const histories = await Promise.all(names.map((name) => readOffsets(store, `${name}/`)));
@@ -93,6 +98,8 @@ export async function versionOfWallTime(
   if (history === undefined) return wallMicros;
   const found: number[] = [];
   for (const one of await surveyArchive(store, { prefix: past === undefined ? "" : `${past}/` })) {
+    const isRestorable = one.reach.some(({ from, to }) => from <= wallMicros && wallMicros <= to);
+    if (mayBeCommitTime && isRestorable) found.unshift(wallMicros);
     found.push(...(await translateTime(store, one, wallMicros)).versions);
   }
   const versions = distinctVersions(found);

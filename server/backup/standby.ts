@@ -236,6 +236,7 @@ export class Standby {
       readonly until?: number;
       /** Set if `until` is a time of the wall clock, and not a version. */
       readonly isWallTime?: boolean;
+      readonly mayBeCommitTime?: boolean;
       readonly delayMs?: number;
       readonly renewsTtl?: boolean;
       readonly pendingLog?: string;
@@ -462,8 +463,9 @@ export class Standby {
   /** Finds the timeline, the recovery target, and the pending log that it lies in. @throws {ArchiveError} */
   async #findSource(
     archive: Awaited<ReturnType<OpenArchive>>,
-    { past = archive.past, until: asked, isWallTime, pendingLog: choice }: Partial<
-      Pick<FollowRequest, "past" | "until" | "pendingLog"> & { readonly isWallTime: boolean }
+    { past = archive.past, until: asked, isWallTime, mayBeCommitTime, pendingLog: choice }: Partial<
+      & Pick<FollowRequest, "past" | "until" | "pendingLog">
+      & Record<"isWallTime" | "mayBeCommitTime", boolean>
     >,
   ): Promise<
     Pick<FollowRequest, "past" | "until" | "pendingLog"> | { code: string; reason: string }
@@ -473,7 +475,7 @@ export class Standby {
     const store = selected.reduce(withPendingLog, archive.store);
     const only = choice === undefined ? past : selected.at(0)?.past ?? past;
     const until = isWallTime === true
-      ? await versionOfWallTime(store, { wallMicros: asked, past: only })
+      ? await versionOfWallTime(store, { wallMicros: asked, mayBeCommitTime, past: only })
       : asked;
     const found = await this.#findPast({ store }, { past: only, until });
     if ("reason" in found) return found;

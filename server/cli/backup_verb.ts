@@ -156,7 +156,7 @@ function readTime(text: string): string | undefined {
   if (moment.kind === "version") {
     const time = timeText(moment.version);
     if (parseVersionstamp(text.trim()) !== undefined) return text.trim();
-    // With "Z", the server would take a precise time for a commit time that a command has printed.
+    // With "Z", the server also considers that it is a commit time that a command has printed.
     const isPrinted = [time, localTimeText(moment.version)].includes(text.trim());
     return isPrinted ? time : time.replace("Z", "+00:00");
   }

@@ -92,7 +92,10 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
           restoreFields,
           value,
         );
-        const target = { until: to?.micros ?? versionMax, ...to?.isTime && { isWallTime: true } };
+        const target = {
+          until: to?.micros ?? versionMax,
+          ...to?.isTime && { isWallTime: true, mayBeCommitTime: to.mayBeCommitTime },
+        };
         const standby = standbyOf(exchange);
         // The archive may take its time.
         const deadlineMs = exchange.startedAtMs + orderMsMax;

@@ -281,9 +281,13 @@ export const moment: Field<number> = {
 };
 
 /** A versionstamp or a time that is not translated yet, because it refers to an archive or comes in a body. */
-export const givenMoment: Field<
-  { readonly text: string; readonly micros: number; readonly isTime: boolean }
-> = {
+export const givenMoment: Field<{
+  readonly text: string;
+  readonly micros: number;
+  readonly isTime: boolean;
+  /** Set for a time that may have been copied from a response. */
+  readonly mayBeCommitTime: boolean;
+}> = {
   ...moment,
   parse(given) {
     const micros = moment.parse(given);
@@ -291,7 +295,8 @@ export const givenMoment: Field<
     return micros === undefined ? undefined : {
       text,
       micros,
-      isTime: parseVersionstamp(text) === undefined && !isCommitTimeText(text, micros),
+      isTime: parseVersionstamp(text) === undefined,
+      mayBeCommitTime: isCommitTimeText(text, micros),
     };
   },
 };

@@ -1,11 +1,14 @@
-import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
-import { versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
+import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
+import { OffsetLog, versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
+import { backUpFull } from "../../../server/backup/full_backup.ts";
 import { placeTime } from "../../../server/cli/archive_clock.ts";
 import type { SurveyedPast } from "../../../server/node/mod.ts";
 import { timeText, versionstampText } from "../../../server/wire/times.ts";
 import { versionOfMoment } from "../../../server/wire/wall_times.ts";
+import { givenMoment } from "../../../server/wire/fields.ts";
 import { withSelectedLogs } from "../../../storage/mod.ts";
 import { ArchivedCluster } from "./archive_fixture.ts";
+import { DrivenArchive } from "./driven_archive.ts";
 
 const yearMs = 31_536_000_000;
 
@@ -192,4 +195,24 @@ Deno.test("A step right after a restart is archived at once, and later in the ti
   await cluster.shipping();
   await cluster.run(2_000);
   ok(isRight((await placeTime(cluster.store, past, asked)).version));
+});
+
+Deno.test("A precise target that is both a commit time and a wall time is ambiguous", async () => {
+  await using driven = await DrivenArchive.open();
+  const [past, offsetMicros] = ["past-00000000", 8_000_000];
+  await driven.churn("a");
+  const { to: first } = await backUpFull(driven.work, { bytesPerSecond: 0, onProgress: () => {} });
+  const samples = [{ version: first - 1, offsetMicros }];
+  await new OffsetLog().write(driven.store, { folder: `${past}/`, samples });
+  await driven.clock.sleep(20_000);
+  driven.write("b");
+  await driven.work.archived(driven.replicas[0].lastVersion);
+  const resolve = (micros: number) => {
+    const given = givenMoment.parse(timeText(micros));
+    ok(given?.isTime);
+    return versionOfWallTime(driven.store, { ...given, wallMicros: given.micros, past });
+  };
+  const time = first - first % 1_000 + 1_000_000;
+  ok(await resolve(time) > time + 7_000_000);
+  await rejects(resolve(time + 1), /Ambiguous time/);
 });
