@@ -222,6 +222,8 @@ export class GroupApply<Result> {
   }
 
   #refused(error: unknown): void {
+    // The machine of a closed group is closed too, which ends a stalled admission.
+    if (this.#isStopped) return;
     const isKnown = error instanceof StorageError &&
       (error.code === "disk_full" || error.code === "io" || error.code === "corruption");
     if (isKnown) return this.#pauseAfter(error);

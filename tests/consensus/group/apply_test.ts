@@ -98,6 +98,18 @@ Deno.test("GroupApply ends the process at any other failure of the machine", asy
   equal(crashes.length, 1);
 });
 
+Deno.test("GroupApply ignores a stalled admission that fails after it has stopped", async () => {
+  const { node, apply, machine, crashes, told } = open();
+  const stall = Promise.withResolvers<void>();
+  machine.onAdmission = () => stall.promise;
+  node.commitIndex = 1;
+  apply.run();
+  apply.stop();
+  stall.reject(new StorageError("closed", "Cannot use the engine: it was closed"));
+  await settle();
+  deepEqual([told, crashes], [[], []]);
+});
+
 Deno.test("GroupApply lets others run after a while", async () => {
   const { node, apply, told, machine, clock } = open();
   machine.onApply = () => clock.advance(4);
