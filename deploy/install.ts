@@ -12,19 +12,19 @@ import project from "../deno.json" with { type: "json" };
 
 const config = fileURLToPath(new URL("../server/deno.jsonc", import.meta.url));
 const main = fileURLToPath(new URL("../server/main.ts", import.meta.url));
+const flags = project.tasks.ankylo.split(" ").filter((word) => word.startsWith("--"));
+const launcherWords = ["run", ...flags, "--config", config, main];
 
 /** Writes the command into a directory. @returns Its path. */
 function writeLauncher(folder: string): string {
-  const flags = project.tasks.ankylo.split(" ").filter((word) => word.startsWith("--"));
-  const words = ["run", ...flags, "--config", config, main];
   const path = join(folder, "ankylo");
   Deno.mkdirSync(folder, { recursive: true });
-  const quoted = words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
+  const quoted = launcherWords.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
   // The rename replaces a link, such as that of an npm installation, instead of writing through it.
   Deno.writeTextFileSync(`${path}.new`, `#!/bin/sh\nexec deno ${quoted} "$@"\n`, { mode: 0o755 });
   Deno.renameSync(`${path}.new`, path);
   if (Deno.build.os === "windows") {
-    const line = words.map((word) => `"${word.replaceAll("%", "%%")}"`).join(" ");
+    const line = launcherWords.map((word) => `"${word.replaceAll("%", "%%")}"`).join(" ");
     Deno.writeTextFileSync(`${path}.cmd`, `@deno ${line} %*\r\n`);
   }
   return path;
@@ -35,9 +35,9 @@ if (import.meta.main) {
   const given = values.root ?? (Deno.env.get("DENO_INSTALL_ROOT") || join(homedir(), ".deno"));
   const root = resolve(Deno.env.get("INIT_CWD") ?? ".", given);
   const folder = basename(root) === "bin" ? root : join(root, "bin");
-  // Downloads a node's packages, and verifies their hashes.
-  const args = ["cache", "--config", config, main];
-  const { code } = await new Deno.Command(Deno.execPath(), { args }).spawn().status;
+  // Downloads a node's packages, and verifies their hashes. `deno cache` succeeds even if it rejects one.
+  const args = [...launcherWords, "--version"];
+  const { code } = await new Deno.Command(Deno.execPath(), { args, stdout: "null" }).spawn().status;
   if (code !== 0) Deno.exit(code);
   const isOnPath = Deno.env.get("PATH")?.split(delimiter).includes(folder);
   const advice = isOnPath ? "" : `Add ${folder} to PATH\n`;

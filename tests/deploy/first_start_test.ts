@@ -125,6 +125,7 @@ Deno.test(
       const options = { cwd, env: { ...env, DENO_DIR: `${home}/cache` } };
       await rejects(sh("ankylo serve --print-config", options), /checksum|integrity/i);
       await rejects(sh("deno task install", options), /checksum|integrity/i);
+      await rejects(sh("sh deploy/cache.sh", options), /hono/);
     } finally {
       Deno.removeSync(home, { recursive: true });
     }
