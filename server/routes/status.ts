@@ -3,13 +3,7 @@
  *
  * @module
  */
-import {
-  type ArchiveAdmin,
-  type ClusterAdmin,
-  type ClusterView,
-  memberRoles,
-  ShardError,
-} from "../node/mod.ts";
+import { type ArchiveAdmin, type ClusterView, memberRoles, ShardError } from "../node/mod.ts";
 import type { AppContext, NodeView } from "../http/context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";

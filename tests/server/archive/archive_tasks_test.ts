@@ -1,4 +1,6 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { givenMoment } from "../../../server/wire/fields.ts";
+import { versionstampText } from "../../../server/wire/times.ts";
 import {
   type ArchiveTask,
   runArchiveTask,
@@ -65,8 +67,8 @@ Deno.test("runArchiveTask() keeps a moment of its own cluster, though a copy has
   const manifest = `${pieceName(copy)}manifest.json`;
   await store.put(manifest, manifestOf(manifest, copy));
   await putPast(store, { name: past, beganAt: 2, clusterId: "b", reason: "new" });
-  for (const at of [undefined, to]) {
-    const name = `year-${at}`;
+  for (const at of [undefined, givenMoment.parse(versionstampText(to))]) {
+    const name = `year-${at?.micros}`;
     await run("keep", { name, at }, { store, past: own });
     equal((await store.list(`${own}/kept/${name}/point/`)).length, 1);
   }

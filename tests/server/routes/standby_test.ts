@@ -91,7 +91,14 @@ Deno.test("startRestore begins a job, to the newest moment unless one is given",
   });
   deepEqual(asked, [
     { from: "file:///backup", past: undefined, until: versionMax, renewsTtl: undefined },
-    { from: "file:b", past: "p", until: 1_790_000_000_000_001, renewsTtl: true },
+    {
+      from: "file:b",
+      past: "p",
+      until: 1_790_000_000_000_001,
+      renewsTtl: true,
+      isWallTime: true,
+      mayBeCommitTime: true,
+    },
   ]);
   await problem(await h.post(path, {}), 400, "invalid_request");
 });
