@@ -15,7 +15,7 @@ import type { Hono } from "npm:hono@4.13.19";
 import type { Handler } from "./middleware/page_access.ts";
 import type { Route } from "./middleware/route.ts";
 import type { RequestServer } from "./middleware/serve.ts";
-import { keyPathPrefix, keyRoutes } from "./routes/key.ts";
+import { keyPathPrefix, keyRoutes } from "./routes/keys/key.ts";
 import { splitUrl } from "./wire/url.ts";
 
 /** Returns the function that answers all requests of an application. */

@@ -13,11 +13,11 @@
  *
  * @module
  */
-import { type AdmissionOptions, admitWriter } from "./admission.ts";
-import type { AppliedState } from "./applied_state.ts";
-import { Slices, WorkLane } from "./background.ts";
-import type { Drop } from "./catalog.ts";
-import { type CheckProgress, type CheckReport, checkTables } from "./check.ts";
+import { type AdmissionOptions, admitWriter } from "./lsm/admission.ts";
+import type { AppliedState } from "./mvcc/applied_state.ts";
+import { Slices, WorkLane } from "./reads/background.ts";
+import type { Drop } from "./model/catalog.ts";
+import { type CheckProgress, type CheckReport, checkTables } from "./lsm/check.ts";
 import { Compactor } from "./compaction/compactor.ts";
 import type { VacuumOutcome, VacuumRequest } from "./compaction/vacuum.ts";
 import {
@@ -25,7 +25,7 @@ import {
   vacuumReport,
   type VacuumReportRequest,
 } from "./compaction/vacuum_report.ts";
-import { EntryKind, type FoundEntry, versionMax } from "./cursor.ts";
+import { EntryKind, type FoundEntry, versionMax } from "./model/cursor.ts";
 import {
   entriesIn,
   findInTables,
@@ -33,16 +33,16 @@ import {
   runsInside,
   versionsInSteps,
   type VersionSpan,
-} from "./engine_reads.ts";
-import { type EngineSnapshot, takeSnapshot } from "./engine_snapshot.ts";
+} from "./lsm/engine_reads.ts";
+import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
 import { invariant } from "./env/mod.ts";
-import { isSyncFailure, type StorageError } from "./errors.ts";
-import { flushOnce } from "./flush_job.ts";
-import { type Horizons, indexSpace } from "./key_space.ts";
-import { type Lifecycle, repeated } from "./lifecycle.ts";
-import type { ReadPolicy } from "./lsm/read_policy.ts";
-import type { Memtables, WriteTally } from "./memtables.ts";
+import { isSyncFailure, type StorageError } from "./model/errors.ts";
+import { flushOnce } from "./lsm/flush_job.ts";
+import { type Horizons, indexSpace } from "./model/key_space.ts";
+import { type Lifecycle, repeated } from "./model/lifecycle.ts";
+import type { ReadPolicy } from "./cache/read_policy.ts";
+import type { Memtables, WriteTally } from "./memtable/memtables.ts";
 import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
 import {
@@ -59,21 +59,30 @@ import {
   type SnapshotHolder,
   SnapshotRegistry,
 } from "./mvcc/snapshot.ts";
-import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
-import { PendingReads } from "./pending_reads.ts";
-import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
+import { VisibleCursor, type VisibleRange } from "./reads/visible_cursor.ts";
+import { PendingReads } from "./cache/pending_reads.ts";
+import {
+  checkGiver,
+  type ContentEntry,
+  type ContentRequest,
+  readPiece,
+} from "./mvcc/range_content.ts";
 import {
   type Bounds,
   bytesInTable,
   passedCountMax,
   type RangeSize,
   rangeSize,
-} from "./range_size.ts";
-import { bordersIn, Draws, type SampleRequest } from "./sampling.ts";
-import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
-import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
-import { type EngineConfig, openTree, type Tree } from "./tree.ts";
-import type { TreeChange, TreeFiles } from "./tree_files.ts";
+} from "./reads/range_size.ts";
+import { bordersIn, Draws, type SampleRequest } from "./lsm/sampling.ts";
+import { type EngineSnapshotSink, SnapshotReceiver } from "./transfer/snapshot_receiver.ts";
+import {
+  type ContentSource,
+  repairTables,
+  type TableRepairOutcome,
+} from "./transfer/table_repair.ts";
+import { type EngineConfig, openTree, type Tree } from "./lsm/tree.ts";
+import type { TreeChange, TreeFiles } from "./lsm/tree_files.ts";
 
 /** The part of the thread that `scrub` takes. */
 const scrubShare = 0.2;

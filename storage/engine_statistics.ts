@@ -4,13 +4,13 @@
  * @module
  */
 import type { Compactor } from "./compaction/compactor.ts";
-import { compactionDebtBytes } from "./compaction/picker.ts";
+import { compactionDebtBytes } from "./merge/picker.ts";
 import type { DurationStatistics } from "./env/mod.ts";
-import type { StorageError, StorageErrorCode } from "./errors.ts";
-import type { Horizons } from "./key_space.ts";
-import type { TableMeta } from "./lsm/table_footer.ts";
+import type { StorageError, StorageErrorCode } from "./model/errors.ts";
+import type { Horizons } from "./model/key_space.ts";
+import type { TableMeta } from "./sstable/table_footer.ts";
 import type { SnapshotHolder } from "./mvcc/snapshot.ts";
-import type { EngineCounters, Tree } from "./tree.ts";
+import type { EngineCounters, Tree } from "./lsm/tree.ts";
 
 /** Sums over the tables of one level. */
 export interface LevelStatistics {

@@ -6,8 +6,8 @@
  *
  * @module
  */
-export { type AppliedState, decodeHorizons, encodeHorizons } from "./applied_state.ts";
-export { Slices } from "./background.ts";
+export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
+export { Slices } from "./reads/background.ts";
 export {
   type FollowedRoute,
   followRoute,
@@ -54,7 +54,7 @@ export {
   ownFiles,
   removeFolder,
   removeFolderSync,
-} from "./own_files.ts";
+} from "./model/own_files.ts";
 export {
   type ArchivedCluster,
   type ArchivedTable,
@@ -122,8 +122,8 @@ export {
   verifyBackup,
   type VerifyReport,
 } from "./archive/verify.ts";
-export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./check.ts";
-export { type CompactionExecutor, InlineCompactionExecutor } from "./compaction/executor.ts";
+export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
+export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/executor.ts";
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";
 export type { VacuumOutcome, VacuumProgress } from "./compaction/vacuum.ts";
 export { bloatOf, type VacuumFigures, type VacuumReport } from "./compaction/vacuum_report.ts";
@@ -143,12 +143,17 @@ export {
   isOfLinks,
   type Partitioning,
   partitionUnits,
-} from "./catalog.ts";
-export { type Cursor, EntryKind, versionMax } from "./cursor.ts";
+} from "./model/catalog.ts";
+export { type Cursor, EntryKind, versionMax } from "./model/cursor.ts";
 export { Engine } from "./engine.ts";
-export type { EngineSnapshot } from "./engine_snapshot.ts";
+export type { EngineSnapshot } from "./transfer/engine_snapshot.ts";
 export type { EngineStatistics } from "./engine_statistics.ts";
-export { asStorageError, isCorruption, StorageError, type StorageErrorCode } from "./errors.ts";
+export {
+  asStorageError,
+  isCorruption,
+  StorageError,
+  type StorageErrorCode,
+} from "./model/errors.ts";
 export {
   carriedKeys,
   changeSpace,
@@ -169,14 +174,14 @@ export {
   userTreeKey,
   valueSizeBytesCeiling,
   valueSizeBytesDefault,
-} from "./key_space.ts";
-export { BlockCache } from "./lsm/block_cache.ts";
-export { blockMiss, BlockPins, cacheOnly, type MissHandler } from "./lsm/block_pins.ts";
-export { mapReads, ReadAhead, readWithoutBlocking, tryRead } from "./lsm/read_ahead.ts";
-export { PendingReads } from "./pending_reads.ts";
-export { ReadPolicy } from "./lsm/read_policy.ts";
-export { DiskHeadroom } from "./disk_headroom.ts";
-export { MemoryBudget } from "./memory_budget.ts";
+} from "./model/key_space.ts";
+export { BlockCache } from "./cache/block_cache.ts";
+export { blockMiss, BlockPins, cacheOnly, type MissHandler } from "./cache/block_pins.ts";
+export { mapReads, ReadAhead, readWithoutBlocking, tryRead } from "./reads/read_ahead.ts";
+export { PendingReads } from "./cache/pending_reads.ts";
+export { ReadPolicy } from "./cache/read_policy.ts";
+export { DiskHeadroom } from "./lsm/disk_headroom.ts";
+export { MemoryBudget } from "./memtable/memory_budget.ts";
 export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
 export {
   endOfPrefix,
@@ -196,17 +201,22 @@ export {
   type VersionTime,
   windowMicros,
 } from "./mvcc/version_clock.ts";
-export { type Compression, type TreeOptions, treeOptions, treeOptionsDefault } from "./options.ts";
+export {
+  type Compression,
+  type TreeOptions,
+  treeOptions,
+  treeOptionsDefault,
+} from "./model/options.ts";
 export {
   type LocalPartition,
   localPartitionEndMs,
   localPartitionNamed,
   localPartitionOf,
-} from "./partition.ts";
-export type { ContentEntry, ContentRequest } from "./range_content.ts";
-export { type RangeSize, sumOfSizes } from "./range_size.ts";
-export { checkTreeKeys, readAppliedState } from "./recovery.ts";
-export type { TableRepairOutcome } from "./table_repair.ts";
-export { EngineCounters } from "./tree.ts";
-export { writeOverheadBytes, type WriteTally } from "./memtables.ts";
-export type { SampleSink } from "./sampling.ts";
+} from "./model/partition.ts";
+export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
+export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";
+export { checkTreeKeys, readAppliedState } from "./lsm/recovery.ts";
+export type { TableRepairOutcome } from "./transfer/table_repair.ts";
+export { EngineCounters } from "./lsm/tree.ts";
+export { writeOverheadBytes, type WriteTally } from "./memtable/memtables.ts";
+export type { SampleSink } from "./lsm/sampling.ts";

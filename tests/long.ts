@@ -11,8 +11,8 @@ import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { crc32 } from "node:zlib";
 import { SeededRandom } from "../storage/env/mod.ts";
-import { commit } from "./share.ts";
-import { testFiles } from "./together.ts";
+import { commit } from "./support/share.ts";
+import { testFiles } from "./support/together.ts";
 
 const root = new URL("../", import.meta.url).pathname;
 const encoder = new TextEncoder();

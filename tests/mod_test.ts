@@ -2,7 +2,7 @@ import { equal, rejects } from "node:assert/strict";
 import { connect } from "../client/mod.ts";
 import { createServer, openServer, readConfig } from "../mod.ts";
 import { silentLogger } from "../storage/env/mod.ts";
-import { freePorts } from "./free_ports.ts";
+import { freePorts } from "./support/free_ports.ts";
 import { smallNode } from "./server/cli/harness.ts";
 import { withFolder } from "./server/cli/serve_process.ts";
 

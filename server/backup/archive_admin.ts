@@ -4,8 +4,8 @@
  * @module
  */
 import type { ObjectStore } from "../../storage/mod.ts";
-import type { ArchiveState } from "../../sharding/cluster/archive_state.ts";
-import type { AdminOutcome } from "../../sharding/cluster/member.ts";
+import type { ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
+import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import type { JobKind } from "./schedule.ts";
 
 /** Jobs that an operator can ask for. */

@@ -40,7 +40,7 @@ import {
   versionMax,
   versionName,
 } from "../../storage/mod.ts";
-import { isStandby, type StandbyState } from "../../sharding/cluster/standby_state.ts";
+import { isStandby, type StandbyState } from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type Command, encodeCommand } from "../../sharding/shard/commands/command.ts";
 import {

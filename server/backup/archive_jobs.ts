@@ -21,7 +21,7 @@ import {
   type SurveyedPast,
   verifyBackup,
 } from "../../storage/mod.ts";
-import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";

@@ -6,8 +6,8 @@
 import type { OffsetSample } from "../../consensus/mod.ts";
 import type { Clock, Logger, Random } from "../../storage/env/mod.ts";
 import type { ArchivedCluster, Engine, ObjectStore, Scratch } from "../../storage/mod.ts";
-import type { ArchiveState } from "../../sharding/cluster/archive_state.ts";
-import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import type { ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
+import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import type { Replica } from "../../sharding/shard/replica/replica.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 import type { PlacedData } from "./placed_data.ts";

@@ -17,11 +17,11 @@ import {
   pendingBase,
   timelineNames,
 } from "../../storage/mod.ts";
-import type { MadeToken } from "../../sharding/cluster/access_state.ts";
+import type { MadeToken } from "../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
   nothingImported,
-} from "../../sharding/cluster/imported_configuration.ts";
+} from "../../sharding/cluster/state/imported_configuration.ts";
 
 /** The recovery target whose configuration is read. */
 export interface ConfigurationRequest {

@@ -28,11 +28,11 @@ import {
 } from "../../storage/env/mod.ts";
 import { crc32 } from "node:zlib";
 import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../storage/mod.ts";
-import { archiveOf, type ArchiveState } from "../../sharding/cluster/archive_state.ts";
-import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
-import type { Member } from "../../sharding/cluster/member.ts";
-import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
-import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import { archiveOf, type ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
+import type { NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
+import type { Member } from "../../sharding/cluster/state/member.ts";
+import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
+import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { type AdminGroup, knownMembers, type MetaProposer } from "../../sharding/cluster/parts.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type GroupCalls, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";

@@ -8,8 +8,8 @@
  */
 import { PeriodicTask } from "../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../storage/mod.ts";
-import { archiveOf, type ArchiveState } from "../../sharding/cluster/archive_state.ts";
-import type { AdminOutcome } from "../../sharding/cluster/member.ts";
+import { archiveOf, type ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
+import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";

@@ -13,9 +13,9 @@ import {
   putNote,
   putRevocation,
 } from "../../storage/mod.ts";
-import { emptyAccess } from "../../sharding/cluster/access_state.ts";
-import type { Configuration } from "../../sharding/cluster/imported_configuration.ts";
-import type { MetaState } from "../../sharding/cluster/meta_state.ts";
+import { emptyAccess } from "../../sharding/cluster/state/access_state.ts";
+import type { Configuration } from "../../sharding/cluster/state/imported_configuration.ts";
+import type { MetaState } from "../../sharding/cluster/state/meta_state.ts";
 
 type ObservedState = Pick<MetaState, "settings" | "access">;
 

@@ -24,8 +24,8 @@ import {
   treeOptionsDefault,
   versionName,
 } from "../../storage/mod.ts";
-import { dataGroupIds, groupDirectory } from "../../sharding/cluster/data_folder.ts";
-import type { ShardLayout } from "../../sharding/cluster/shard_layout.ts";
+import { dataGroupIds, groupDirectory } from "../../sharding/cluster/directory/data_folder.ts";
+import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 import { MergedStore } from "../../sharding/router/merged_store.ts";
 import { ShardMap } from "../../sharding/shard/model/shard_map.ts";
 import { hashState, type StateHash } from "../../sharding/shard/maintenance/state_hash.ts";

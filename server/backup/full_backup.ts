@@ -27,7 +27,7 @@ import {
   type ReadTable,
   StorageError,
 } from "../../storage/mod.ts";
-import { dataGroupId, idsOf } from "../../sharding/cluster/shards_state.ts";
+import { dataGroupId, idsOf } from "../../sharding/cluster/state/shards_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { JobProgress } from "./archive_admin.ts";

@@ -37,8 +37,8 @@ import {
   versionName,
   writeLogPiece,
 } from "../../storage/mod.ts";
-import type { ArchiveState, PastBeginning } from "../../sharding/cluster/archive_state.ts";
-import type { EventText, MetaState } from "../../sharding/cluster/meta_state.ts";
+import type { ArchiveState, PastBeginning } from "../../sharding/cluster/state/archive_state.ts";
+import type { EventText, MetaState } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
 import { eventOf, timeOf } from "./archive_event.ts";

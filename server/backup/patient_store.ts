@@ -5,7 +5,7 @@
  */
 import type { Clock, Random } from "../../storage/env/mod.ts";
 import { ArchiveError } from "../../storage/mod.ts";
-import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { eventOf } from "./archive_event.ts";
 
 /** Dependencies of {@linkcode PatientStore}. */

@@ -15,8 +15,8 @@ import {
   groupsDirectory,
   logDirectory,
   threadsDirectory,
-} from "../../sharding/cluster/data_folder.ts";
-import { identityName, restoreMarkName } from "../../sharding/cluster/identity.ts";
+} from "../../sharding/cluster/directory/data_folder.ts";
+import { identityName, restoreMarkName } from "../../sharding/cluster/directory/identity.ts";
 
 /** The folder in the target for tables that were fetched. */
 export const restoreScratchName = "RESTORE.scratch";

@@ -44,17 +44,17 @@ import {
   logDirectory,
   makeFolders,
   metaGroupId,
-} from "../../sharding/cluster/data_folder.ts";
+} from "../../sharding/cluster/directory/data_folder.ts";
 import {
   loneIdentity,
   restoreMarkName,
   writeIdentity,
   writeText,
-} from "../../sharding/cluster/identity.ts";
-import type { Configuration } from "../../sharding/cluster/imported_configuration.ts";
-import { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
-import { restoredMetaState } from "../../sharding/cluster/meta_state.ts";
-import { layoutFrom, type ShardLayout } from "../../sharding/cluster/shard_layout.ts";
+} from "../../sharding/cluster/directory/identity.ts";
+import type { Configuration } from "../../sharding/cluster/state/imported_configuration.ts";
+import { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
+import { restoredMetaState } from "../../sharding/cluster/state/meta_state.ts";
+import { layoutFrom, type ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 import type { AbandonedSpan } from "../../sharding/shard/model/abandoned_span.ts";
 import { expiryTreeKey } from "../../sharding/shard/model/expiry_index.ts";
 import type { Keeping } from "../../sharding/shard/model/catalog_journal.ts";

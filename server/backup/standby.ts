@@ -23,15 +23,15 @@ import {
   versionName,
   withPendingLog,
 } from "../../storage/mod.ts";
-import type { AdminOutcome } from "../../sharding/cluster/member.ts";
-import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
-import type { MetaCommand } from "../../sharding/cluster/meta_state.ts";
-import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
+import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
+import type { NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
+import type { MetaCommand } from "../../sharding/cluster/state/meta_state.ts";
+import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import {
   type FollowRequest,
   isStandby,
   type StandbyChange,
-} from "../../sharding/cluster/standby_state.ts";
+} from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { VersionGiver } from "../../sharding/shard/replica/given_versions.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";

@@ -7,14 +7,14 @@
 import { protocolSince } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore, selectPendingLogs } from "../../storage/mod.ts";
-import { emptyAccess, type MadeToken } from "../../sharding/cluster/access_state.ts";
+import { emptyAccess, type MadeToken } from "../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
   nothingImported,
   withImport,
-} from "../../sharding/cluster/imported_configuration.ts";
-import type { MetaCommand } from "../../sharding/cluster/meta_state.ts";
-import { isStandby, type StandbyState } from "../../sharding/cluster/standby_state.ts";
+} from "../../sharding/cluster/state/imported_configuration.ts";
+import type { MetaCommand } from "../../sharding/cluster/state/meta_state.ts";
+import { isStandby, type StandbyState } from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import { timeOf } from "./archive_event.ts";

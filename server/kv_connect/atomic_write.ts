@@ -17,7 +17,7 @@ import {
 import { submit } from "../access/gate.ts";
 import type { Rights } from "../access/rights.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import { identityOf, refusalOf } from "../routes/commands.ts";
+import { identityOf, refusalOf } from "../routes/keys/commands.ts";
 import { isPause, itemName, newSerial, termsDefault, withTerms } from "../wire/queue_item.ts";
 import {
   queueDelayMsMax,

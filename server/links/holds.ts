@@ -9,8 +9,8 @@
 import { protocolSince } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { WrittenBytes, type WrittenSources } from "../backup/written_bytes.ts";
-import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
-import type { LinkPosition } from "../../sharding/cluster/meta_state.ts";
+import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
+import type { LinkPosition } from "../../sharding/cluster/state/meta_state.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 import type { LinkDeadline } from "./link_admin.ts";

@@ -12,7 +12,7 @@
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { linkedKeyOf, linkSpaces } from "../../storage/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
-import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
 import { dueKeyOf } from "../../sharding/shard/conflicts/record.ts";

@@ -6,7 +6,7 @@
  */
 import type { Logger, Random } from "../../storage/env/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
-import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";

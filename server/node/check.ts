@@ -32,11 +32,11 @@ import {
   groupName,
   logDirectory,
   metaGroupId,
-} from "../../sharding/cluster/data_folder.ts";
-import { checkFolderKeys } from "../../sharding/cluster/folder_keys.ts";
-import { readIdentity } from "../../sharding/cluster/identity.ts";
-import { readMetaFile } from "../../sharding/cluster/meta_machine.ts";
-import { threadDirectory, threadsIn } from "../../sharding/cluster/thread_folders.ts";
+} from "../../sharding/cluster/directory/data_folder.ts";
+import { checkFolderKeys } from "../../sharding/cluster/directory/folder_keys.ts";
+import { readIdentity } from "../../sharding/cluster/directory/identity.ts";
+import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
+import { threadDirectory, threadsIn } from "../../sharding/cluster/bootstrap/thread_folders.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
 

@@ -1,7 +1,7 @@
 /**
  * Exchange of content between members: each gives the others what their damaged blocks held.
  *
- * The tree asks piece by piece (`storage/range_content.ts`). Every piece may come from another member, so
+ * The tree asks piece by piece (`storage/mvcc/range_content.ts`). Every piece may come from another member, so
  * members that are damaged in different places help each other. Only keys that are damaged on all of them
  * are lost.
  *

@@ -30,13 +30,13 @@
 import { ConsensusError, type PeerChannel } from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger } from "../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, removeFolderSync, StorageError } from "../../storage/mod.ts";
-import { readMetaFile } from "../../sharding/cluster/meta_machine.ts";
-import type { Member } from "../../sharding/cluster/member.ts";
-import { checkReturn } from "../../sharding/cluster/returning_node.ts";
+import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
+import type { Member } from "../../sharding/cluster/state/member.ts";
+import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
 import { askToBeSpared } from "../../sharding/placement/sparing.ts";
-import { groupName, metaGroupId } from "../../sharding/cluster/data_folder.ts";
-import { identityOf } from "../../sharding/cluster/introduction.ts";
-import { askMembers } from "../../sharding/cluster/members_question.ts";
+import { groupName, metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
+import { identityOf } from "../../sharding/cluster/bootstrap/introduction.ts";
+import { askMembers } from "../../sharding/cluster/bootstrap/members_question.ts";
 import {
   dropClaim,
   identityName,
@@ -44,7 +44,7 @@ import {
   readIdentity,
   readIdentityFile,
   writeIdentity,
-} from "../../sharding/cluster/identity.ts";
+} from "../../sharding/cluster/directory/identity.ts";
 
 /** A data folder that may hold damaged data. */
 export interface DamagedFolder {

@@ -14,9 +14,9 @@ import {
   treeOptionsDefault,
   VersionClock,
 } from "../../storage/mod.ts";
-import { groupDirectory } from "../../sharding/cluster/data_folder.ts";
-import { heldShards, readIdentity } from "../../sharding/cluster/identity.ts";
-import { threadDirectory, threadsIn } from "../../sharding/cluster/thread_folders.ts";
+import { groupDirectory } from "../../sharding/cluster/directory/data_folder.ts";
+import { heldShards, readIdentity } from "../../sharding/cluster/directory/identity.ts";
+import { threadDirectory, threadsIn } from "../../sharding/cluster/bootstrap/thread_folders.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../../sharding/shard/maintenance/check.ts";

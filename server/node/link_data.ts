@@ -5,7 +5,7 @@
  */
 import { hasLinks } from "../../storage/mod.ts";
 import { olderMember } from "../backup/archiver.ts";
-import { fenceOf } from "../../sharding/cluster/reconciliation_state.ts";
+import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";

@@ -25,9 +25,9 @@ export {
 export { archivedJournal } from "../backup/archived_journal.ts";
 export { pausedText } from "../backup/restored_catalog.ts";
 export { type NodeId, type PeerChannel, protocolSince } from "../../consensus/mod.ts";
-export { auditDirectory, groupTitle } from "../../sharding/cluster/data_folder.ts";
-export { readIdentity } from "../../sharding/cluster/identity.ts";
-export { readSeals } from "../../sharding/cluster/meta_machine.ts";
+export { auditDirectory, groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
+export { readIdentity } from "../../sharding/cluster/directory/identity.ts";
+export { readSeals } from "../../sharding/cluster/directory/meta_machine.ts";
 export type {
   ArchiveAdmin,
   ArchiveGap,
@@ -54,9 +54,9 @@ export {
   type Right,
   type RightLevel,
   rightLevels,
-} from "../../sharding/cluster/access_state.ts";
-export type { ArchiveState } from "../../sharding/cluster/archive_state.ts";
-export type { Founder } from "../../sharding/cluster/founding.ts";
+} from "../../sharding/cluster/state/access_state.ts";
+export type { ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
+export type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
 export {
   type AdminCommand,
   type ClusterAdmin,
@@ -69,12 +69,15 @@ export {
   shardStates,
   type ShardView,
   type Standings,
-} from "../../sharding/cluster/member.ts";
+} from "../../sharding/cluster/state/member.ts";
 export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "../backup/standby.ts";
-export { reshardOutcomeOf } from "../../sharding/cluster/shards_state.ts";
-export { endWarningsOf } from "../../sharding/cluster/standby_state.ts";
-export type { ShardLayout } from "../../sharding/cluster/shard_layout.ts";
-export { recoverQuorum, type RecoverReport } from "../../sharding/cluster/recover_quorum.ts";
+export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
+export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
+export type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
+export {
+  recoverQuorum,
+  type RecoverReport,
+} from "../../sharding/cluster/bootstrap/recover_quorum.ts";
 export {
   checkThreadCount,
   isLoneMachine,
@@ -83,7 +86,7 @@ export {
   threadName,
   threadsIn,
   tidyThread,
-} from "../../sharding/cluster/thread_folders.ts";
+} from "../../sharding/cluster/bootstrap/thread_folders.ts";
 export { ShardError, type ShardErrorCode } from "../../sharding/shard/model/errors.ts";
 export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./check.ts";
 export { sumOf } from "./figures.ts";

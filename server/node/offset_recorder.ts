@@ -13,7 +13,7 @@ import {
   type OffsetSample,
   readOffsetSamples,
 } from "../../consensus/mod.ts";
-import { readText, writeText } from "../../sharding/cluster/identity.ts";
+import { readText, writeText } from "../../sharding/cluster/directory/identity.ts";
 import { type Clock, type Disk, DiskError, type Logger } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 

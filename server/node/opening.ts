@@ -28,9 +28,9 @@ import { olderMember } from "../backup/archiver.ts";
 import { Archives } from "../backup/archives.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "./admin/control.ts";
-import { type Founder, foundOrJoin, hintsOf } from "../../sharding/cluster/founding.ts";
-import { isThread } from "../../sharding/cluster/machines.ts";
-import type { MemberIntroduction } from "../../sharding/cluster/member.ts";
+import { type Founder, foundOrJoin, hintsOf } from "../../sharding/cluster/bootstrap/founding.ts";
+import { isThread } from "../../sharding/cluster/state/machines.ts";
+import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
 import {
   addressesToReturnTo,
   checkNote,
@@ -46,15 +46,15 @@ import {
   groupTitle,
   lockDataFolder,
   makeFolders,
-} from "../../sharding/cluster/data_folder.ts";
-import { openFolderKeys } from "../../sharding/cluster/folder_keys.ts";
+} from "../../sharding/cluster/directory/data_folder.ts";
+import { openFolderKeys } from "../../sharding/cluster/directory/folder_keys.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
 import { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
-import { memberOfId } from "../../sharding/cluster/meta_state.ts";
-import { keeps } from "../../sharding/cluster/placement_state.ts";
-import { fenceOf } from "../../sharding/cluster/reconciliation_state.ts";
-import { mapOf, type ShardRecord } from "../../sharding/cluster/shards_state.ts";
+import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
+import { keeps } from "../../sharding/cluster/state/placement_state.ts";
+import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
+import { mapOf, type ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
 import { knownMembers, proposeMeta, whyUnknown } from "../../sharding/cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
@@ -65,12 +65,16 @@ import {
   machineIn,
   type NodeIdentity,
   writeRemoval,
-} from "../../sharding/cluster/identity.ts";
-import { LogEnds } from "../../sharding/cluster/log_ends.ts";
-import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
-import { checkReturn } from "../../sharding/cluster/returning_node.ts";
-import { checkGathered } from "../../sharding/cluster/thread_folders.ts";
-import { layoutFrom, layoutText, type ShardLayout } from "../../sharding/cluster/shard_layout.ts";
+} from "../../sharding/cluster/directory/identity.ts";
+import { LogEnds } from "../../sharding/cluster/bootstrap/log_ends.ts";
+import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
+import { checkReturn } from "../../sharding/cluster/bootstrap/returning_node.ts";
+import { checkGathered } from "../../sharding/cluster/bootstrap/thread_folders.ts";
+import {
+  layoutFrom,
+  layoutText,
+  type ShardLayout,
+} from "../../sharding/cluster/state/shard_layout.ts";
 import { OffsetRecorder } from "./offset_recorder.ts";
 import { type NodeOptions, nodeOptions } from "./options.ts";
 import { FormerShards } from "./former_shards.ts";
@@ -94,7 +98,7 @@ import {
   checkRollingUpgrade,
   checkSameCluster,
   watchConfiguredPeers,
-} from "../../sharding/cluster/peer_checks.ts";
+} from "../../sharding/cluster/bootstrap/peer_checks.ts";
 
 /** A node's way into its cluster. */
 export interface NodeClusterConfig {

@@ -14,7 +14,7 @@ import { type Clock, InvariantError, type Logger, type Random } from "../../stor
 import type {
   Reconciliation,
   ReconciliationChange,
-} from "../../sharding/cluster/reconciliation_state.ts";
+} from "../../sharding/cluster/state/reconciliation_state.ts";
 import type { HolderKind } from "../../sharding/router/holder_calls.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import { reconciliationRequest } from "../../sharding/shard/commands/declare.ts";

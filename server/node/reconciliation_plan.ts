@@ -23,7 +23,7 @@ import {
 import type {
   ReconciliationBasis,
   StaleShard,
-} from "../../sharding/cluster/reconciliation_state.ts";
+} from "../../sharding/cluster/state/reconciliation_state.ts";
 import {
   type Declaration,
   successorOf,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { StaleShard } from "../../sharding/cluster/reconciliation_state.ts";
+import type { StaleShard } from "../../sharding/cluster/state/reconciliation_state.ts";
 import type { FolderCheckRequest } from "./check.ts";
 import { openFolderShards } from "./index_check.ts";
 import { planReconciliation, referenceOf } from "./reconciliation_plan.ts";

@@ -8,7 +8,7 @@
  * 2. Otherwise it asks all others with data how they are.
  * 3. If it leads, it hands over to a sound one.
  * 4. It replaces its tree with the raft snapshot of a sound member, in one step
- *    (`storage/snapshot_receiver.ts`). If that member meets damage of its own on the way, the next one is
+ *    (`storage/transfer/snapshot_receiver.ts`). If that member meets damage of its own on the way, the next one is
  *    asked.
  *
  * Requests that have met the damage wait for that. If nobody is sound, they fail, and all others are served:

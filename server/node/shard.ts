@@ -8,7 +8,7 @@
 import type { NodeId, RaftGroup } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import type { Engine } from "../../storage/mod.ts";
-import type { ShardRecord } from "../../sharding/cluster/shards_state.ts";
+import type { ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
 import type { RoutedShard } from "../../sharding/router/routed_shard.ts";
 import type { Router } from "../../sharding/router/router.ts";
 import { encodeCommand, footprint } from "../../sharding/shard/commands/command.ts";

@@ -27,15 +27,15 @@ import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, DiskError, type Logger } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
-import type { HeldShards } from "../../sharding/cluster/identity.ts";
-import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
+import type { HeldShards } from "../../sharding/cluster/directory/identity.ts";
+import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import {
   idsOf,
   recordsOf,
   type ShardRecord,
   type ShardsState,
   stepOf,
-} from "../../sharding/cluster/shards_state.ts";
+} from "../../sharding/cluster/state/shards_state.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** Dependencies of a {@linkcode ShardSet}. */

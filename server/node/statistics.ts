@@ -21,7 +21,7 @@ import type { Holder } from "../../sharding/shard/api/database.ts";
 import type { ExpiryBacklog, ExpiryCounts } from "../../sharding/shard/replica/expiry_meter.ts";
 import { holdersOf } from "../../sharding/shard/holders.ts";
 import type { Leader } from "../../sharding/shard/replica/leader.ts";
-import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
+import type { NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
 import type { GateCounts } from "../../sharding/shard/replica/read_gate.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 import { sumOf } from "./figures.ts";

@@ -35,10 +35,10 @@ import {
   VersionClock,
 } from "../../storage/mod.ts";
 import { ArchivePositions } from "../../sharding/cluster/archive_positions.ts";
-import type { AdminOutcome } from "../../sharding/cluster/member.ts";
-import { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
+import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
+import { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import { Oracle } from "../../sharding/cluster/oracle.ts";
-import { floorOf } from "../../sharding/cluster/placement_state.ts";
+import { floorOf } from "../../sharding/cluster/state/placement_state.ts";
 import { GivenVersions } from "../../sharding/shard/replica/given_versions.ts";
 import type { AppliedResult } from "../../sharding/shard/model/command_result.ts";
 import {
@@ -46,9 +46,9 @@ import {
   groupIdsIn,
   logDirectory,
   metaGroupId,
-} from "../../sharding/cluster/data_folder.ts";
-import { heldShards, type NodeIdentity } from "../../sharding/cluster/identity.ts";
-import { dataGroupId, idsOf, type ShardRecord } from "../../sharding/cluster/shards_state.ts";
+} from "../../sharding/cluster/directory/data_folder.ts";
+import { heldShards, type NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
+import { dataGroupId, idsOf, type ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
 import { hashCount } from "../../sharding/shard/model/shard_map.ts";
 import type { FileGuard } from "./files/file_guard.ts";
 import type { NodeOptions } from "./options.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { durationHint, parseDurationMs } from "./durations.ts";
+import { durationHint, durationText, parseDurationMs } from "./durations.ts";
 
 export { durationText, parseDurationMs } from "./durations.ts";
 
@@ -167,6 +167,11 @@ function parseUnixTime(text: string): number | undefined {
   if (match === null) return undefined;
   const micros = (match[2] ?? match[3] ?? "").padEnd(6, "0").slice(0, 6);
   return Math.min(Number(match[1] + micros), Number.MAX_SAFE_INTEGER);
+}
+
+/** Returns an age in whole seconds, in milliseconds below one second. */
+export function ageText(ageMs: number): string {
+  return durationText(ageMs < 1_000 ? ageMs : Math.floor(ageMs / 1_000) * 1_000);
 }
 
 function parseHttpDate(given: string): number | undefined {

@@ -17,9 +17,9 @@
 import { protocolSince } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { type AccessChange, isOfSecrets } from "./access_state.ts";
-import type { AdminOutcome } from "./member.ts";
-import { memberOfId } from "./meta_state.ts";
+import { type AccessChange, isOfSecrets } from "./state/access_state.ts";
+import type { AdminOutcome } from "./state/member.ts";
+import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, proposeMeta, whyUnknown } from "./parts.ts";
 
 const indexKind = jsonKind<null, number>("access-index");

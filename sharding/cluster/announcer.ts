@@ -10,8 +10,8 @@ import { pause } from "../shard/model/pause.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import type { AdminOutcome } from "./member.ts";
-import { memberOfId, type MetaCommand } from "./meta_state.ts";
+import type { AdminOutcome } from "./state/member.ts";
+import { memberOfId, type MetaCommand } from "./state/meta_state.ts";
 
 /** Dependencies of an announcer. */
 export interface AnnouncerConfig {

@@ -12,7 +12,7 @@ import type { Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
 import type { ArchivedLog, ArchivePosition } from "../shard/replica/horizon_drawing.ts";
-import type { MetaMachine } from "./meta_machine.ts";
+import type { MetaMachine } from "./directory/meta_machine.ts";
 
 /** The meta group, as the positions need it. */
 export interface PositionSources {

@@ -16,10 +16,10 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import { type LogLevel, PeriodicTask } from "../../storage/env/mod.ts";
-import { groupTitle } from "./data_folder.ts";
-import { machineCount } from "./machines.ts";
-import type { ClusterEvent } from "./member.ts";
-import { memberOfId } from "./meta_state.ts";
+import { groupTitle } from "./directory/data_folder.ts";
+import { machineCount } from "./state/machines.ts";
+import type { ClusterEvent } from "./state/member.ts";
+import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, shardGroupsOf } from "./parts.ts";
 
 const lookMs = 1_000;

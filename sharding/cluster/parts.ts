@@ -6,14 +6,14 @@
 import type { ClusterTime, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
 import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
 import type { GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
-import type { NodeIdentity } from "./identity.ts";
-import type { LogEnds } from "./log_ends.ts";
-import type { AdminOutcome, Member, MemberIntroduction } from "./member.ts";
-import { encodeMetaCommand, type MetaMachine } from "./meta_machine.ts";
-import type { MetaCommand } from "./meta_state.ts";
-import { onlyHeldBy } from "./placement_state.ts";
-import { firstShards, type ShardsState } from "./shards_state.ts";
-import type { Survivor } from "./survivors.ts";
+import type { NodeIdentity } from "./directory/identity.ts";
+import type { LogEnds } from "./bootstrap/log_ends.ts";
+import type { AdminOutcome, Member, MemberIntroduction } from "./state/member.ts";
+import { encodeMetaCommand, type MetaMachine } from "./directory/meta_machine.ts";
+import type { MetaCommand } from "./state/meta_state.ts";
+import { onlyHeldBy } from "./state/placement_state.ts";
+import { firstShards, type ShardsState } from "./state/shards_state.ts";
+import type { Survivor } from "./state/survivors.ts";
 
 /** A group, as the administration uses it. */
 export type AdminGroup = Pick<

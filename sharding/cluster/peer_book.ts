@@ -23,8 +23,8 @@ import { DiskError, PeriodicTask, type RunResult } from "../../storage/env/mod.t
 import { StorageError } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
-import type { WhoAnswer } from "./introduction.ts";
-import type { Member, MemberIntroduction } from "./member.ts";
+import type { WhoAnswer } from "./bootstrap/introduction.ts";
+import type { Member, MemberIntroduction } from "./state/member.ts";
 import {
   askMembers,
   type MembersAnswer,
@@ -32,10 +32,10 @@ import {
   membersQuestion,
   type MovedMember,
   removedError,
-} from "./members_question.ts";
-import { memberOfId } from "./meta_state.ts";
+} from "./bootstrap/members_question.ts";
+import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, hasLeft, isCounted } from "./parts.ts";
-import { layoutFrom } from "./shard_layout.ts";
+import { layoutFrom } from "./state/shard_layout.ts";
 
 const lookMs = 1_000;
 const askMsMax = 1_000;

@@ -14,11 +14,11 @@
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { memberOfId, type MetaState } from "../cluster/meta_state.ts";
-import type { AdminOutcome } from "../cluster/member.ts";
+import { memberOfId, type MetaState } from "../cluster/state/meta_state.ts";
+import type { AdminOutcome } from "../cluster/state/member.ts";
 import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta } from "../cluster/parts.ts";
-import type { PlacementChange } from "../cluster/placement_state.ts";
-import { dataGroupId, type Placement, stepOf } from "../cluster/shards_state.ts";
+import type { PlacementChange } from "../cluster/state/placement_state.ts";
+import { dataGroupId, type Placement, stepOf } from "../cluster/state/shards_state.ts";
 
 interface ReplicaQuestion {
   readonly groupId: number;

@@ -19,15 +19,15 @@
  * @module
  */
 import { type NodeId, protocolSince } from "../../consensus/mod.ts";
-import { isThread } from "../cluster/machines.ts";
-import type { AdminOutcome, ShardView } from "../cluster/member.ts";
-import { memberOfId, memberOfName, type MetaState } from "../cluster/meta_state.ts";
+import { isThread } from "../cluster/state/machines.ts";
+import type { AdminOutcome, ShardView } from "../cluster/state/member.ts";
+import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
 import { beginMoves, planMoves } from "./placement_orders.ts";
-import { dataMembers, firstHolders } from "../cluster/placement_state.ts";
-import { layoutFrom } from "../cluster/shard_layout.ts";
-import { dataGroupId, idsOf, shardCountMax } from "../cluster/shards_state.ts";
-import { isStandby } from "../cluster/standby_state.ts";
+import { dataMembers, firstHolders } from "../cluster/state/placement_state.ts";
+import { layoutFrom } from "../cluster/state/shard_layout.ts";
+import { dataGroupId, idsOf, shardCountMax } from "../cluster/state/shards_state.ts";
+import { isStandby } from "../cluster/state/standby_state.ts";
 import { reshard } from "./reshard_order.ts";
 import { type LeaderMove, planLeaderMoves, writesByLeader } from "./leader_moves.ts";
 import { leadersOf } from "./placement.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ShardView } from "../cluster/member.ts";
+import type { ShardView } from "../cluster/state/member.ts";
 import { busyWritesMin } from "./shard_loads.ts";
 
 /** A shard whose leader is to be on another node. */

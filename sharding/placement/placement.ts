@@ -11,9 +11,13 @@
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
-import { isThread, machineOf } from "../cluster/machines.ts";
-import { dataMembers, type PlacedState, type ShardNodes } from "../cluster/placement_state.ts";
-import { olderShardCountMax } from "../cluster/shards_state.ts";
+import { isThread, machineOf } from "../cluster/state/machines.ts";
+import {
+  dataMembers,
+  type PlacedState,
+  type ShardNodes,
+} from "../cluster/state/placement_state.ts";
+import { olderShardCountMax } from "../cluster/state/shards_state.ts";
 import type { ShardLoad } from "./shard_loads.ts";
 import { addWeight, gainOf, pressureOf, type Weight, weightsOf } from "./weights.ts";
 

@@ -7,9 +7,9 @@
  * @module
  */
 import { type NodeId, protocolSince } from "../../consensus/mod.ts";
-import { machineOf, oneOnEach } from "../cluster/machines.ts";
-import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/member.ts";
-import { applyMeta, memberOfId, memberOfName } from "../cluster/meta_state.ts";
+import { machineOf, oneOnEach } from "../cluster/state/machines.ts";
+import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/state/member.ts";
+import { applyMeta, memberOfId, memberOfName } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
 import { place } from "./placement.ts";
 import type { ShardLoads } from "./shard_loads.ts";
@@ -18,8 +18,8 @@ import {
   firstHolders,
   type PlacementChange,
   type ShardNodes,
-} from "../cluster/placement_state.ts";
-import { layoutFrom } from "../cluster/shard_layout.ts";
+} from "../cluster/state/placement_state.ts";
+import { layoutFrom } from "../cluster/state/shard_layout.ts";
 import {
   dataGroupId,
   shardIdOf,
@@ -27,7 +27,7 @@ import {
   type ShardsRefusal,
   stepOf,
   unknownShard,
-} from "../cluster/shards_state.ts";
+} from "../cluster/state/shards_state.ts";
 
 /** Moves, and what the meta group is to note with them. */
 export interface MovePlan

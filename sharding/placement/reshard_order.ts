@@ -4,11 +4,11 @@
  * @module
  */
 import { protocolSince } from "../../consensus/mod.ts";
-import { type AdminCommand, type AdminOutcome, refused } from "../cluster/member.ts";
-import { applyMeta } from "../cluster/meta_state.ts";
+import { type AdminCommand, type AdminOutcome, refused } from "../cluster/state/member.ts";
+import { applyMeta } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
-import { layoutFrom } from "../cluster/shard_layout.ts";
-import { olderShardCountMax, planMerge, planSplit } from "../cluster/shards_state.ts";
+import { layoutFrom } from "../cluster/state/shard_layout.ts";
+import { olderShardCountMax, planMerge, planSplit } from "../cluster/state/shards_state.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 
 /** Asks a member what it lacks for a copy of some groups. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ShardView } from "../cluster/member.ts";
+import type { ShardView } from "../cluster/state/member.ts";
 
 /** What a shard demands of each of its replicas. */
 export interface ShardLoad {

@@ -23,18 +23,18 @@
 import { ConsensusError, type NodeId, PeerCallError, protocolSince } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/member.ts";
-import { memberOfId, memberOfName, type MetaState } from "../cluster/meta_state.ts";
+import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/state/member.ts";
+import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, groupsOf, proposeMeta, shardsOf } from "../cluster/parts.ts";
-import { floorOf, keeps } from "../cluster/placement_state.ts";
-import type { StaleShard } from "../cluster/reconciliation_state.ts";
+import { floorOf, keeps } from "../cluster/state/placement_state.ts";
+import type { StaleShard } from "../cluster/state/reconciliation_state.ts";
 import {
   shardIdOf,
   type ShardRecord,
   type ShardsRefusal,
   stepOf,
-} from "../cluster/shards_state.ts";
-import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/survivors.ts";
+} from "../cluster/state/shards_state.ts";
+import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/state/survivors.ts";
 
 interface Deadline {
   readonly deadlineMs: number;

@@ -8,18 +8,18 @@
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { isThread, machineCount } from "../cluster/machines.ts";
-import type { CopyView, Member, ShardState, ShardView } from "../cluster/member.ts";
-import { memberOfId } from "../cluster/meta_state.ts";
+import { isThread, machineCount } from "../cluster/state/machines.ts";
+import type { CopyView, Member, ShardState, ShardView } from "../cluster/state/member.ts";
+import { memberOfId } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, shardsOf } from "../cluster/parts.ts";
-import { keeps } from "../cluster/placement_state.ts";
+import { keeps } from "../cluster/state/placement_state.ts";
 import {
   dataGroupId,
   idsOf,
   kindOf,
   shardIdOf,
   type ShardRecord,
-} from "../cluster/shards_state.ts";
+} from "../cluster/state/shards_state.ts";
 
 /** The copy of one shard, as its node knows it. */
 export interface CopyReport {

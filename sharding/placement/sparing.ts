@@ -20,7 +20,7 @@ import {
 import type { Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { jsonKind, packBody, unpackBody } from "../shard/rpc/group_calls.ts";
-import { memberOfId } from "../cluster/meta_state.ts";
+import { memberOfId } from "../cluster/state/meta_state.ts";
 import {
   type AdminGroup,
   type ClusterParts,
@@ -28,7 +28,7 @@ import {
   shardGroupsOf,
   shardsOf,
 } from "../cluster/parts.ts";
-import { idsOf, recordsOf } from "../cluster/shards_state.ts";
+import { idsOf, recordsOf } from "../cluster/state/shards_state.ts";
 
 /** The member that wants to give up its data. */
 export interface SpareRequest {

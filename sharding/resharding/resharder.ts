@@ -28,14 +28,14 @@
 import { ConsensusError, PeerCallError } from "../../consensus/mod.ts";
 import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
 import { pause } from "../shard/model/pause.ts";
-import type { NodeIdentity } from "../cluster/identity.ts";
-import type { MetaMachine } from "../cluster/meta_machine.ts";
+import type { NodeIdentity } from "../cluster/directory/identity.ts";
+import type { MetaMachine } from "../cluster/directory/meta_machine.ts";
 import {
   idsOf,
   type ReshardJob,
   type ShardsChange,
   type ShardsState,
-} from "../cluster/shards_state.ts";
+} from "../cluster/state/shards_state.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { hashOfKey } from "../shard/model/shard_map.ts";

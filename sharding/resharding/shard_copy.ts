@@ -53,7 +53,7 @@ import type { CopyPlace } from "../shard/commands/tenure.ts";
 import type { RaftGroup } from "../../consensus/mod.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import type { AppliedResult } from "../shard/model/command_result.ts";
-import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import { stalledRatio } from "./copy_throttle.ts";
 import { PieceFeed } from "./piece_feed.ts";
 

@@ -11,7 +11,7 @@
 import { ConsensusError, type Membership, type NodeId } from "../../consensus/mod.ts";
 import { hasLinks, type Horizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
-import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { ReadScope } from "../shard/api/database.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";

@@ -16,7 +16,7 @@ import type { NodeId } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { emptyCatalog, hasLinks } from "../../storage/mod.ts";
 import type { Oracle } from "../cluster/oracle.ts";
-import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { KeyRange } from "../shard/api/database.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
 import type { ArchivedLog } from "../shard/replica/horizon_drawing.ts";

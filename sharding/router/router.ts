@@ -17,7 +17,7 @@
  * @module
  */
 import type { Random } from "../../storage/env/mod.ts";
-import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { KeyRange, RequestIdentity } from "../shard/api/database.ts";
 import type { Footprint } from "../shard/commands/footprint.ts";
 import type { Leader } from "../shard/replica/leader.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 import type { Clock } from "../env/mod.ts";
-import type { RetentionRule } from "../key_space.ts";
+import type { RetentionRule } from "../model/key_space.ts";
 import { type CatalogChanges, changesOfSteps } from "./catalog_changes.ts";
 import {
   type FetchedPiece,

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import { byPrefix, type Declared, type Drop } from "../catalog.ts";
-import { userSpace } from "../key_space.ts";
+import { byPrefix, type Declared, type Drop } from "../model/catalog.ts";
+import { userSpace } from "../model/key_space.ts";
 
 /** Changes of a catalog. A catalog has these fields too. */
 export interface CatalogChanges {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { IoPacer } from "../compaction/compaction.ts";
+import { IoPacer } from "../merge/compaction.ts";
 import type { Clock } from "../env/mod.ts";
 
 /** The longest that nobody else has waited for the thread. */

@@ -7,14 +7,14 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import { versionMax } from "../cursor.ts";
-import { Slices } from "../background.ts";
+import { versionMax } from "../model/cursor.ts";
+import { Slices } from "../reads/background.ts";
 import { type Clock, DiskError } from "../env/mod.ts";
-import { asStorageError, isCorruption } from "../errors.ts";
-import { archiveSpace } from "../key_space.ts";
-import { BlockCache } from "../lsm/block_cache.ts";
-import { SstableReader } from "../lsm/sstable_reader.ts";
-import { readTableMeta, tableFileName, type TableMeta } from "../lsm/table_footer.ts";
+import { asStorageError, isCorruption } from "../model/errors.ts";
+import { archiveSpace } from "../model/key_space.ts";
+import { BlockCache } from "../cache/block_cache.ts";
+import { SstableReader } from "../reads/sstable_reader.ts";
+import { readTableMeta, tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, type Backup, decodeManifest } from "./manifest.ts";

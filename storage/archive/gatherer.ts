@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { Slices } from "../background.ts";
+import { Slices } from "../reads/background.ts";
 import type { Clock } from "../env/mod.ts";
 import { listPast } from "./archive_route.ts";
 import { changesOfSteps } from "./catalog_changes.ts";

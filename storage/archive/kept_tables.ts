@@ -19,7 +19,7 @@
  */
 import { crc32 } from "node:zlib";
 import type { Engine } from "../engine.ts";
-import type { EngineSnapshot } from "../engine_snapshot.ts";
+import type { EngineSnapshot } from "../transfer/engine_snapshot.ts";
 import {
   type Clock,
   decryptWhole,
@@ -30,16 +30,16 @@ import {
   MalformedBytesError,
   MissingKeyError,
 } from "../env/mod.ts";
-import { attempt, StorageError, syncNames } from "../errors.ts";
-import { BlockCache } from "../lsm/block_cache.ts";
-import { SstableReader } from "../lsm/sstable_reader.ts";
-import { tableFileName } from "../lsm/table_footer.ts";
+import { attempt, StorageError, syncNames } from "../model/errors.ts";
+import { BlockCache } from "../cache/block_cache.ts";
+import { SstableReader } from "../reads/sstable_reader.ts";
+import { tableFileName } from "../sstable/table_footer.ts";
 import type { CopyPacer } from "./copy_pacer.ts";
 import { FolderStore } from "./folder_store.ts";
 import { type ArchivedTable, type Backup, decodeManifest, encodeManifest } from "./manifest.ts";
 import { ArchiveError } from "./object_store.ts";
 import { parsePieceName, type Piece, pieceName } from "./piece.ts";
-import { folderLayouts, ownFiles, removeFolder } from "../own_files.ts";
+import { folderLayouts, ownFiles, removeFolder } from "../model/own_files.ts";
 
 /** The place of kept tables: a folder of their own on the disk of the trees. */
 export interface KeptPlace {

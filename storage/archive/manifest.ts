@@ -11,8 +11,8 @@
  *
  * @module
  */
-import type { RetentionRule } from "../key_space.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import type { RetentionRule } from "../model/key_space.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import { type CatalogChanges, isCatalogChanges } from "./catalog_changes.ts";
 import { ArchiveError } from "./object_store.ts";
 import { checksumText } from "./piece.ts";

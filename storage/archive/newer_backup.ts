@@ -11,9 +11,9 @@
  */
 import { crc32 } from "node:zlib";
 import type { Clock } from "../env/mod.ts";
-import { attempt } from "../errors.ts";
-import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
-import { treeOptionsDefault } from "../options.ts";
+import { attempt } from "../model/errors.ts";
+import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
+import { treeOptionsDefault } from "../model/options.ts";
 import { type FollowedRoute, type FollowOptions, followRoute, listPast } from "./archive_route.ts";
 import { fetchManifest, removeTables } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";

@@ -9,18 +9,18 @@
  *
  * @module
  */
-import { Slices } from "../background.ts";
-import type { Drop } from "../catalog.ts";
-import { RunMerge } from "../compaction/run_merge.ts";
-import { type Cursor, versionMax } from "../cursor.ts";
+import { Slices } from "../reads/background.ts";
+import type { Drop } from "../model/catalog.ts";
+import { RunMerge } from "../merge/run_merge.ts";
+import { type Cursor, versionMax } from "../model/cursor.ts";
 import type { Clock } from "../env/mod.ts";
-import { carriedKeys, lockSpace } from "../key_space.ts";
-import { BlockCache } from "../lsm/block_cache.ts";
-import { BlockCursor } from "../lsm/block_reader.ts";
-import { SstableReader } from "../lsm/sstable_reader.ts";
-import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
+import { carriedKeys, lockSpace } from "../model/key_space.ts";
+import { BlockCache } from "../cache/block_cache.ts";
+import { BlockCursor } from "../sstable/block_reader.ts";
+import { SstableReader } from "../reads/sstable_reader.ts";
+import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import { hiddenThrough, hidesAll } from "../mvcc/drops.ts";
-import { treeOptionsDefault } from "../options.ts";
+import { treeOptionsDefault } from "../model/options.ts";
 import { type FetchedPiece, removeTables } from "./fetched_piece.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";

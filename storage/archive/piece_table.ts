@@ -7,15 +7,15 @@
  *
  * @module
  */
-import { EntryKind } from "../cursor.ts";
-import { Slices } from "../background.ts";
-import { type RunCursor, RunMerge } from "../compaction/run_merge.ts";
+import { EntryKind } from "../model/cursor.ts";
+import { Slices } from "../reads/background.ts";
+import { type RunCursor, RunMerge } from "../merge/run_merge.ts";
 import { type Clock, DiskError } from "../env/mod.ts";
-import { attempt } from "../errors.ts";
-import { archiveSpace, type RetentionRule } from "../key_space.ts";
-import { SstableWriter } from "../lsm/sstable_writer.ts";
-import { tableFileName } from "../lsm/table_footer.ts";
-import { type Compression, treeOptionsDefault } from "../options.ts";
+import { attempt } from "../model/errors.ts";
+import { archiveSpace, type RetentionRule } from "../model/key_space.ts";
+import { SstableWriter } from "../sstable/sstable_writer.ts";
+import { tableFileName } from "../sstable/table_footer.ts";
+import { type Compression, treeOptionsDefault } from "../model/options.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { type Piece, pieceName, seedOf } from "./piece.ts";
 import type { Scratch } from "./scratch.ts";

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { EntryKind } from "../cursor.ts";
+import type { EntryKind } from "../model/cursor.ts";
 import type { Disk } from "../env/mod.ts";
-import { SstableWriter } from "../lsm/sstable_writer.ts";
-import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
-import type { TreeOptions } from "../options.ts";
+import { SstableWriter } from "../sstable/sstable_writer.ts";
+import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
+import type { TreeOptions } from "../model/options.ts";
 import { removeTables } from "./fetched_piece.ts";
 
 /** The folder of a run. */

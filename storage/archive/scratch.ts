@@ -8,8 +8,8 @@
  */
 import { crc32 } from "node:zlib";
 import type { Disk } from "../env/mod.ts";
-import { attempt } from "../errors.ts";
-import { ownEntries, removeFolderSync } from "../own_files.ts";
+import { attempt } from "../model/errors.ts";
+import { ownEntries, removeFolderSync } from "../model/own_files.ts";
 
 /** A folder for tables on their way. */
 export interface Scratch {

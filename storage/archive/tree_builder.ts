@@ -17,22 +17,22 @@
  *
  * @module
  */
-import type { AppliedState } from "../applied_state.ts";
-import { Slices } from "../background.ts";
-import type { Drop } from "../catalog.ts";
-import { levelFor } from "../compaction/picker.ts";
-import { EntryKind, versionMax } from "../cursor.ts";
+import type { AppliedState } from "../mvcc/applied_state.ts";
+import { Slices } from "../reads/background.ts";
+import type { Drop } from "../model/catalog.ts";
+import { levelFor } from "../merge/picker.ts";
+import { EntryKind, versionMax } from "../model/cursor.ts";
 import { type Clock, DiskError, noKeyId } from "../env/mod.ts";
-import { attempt, syncNames, syncNewFile } from "../errors.ts";
-import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../key_space.ts";
+import { attempt, syncNames, syncNewFile } from "../model/errors.ts";
+import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../model/key_space.ts";
 import { Manifest } from "../lsm/manifest.ts";
-import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
+import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
 import { dropsInside } from "../mvcc/drops.ts";
 import { expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { endOfPrefix } from "../mvcc/retention.ts";
-import { levelCount, type TreeOptions } from "../options.ts";
-import { folderLayouts, removeFolderSync } from "../own_files.ts";
+import { levelCount, type TreeOptions } from "../model/options.ts";
+import { folderLayouts, removeFolderSync } from "../model/own_files.ts";
 import { type FollowOptions, followRoute, type RouteRequest } from "./archive_route.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { type FetchedPiece, type FetchedTable, removeTables } from "./fetched_piece.ts";

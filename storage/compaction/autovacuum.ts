@@ -23,15 +23,15 @@
  *
  * @module
  */
-import { StorageError } from "../errors.ts";
-import { hasHistory, type Horizons } from "../key_space.ts";
-import { BlockCursor } from "../lsm/block_reader.ts";
-import { mapReads, readWithoutBlocking } from "../lsm/read_ahead.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
-import { findTable } from "../lsm/sstable_cursor.ts";
+import { StorageError } from "../model/errors.ts";
+import { hasHistory, type Horizons } from "../model/key_space.ts";
+import { BlockCursor } from "../sstable/block_reader.ts";
+import { mapReads, readWithoutBlocking } from "../reads/read_ahead.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
+import { findTable } from "../reads/sstable_cursor.ts";
 import type { TableSet } from "../lsm/version_set.ts";
-import type { TreeOptions } from "../options.ts";
-import type { Tree } from "../tree.ts";
+import type { TreeOptions } from "../model/options.ts";
+import type { Tree } from "../lsm/tree.ts";
 import { isSettled, type ReclaimMemory } from "./dead_estimate.ts";
 import { type DeadSurvey, locate } from "./dead_survey.ts";
 import type { Merger } from "./merger.ts";
@@ -43,7 +43,7 @@ import {
   planDown,
   planDownInPieces,
   planInPlace,
-} from "./picker.ts";
+} from "../merge/picker.ts";
 import { pickForSpace, type SpaceWork } from "./space_bound.ts";
 
 /** The threshold when space runs out. */

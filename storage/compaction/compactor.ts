@@ -7,13 +7,13 @@
  *
  * @module
  */
-import type { Horizons } from "../key_space.ts";
-import type { Tree } from "../tree.ts";
+import type { Horizons } from "../model/key_space.ts";
+import type { Tree } from "../lsm/tree.ts";
 import { Autovacuum } from "./autovacuum.ts";
 import { DeadSurvey } from "./dead_survey.ts";
 import { MergePacing } from "./merge_pacing.ts";
 import { Merger } from "./merger.ts";
-import { pickCompaction } from "./picker.ts";
+import { pickCompaction } from "../merge/picker.ts";
 import type { Scope } from "./table_sample.ts";
 import { Vacuum } from "./vacuum.ts";
 

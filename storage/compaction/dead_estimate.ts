@@ -16,10 +16,10 @@
  *
  * @module
  */
-import { type Drop, hasLinks } from "../catalog.ts";
-import { type Horizons, linkSpace, type RetentionRule, userSpace } from "../key_space.ts";
-import { deadShare, DeathCause, type DeathSketch } from "../lsm/death_sketch.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import { type Drop, hasLinks } from "../model/catalog.ts";
+import { type Horizons, linkSpace, type RetentionRule, userSpace } from "../model/key_space.ts";
+import { deadShare, DeathCause, type DeathSketch } from "../sstable/death_sketch.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import type { KeyRange } from "../mvcc/collect.ts";
 import {
   dropsInside,

@@ -8,14 +8,14 @@
  *
  * @module
  */
-import { Slices } from "../background.ts";
-import { StorageError } from "../errors.ts";
-import type { Horizons } from "../key_space.ts";
-import { findTable } from "../lsm/sstable_cursor.ts";
-import type { SstableReader } from "../lsm/sstable_reader.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import { Slices } from "../reads/background.ts";
+import { StorageError } from "../model/errors.ts";
+import type { Horizons } from "../model/key_space.ts";
+import { findTable } from "../reads/sstable_cursor.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import type { TableSet } from "../lsm/version_set.ts";
-import type { Tree } from "../tree.ts";
+import type { Tree } from "../lsm/tree.ts";
 import { estimateDead, governingRules, type ReclaimMemory } from "./dead_estimate.ts";
 import { hasExpiryEntries } from "./obsolete_expiries.ts";
 import {

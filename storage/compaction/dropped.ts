@@ -12,16 +12,16 @@
  *
  * @module
  */
-import type { Drop } from "../catalog.ts";
-import { StorageError } from "../errors.ts";
-import { type Horizons, keyOfOwner } from "../key_space.ts";
-import { BlockCursor } from "../lsm/block_reader.ts";
-import { mapReads } from "../lsm/read_ahead.ts";
-import type { SstableReader } from "../lsm/sstable_reader.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import type { Drop } from "../model/catalog.ts";
+import { StorageError } from "../model/errors.ts";
+import { type Horizons, keyOfOwner } from "../model/key_space.ts";
+import { BlockCursor } from "../sstable/block_reader.ts";
+import { mapReads } from "../reads/read_ahead.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import { dropsOf, hiddenThrough, isPassed } from "../mvcc/drops.ts";
 import { horizonOf } from "../mvcc/retention.ts";
-import type { Tree } from "../tree.ts";
+import type { Tree } from "../lsm/tree.ts";
 import type { ReclaimMemory } from "./dead_estimate.ts";
 import {
   type CompactionPlan,
@@ -29,7 +29,7 @@ import {
   level0Closure,
   planDown,
   planInPlace,
-} from "./picker.ts";
+} from "../merge/picker.ts";
 
 /**
  * Entries of a dropped partition lie all over an index. With a lower number, a rule by hours would rewrite

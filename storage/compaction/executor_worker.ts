@@ -10,9 +10,9 @@
  */
 import { fileURLToPath } from "node:url";
 import { hasRoomForThread, invariant, InvariantError } from "../env/mod.ts";
-import { StorageError } from "../errors.ts";
-import type { CompactionJob, CompactionOutcome } from "./compaction.ts";
-import { CompactionQueue } from "./executor.ts";
+import { StorageError } from "../model/errors.ts";
+import type { CompactionJob, CompactionOutcome } from "../merge/compaction.ts";
+import { CompactionQueue } from "../merge/executor.ts";
 import type { CompactionMessage, CompactionReply } from "./thread_worker.ts";
 
 const threadModule = new URL("./thread_worker.ts", import.meta.url);

@@ -6,8 +6,8 @@
  *
  * @module
  */
-import type { Tree } from "../tree.ts";
-import type { CompactionPlan } from "./picker.ts";
+import type { Tree } from "../lsm/tree.ts";
+import type { CompactionPlan } from "../merge/picker.ts";
 
 /** Bytes read and written, together. */
 const pacedBytesPerSecond = 64 * 1_048_576;

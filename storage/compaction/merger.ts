@@ -8,15 +8,15 @@
  * @module
  */
 import { invariant } from "../env/mod.ts";
-import { isUnreadable, withWanted } from "../errors.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
-import { optionsForShare } from "../options.ts";
-import type { Tree } from "../tree.ts";
-import type { CompactionJob, CompactionOutcome } from "./compaction.ts";
+import { isUnreadable, withWanted } from "../model/errors.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
+import { optionsForShare } from "../model/options.ts";
+import type { Tree } from "../lsm/tree.ts";
+import type { CompactionJob, CompactionOutcome } from "../merge/compaction.ts";
 import { isWhollyDead, ReclaimMemory } from "./dead_estimate.ts";
 import { DroppedEntries } from "./dropped.ts";
 import { ObsoleteExpiries } from "./obsolete_expiries.ts";
-import type { CompactionPlan, CompactionReason, CompactionState } from "./picker.ts";
+import type { CompactionPlan, CompactionReason, CompactionState } from "../merge/picker.ts";
 
 /** Sums over some merges. */
 export interface MergeFigures {

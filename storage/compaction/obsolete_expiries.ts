@@ -14,19 +14,19 @@
  *
  * @module
  */
-import { Slices } from "../background.ts";
-import { type FoundEntry, versionMax } from "../cursor.ts";
-import { findInTables } from "../engine_reads.ts";
+import { Slices } from "../reads/background.ts";
+import { type FoundEntry, versionMax } from "../model/cursor.ts";
+import { findInTables } from "../lsm/engine_reads.ts";
 import { invariant } from "../env/mod.ts";
-import { expirySpace, type Horizons } from "../key_space.ts";
-import { BlockCursor } from "../lsm/block_reader.ts";
-import { DeathCause } from "../lsm/death_sketch.ts";
-import { mapReads, readWithoutBlocking } from "../lsm/read_ahead.ts";
-import type { SstableReader } from "../lsm/sstable_reader.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import { expirySpace, type Horizons } from "../model/key_space.ts";
+import { BlockCursor } from "../sstable/block_reader.ts";
+import { DeathCause } from "../sstable/death_sketch.ts";
+import { mapReads, readWithoutBlocking } from "../reads/read_ahead.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { dueOf, expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
-import type { Tree } from "../tree.ts";
+import type { Tree } from "../lsm/tree.ts";
 import {
   type CompactionPlan,
   type CompactionReason,
@@ -34,7 +34,7 @@ import {
   level0Closure,
   planDown,
   planInPlace,
-} from "./picker.ts";
+} from "../merge/picker.ts";
 
 /** A consistent state of a tree. */
 export interface TreeView {

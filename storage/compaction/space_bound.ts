@@ -9,8 +9,8 @@
  *
  * @module
  */
-import { expirySpace, type Horizons } from "../key_space.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import { expirySpace, type Horizons } from "../model/key_space.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import {
   type CompactionPlan,
   type CompactionState,
@@ -19,7 +19,7 @@ import {
   planDown,
   planDownInPieces,
   planInPlace,
-} from "./picker.ts";
+} from "../merge/picker.ts";
 import { isDead, isDeletion, type SampledEntry, shareOf } from "./table_sample.ts";
 
 /** Input of `pickForSpace`. */

@@ -9,18 +9,18 @@
  *
  * @module
  */
-import { EntryKind, versionMax } from "../cursor.ts";
+import { EntryKind, versionMax } from "../model/cursor.ts";
 import { SeededRandom } from "../env/mod.ts";
-import { expirySpace, hasHistory, type Horizons, lockSpace } from "../key_space.ts";
-import { type Block, BlockCursor } from "../lsm/block_reader.ts";
-import type { Memtable } from "../lsm/memtable.ts";
-import { readWithoutBlocking } from "../lsm/read_ahead.ts";
-import type { SstableReader } from "../lsm/sstable_reader.ts";
+import { expirySpace, hasHistory, type Horizons, lockSpace } from "../model/key_space.ts";
+import { type Block, BlockCursor } from "../sstable/block_reader.ts";
+import type { Memtable } from "../memtable/memtable.ts";
+import { readWithoutBlocking } from "../reads/read_ahead.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
 import { Collector } from "../mvcc/collect.ts";
 import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { dueOf, expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { ruleOf } from "../mvcc/retention.ts";
-import type { Tree } from "../tree.ts";
+import type { Tree } from "../lsm/tree.ts";
 import { flushedView, obsoleteSince } from "./obsolete_expiries.ts";
 
 /** Where newer versions are looked for: the entry's own table, all tables, or memtables too. */

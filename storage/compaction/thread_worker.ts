@@ -7,8 +7,13 @@
  * @module
  */
 import { DenoDisk, KeyRing, secureRandom, SystemClock } from "../env/mod.ts";
-import { StorageError, type StorageErrorCode } from "../errors.ts";
-import { compact, type CompactionJob, type CompactionOutcome, IoPacer } from "./compaction.ts";
+import { StorageError, type StorageErrorCode } from "../model/errors.ts";
+import {
+  compact,
+  type CompactionJob,
+  type CompactionOutcome,
+  IoPacer,
+} from "../merge/compaction.ts";
 
 /** A job, or the order to go on without limit. An order that comes too late is harmless. */
 export type CompactionMessage = CompactionJob | "lift";

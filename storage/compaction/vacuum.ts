@@ -21,13 +21,13 @@
  *
  * @module
  */
-import { isBearable, type WorkLane } from "../background.ts";
-import { StorageError } from "../errors.ts";
-import { expirySpace, type Horizons } from "../key_space.ts";
-import type { TableMeta } from "../lsm/table_footer.ts";
+import { isBearable, type WorkLane } from "../reads/background.ts";
+import { StorageError } from "../model/errors.ts";
+import { expirySpace, type Horizons } from "../model/key_space.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import { indexesOf } from "../mvcc/drops.ts";
 import { endOfPrefix, touchesPrefix, type TreeRange } from "../mvcc/retention.ts";
-import type { Tree } from "../tree.ts";
+import type { Tree } from "../lsm/tree.ts";
 import type { ReclaimMemory } from "./dead_estimate.ts";
 import { type MergeFigures, type Merger, noFigures } from "./merger.ts";
 import { hasExpiryEntries } from "./obsolete_expiries.ts";
@@ -41,7 +41,7 @@ import {
   planDown,
   planDownInPieces,
   planInPlace,
-} from "./picker.ts";
+} from "../merge/picker.ts";
 
 /** Options of a vacuum. */
 export interface VacuumRequest {

@@ -14,25 +14,25 @@
  *
  * @module
  */
-import type { AppliedState } from "../applied_state.ts";
-import { runInSlices } from "../background.ts";
-import type { Drop } from "../catalog.ts";
-import { type Cursor, EntryKind, versionMax } from "../cursor.ts";
-import { findInTables, runsInside } from "../engine_reads.ts";
+import type { AppliedState } from "../mvcc/applied_state.ts";
+import { runInSlices } from "../reads/background.ts";
+import type { Drop } from "../model/catalog.ts";
+import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
+import { findInTables, runsInside } from "../lsm/engine_reads.ts";
 import { type Disk, DiskError, type Steps } from "../env/mod.ts";
-import { asStorageError } from "../errors.ts";
-import { expirySpace, hasHistory, type Horizons, userSpace } from "../key_space.ts";
-import { CursorMover } from "../lsm/cursor_mover.ts";
-import { MergeCursor } from "../lsm/merge_cursor.ts";
-import { readWithoutBlocking } from "../lsm/read_ahead.ts";
-import { SstableCursor } from "../lsm/sstable_cursor.ts";
-import type { SstableReader } from "../lsm/sstable_reader.ts";
+import { asStorageError } from "../model/errors.ts";
+import { expirySpace, hasHistory, type Horizons, userSpace } from "../model/key_space.ts";
+import { CursorMover } from "../reads/cursor_mover.ts";
+import { MergeCursor } from "../reads/merge_cursor.ts";
+import { readWithoutBlocking } from "../reads/read_ahead.ts";
+import { SstableCursor } from "../reads/sstable_cursor.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
 import { Collector } from "../mvcc/collect.ts";
 import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
-import { PendingReads } from "../pending_reads.ts";
-import type { Tree } from "../tree.ts";
-import { folderLayouts, ownEntries } from "../own_files.ts";
+import { PendingReads } from "../cache/pending_reads.ts";
+import type { Tree } from "../lsm/tree.ts";
+import { folderLayouts, ownEntries } from "../model/own_files.ts";
 import { obsoleteSince, type TreeView } from "./obsolete_expiries.ts";
 
 const entriesPerStep = 256;

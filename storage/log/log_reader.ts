@@ -25,7 +25,7 @@
 import { Buffer } from "node:buffer";
 import type { DiskFile, FileCipher } from "../env/mod.ts";
 import { invariant, MalformedBytesError } from "../env/mod.ts";
-import { StorageError } from "../errors.ts";
+import { StorageError } from "../model/errors.ts";
 import type { FrameHeader, LogMark } from "./log_format.ts";
 import {
   alignFrame,

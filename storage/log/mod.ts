@@ -4,7 +4,7 @@
  *
  * @module
  */
-export { attempt, isCorruption, StorageError } from "../errors.ts";
+export { attempt, isCorruption, StorageError } from "../model/errors.ts";
 export {
   frameAlignmentBytes,
   frameHeaderSizeBytes,

@@ -49,11 +49,11 @@ import {
   syncFile,
   syncNames,
   syncNewFile,
-} from "../errors.ts";
+} from "../model/errors.ts";
 import { contentOf, FrameWriter, logMarkNone, scanLog } from "../log/mod.ts";
 import { decodeEdit, EditFold, encodeEdit } from "./version_edit.ts";
 import type { VersionEdit } from "./version_edit.ts";
-import { folderLayouts, ownEntries } from "../own_files.ts";
+import { folderLayouts, ownEntries } from "../model/own_files.ts";
 
 /** The file that names the manifest in force. */
 export const currentFileName = "CURRENT";

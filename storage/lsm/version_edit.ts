@@ -8,11 +8,11 @@ import {
   type AppliedState,
   decodeAppliedState,
   encodeAppliedState,
-} from "../applied_state.ts";
+} from "../mvcc/applied_state.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, UnknownFormatError } from "../env/mod.ts";
-import { levelCount } from "../options.ts";
-import { decodeSketches, encodeSketches } from "./death_sketch.ts";
-import type { TableMeta } from "./table_footer.ts";
+import { levelCount } from "../model/options.ts";
+import { decodeSketches, encodeSketches } from "../sstable/death_sketch.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 
 /** A table and the level it is in. */
 export interface LeveledTable {

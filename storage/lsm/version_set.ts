@@ -15,9 +15,9 @@
  * @module
  */
 import { invariant } from "../env/mod.ts";
-import { levelCount } from "../options.ts";
-import type { SstableReader } from "./sstable_reader.ts";
-import type { TableMeta } from "./table_footer.ts";
+import { levelCount } from "../model/options.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
 import type { VersionEdit } from "./version_edit.ts";
 
 /** The tables of all levels at one time. A reader holds the set while it reads. */

@@ -28,8 +28,8 @@
  *
  * @module
  */
-import { EntryKind, versionMax } from "../cursor.ts";
-import type { Horizons } from "../key_space.ts";
+import { EntryKind, versionMax } from "../model/cursor.ts";
+import type { Horizons } from "../model/key_space.ts";
 import {
   changeSpace,
   claimSpace,
@@ -40,7 +40,7 @@ import {
   lockSpace,
   requestSpace,
   userSpace,
-} from "../key_space.ts";
+} from "../model/key_space.ts";
 import { dropsOf, hiddenThrough } from "./drops.ts";
 import { dueOf } from "./expiry.ts";
 import { ruleOf } from "./retention.ts";

@@ -15,8 +15,14 @@
  *
  * @module
  */
-import type { Catalog, Drop } from "../catalog.ts";
-import { type Horizons, indexPrefix, indexSpace, keyOfOwner, userSpace } from "../key_space.ts";
+import type { Catalog, Drop } from "../model/catalog.ts";
+import {
+  type Horizons,
+  indexPrefix,
+  indexSpace,
+  keyOfOwner,
+  userSpace,
+} from "../model/key_space.ts";
 import { countAtOrBefore, horizonOf, touchesPrefix, type TreeRange } from "./retention.ts";
 
 /** The keys of a table, with both ends, and their newest version. */

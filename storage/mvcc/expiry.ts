@@ -12,9 +12,9 @@
  *
  * @module
  */
-import { EntryKind } from "../cursor.ts";
+import { EntryKind } from "../model/cursor.ts";
 import { getU64 } from "../env/mod.ts";
-import { expirySpace, indexSpace, userSpace } from "../key_space.ts";
+import { expirySpace, indexSpace, userSpace } from "../model/key_space.ts";
 
 const versionSizeBytes = 8;
 const userSpaceCode = userSpace.charCodeAt(0);

@@ -9,9 +9,9 @@
  *
  * @module
  */
-import type { Drop } from "../catalog.ts";
-import { type Cursor, EntryKind, versionMax } from "../cursor.ts";
-import { indexedKeyOf, userSpace } from "../key_space.ts";
+import type { Drop } from "../model/catalog.ts";
+import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
+import { indexedKeyOf, userSpace } from "../model/key_space.ts";
 import { dropsOver, type KeySpan } from "./drops.ts";
 import { endOfPrefix, type TreeRange } from "./retention.ts";
 

@@ -23,8 +23,8 @@
  * @module
  */
 import { invariant } from "../env/mod.ts";
-import { StorageError } from "../errors.ts";
-import { type Horizons, type RetentionRule, userSpace } from "../key_space.ts";
+import { StorageError } from "../model/errors.ts";
+import { type Horizons, type RetentionRule, userSpace } from "../model/key_space.ts";
 
 /** Keeps everything. */
 export const noHorizons: Horizons = {

@@ -10,7 +10,7 @@
 import type { Route } from "../../server/middleware/route.ts";
 import { traits } from "../../server/middleware/route_traits.ts";
 import { grant } from "../server/access/made_tokens.ts";
-import { harness } from "../server/harness.ts";
+import { harness } from "../support/server/harness.ts";
 import { runAuditPart } from "./audit_part.ts";
 import { measureBesideBodies } from "./beside_bodies.ts";
 import type { RunSettings, Samples } from "./samples.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { runCommand } from "../command_process.ts";
+import { runCommand } from "../support/command_process.ts";
 import { folderBytes } from "../datasets/folder.ts";
 import { AnkyloNode } from "./ankylo_node.ts";
 import { runLoadProcess } from "./load_process.ts";

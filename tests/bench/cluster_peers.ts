@@ -9,7 +9,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { cpuSeconds } from "./process_meter.ts";
 import type { ClusterName } from "./protocols.ts";
 

@@ -8,7 +8,7 @@
  * @module
  */
 import { log, table } from "node:console";
-import { pickCompaction } from "../../storage/compaction/picker.ts";
+import { pickCompaction } from "../../storage/merge/picker.ts";
 import { leveledPolicy } from "../storage/compaction/leveled_policy.ts";
 import { keyOrders, type Load, type Policy, TreeModel } from "../storage/compaction/tree_model.ts";
 

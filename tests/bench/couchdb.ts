@@ -8,7 +8,7 @@
  */
 import { spawn } from "node:child_process";
 import { resolve } from "node:path";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { Api } from "../datasets/api.ts";
 import { until } from "./ankylo_node.ts";
 import { type Peer, peerOf, programPath } from "./peers.ts";

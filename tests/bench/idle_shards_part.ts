@@ -5,7 +5,7 @@
  * @module
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { shardCountMax } from "../../sharding/cluster/shards_state.ts";
+import { shardCountMax } from "../../sharding/cluster/state/shards_state.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
 import { Api } from "../datasets/api.ts";
 import { fillByBatches, until } from "./ankylo_node.ts";

@@ -8,7 +8,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { Api, inPieces } from "../datasets/api.ts";
 import type { Place } from "../datasets/places.ts";
 import { AnkyloNode, until } from "./ankylo_node.ts";

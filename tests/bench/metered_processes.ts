@@ -5,8 +5,8 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { Api } from "../datasets/api.ts";
-import { freePorts } from "../free_ports.ts";
-import { RunningProcess } from "../running_process.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { cpuSeconds, residentMebibytes } from "./process_meter.ts";
 
 /** A running node. */

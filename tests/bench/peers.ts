@@ -9,8 +9,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
-import { freePorts } from "../free_ports.ts";
-import { ServerProcess, type ServerProcessOptions } from "../server_process.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { ServerProcess, type ServerProcessOptions } from "../support/server_process.ts";
 import type { PeerName } from "./protocols.ts";
 
 /** A server under load. */

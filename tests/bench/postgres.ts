@@ -4,7 +4,7 @@
  * @module
  */
 import { execFileSync, spawn } from "node:child_process";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { until } from "./ankylo_node.ts";
 import { type Peer, peerOf, postgresProgram } from "./peers.ts";
 

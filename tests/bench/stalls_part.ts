@@ -8,7 +8,7 @@ import { ok } from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { until } from "./ankylo_node.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 import { type StallRequest, stallRequests } from "./stall_requests.ts";

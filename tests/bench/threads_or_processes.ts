@@ -10,7 +10,7 @@
  */
 import { until } from "../cluster/cluster_life.ts";
 import { NodeProcess } from "../cluster/node_process.ts";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { cpuSeconds } from "./process_meter.ts";
 
 const putCount = Number(Deno.args[0] ?? 40_000);

@@ -2,8 +2,8 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { connect } from "../../client/mod.ts";
 import { versionstampText } from "../../server/wire/times.ts";
-import { withConflicts } from "../server/conflicting_app.ts";
-import { lateRank } from "../sharding/conflicting_cluster.ts";
+import { withConflicts } from "../support/server/conflicting_app.ts";
+import { lateRank } from "../support/sharding/conflicting_cluster.ts";
 
 // Guarantee: REP-2
 Deno.test("A client watches, lists and decides conflicts", () =>

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
-import { harness } from "../server/harness.ts";
+import { harness } from "../support/server/harness.ts";
 
 type Ask = (method: string, path: string, body?: unknown) => Promise<Response>;
 

@@ -4,9 +4,9 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { hasChromium, launchChromium } from "../chromium.ts";
+import { hasChromium, launchChromium } from "../support/chromium.ts";
 import { withNode } from "../server/cli/harness.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { examples } from "./examples.ts";
 
 const root = new URL("../../", import.meta.url).pathname;

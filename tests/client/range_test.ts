@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { z } from "zod";
 import { memory } from "../../client/memory.ts";
 import { type Condition, connect, keys } from "../../client/mod.ts";
-import { harness } from "../server/harness.ts";
+import { harness } from "../support/server/harness.ts";
 
 const city = keys("city/", z.object({ zip: z.string(), lat: z.number() }));
 

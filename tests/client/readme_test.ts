@@ -5,8 +5,8 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
-import { withServers } from "../server_process.ts";
-import { isLongRun } from "../share.ts";
+import { withServers } from "../support/server_process.ts";
+import { isLongRun } from "../support/share.ts";
 
 const root = new URL("../../", import.meta.url);
 

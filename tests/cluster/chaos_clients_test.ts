@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import { createServer, type Socket } from "node:net";
 import { SeededRandom } from "../../storage/env/mod.ts";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { ask, noNotes } from "./chaos_clients.ts";
 import { NodeProcess } from "./node_process.ts";
 

@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
-import { runCommand } from "../command_process.ts";
+import { runCommand } from "../support/command_process.ts";
 import { type FeatureSubject, transientPrefix } from "./chaos_clients.ts";
 import {
   callAdmin,

@@ -5,7 +5,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { ringPrefix } from "../sim/shards/ring.ts";
 import { sleep, transientPrefix } from "./chaos_clients.ts";
 import { untilHolds } from "./cluster_life.ts";

@@ -6,7 +6,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { BackupsView } from "../../server/archive/backups_view.ts";
 import type { Random } from "../../storage/env/mod.ts";
-import { runCommand } from "../command_process.ts";
+import { runCommand } from "../support/command_process.ts";
 import { type Lists, whyNotSerializable } from "../sim/shards/list_append.ts";
 import { whyNotWatched } from "../sim/shards/watch_order.ts";
 import { type ChaosNotes, counterKey, setPrefix, type Subject } from "./chaos_clients.ts";

@@ -9,7 +9,7 @@ import { createServer, readConfig } from "../../mod.ts";
 import type { PastView } from "../../server/archive/backups_view.ts";
 import { timeText } from "../../server/wire/times.ts";
 import { type Random, silentLogger } from "../../storage/env/mod.ts";
-import { runCommand } from "../command_process.ts";
+import { runCommand } from "../support/command_process.ts";
 import { ask, type ChaosStage, type Moment, sleep, transientPrefix } from "./chaos_clients.ts";
 import { type Page, versionOf } from "./chaos_lists.ts";
 import type { NodeProcess } from "./node_process.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { shardCountMax } from "../../sharding/cluster/shards_state.ts";
+import { shardCountMax } from "../../sharding/cluster/state/shards_state.ts";
 import type { Random } from "../../storage/env/mod.ts";
 import { sleep } from "./chaos_clients.ts";
 import { failOverOnSlowDisks, overload, type Progress, serveDuring } from "./chaos_progress.ts";

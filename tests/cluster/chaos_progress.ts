@@ -7,7 +7,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import { RunningProcess } from "../running_process.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { sleep, transientPrefix } from "./chaos_clients.ts";
 import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";

@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../share.ts";
+import { isLongRun, numbersTo, withShare } from "../support/share.ts";
 import { runChaos } from "./chaos.ts";
 import { failureText } from "./chaos_report.ts";
 

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import type { Machines } from "./machines.ts";
 import { NodeProcess } from "./node_process.ts";
 import { Relay, type RelayCuts } from "./relay.ts";

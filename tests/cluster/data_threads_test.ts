@@ -4,10 +4,10 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { wordsOf } from "../../server/cli/shell_verb.ts";
-import { freePorts } from "../free_ports.ts";
+import { wordsOf } from "../../server/cli/tools/shell_verb.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { whenProtected } from "./chaos_judge.ts";
 import { until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";

@@ -6,8 +6,8 @@
  */
 import { ok } from "node:assert/strict";
 import { writeBaseImage } from "../deploy/base_image.ts";
-import { isApart, sh, succeeds } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { isApart, sh, succeeds } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { until } from "./cluster_life.ts";
 
 const root = new URL("../../", import.meta.url).pathname;

@@ -6,10 +6,10 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { wordsOf } from "../../server/cli/shell_verb.ts";
-import { freePorts } from "../free_ports.ts";
+import { wordsOf } from "../../server/cli/tools/shell_verb.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { get, put, until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import { NodeProcess } from "./node_process.ts";

@@ -9,7 +9,7 @@ import { silentLogger } from "../../storage/env/mod.ts";
 import { cli, smallNode } from "../server/cli/harness.ts";
 import { withFolder } from "../server/cli/serve_process.ts";
 import { until } from "./cluster_life.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 
 const files = [
   ".DS_Store",

@@ -1,6 +1,6 @@
 import { equal, ok } from "node:assert/strict";
 import { administer, eventKinds, get, member, put, until, untilState } from "./cluster_life.ts";
-import { isLongRun, withShare } from "../share.ts";
+import { isLongRun, withShare } from "../support/share.ts";
 import { type ClusterOptions, ClusterProcesses } from "./cluster_processes.ts";
 
 async function withCluster(

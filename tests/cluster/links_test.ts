@@ -6,12 +6,12 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { connect, createServer, type Socket } from "node:net";
-import { wordsOf } from "../../server/cli/shell_verb.ts";
-import { certificates, hasOpenssl } from "../certificates.ts";
-import { runCommand } from "../command_process.ts";
-import { freePorts } from "../free_ports.ts";
+import { wordsOf } from "../../server/cli/tools/shell_verb.ts";
+import { certificates, hasOpenssl } from "../support/certificates.ts";
+import { runCommand } from "../support/command_process.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { isLongRun, withShare } from "../share.ts";
+import { isLongRun, withShare } from "../support/share.ts";
 import { get, put, until, untilHolds } from "./cluster_life.ts";
 import { NodeProcess } from "./node_process.ts";
 

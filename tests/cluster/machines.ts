@@ -5,8 +5,8 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { isApart, sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { isApart, sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 
 /** The first three numbers of all addresses. */
 export const subnet = "10.45.0";

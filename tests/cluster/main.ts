@@ -14,8 +14,8 @@
  */
 import { Command, Option } from "commander";
 import { dirname, resolve } from "node:path";
-import { wholeNumber } from "../../server/cli/verb_options.ts";
-import { canRunApart, isApart, runApart } from "../programs.ts";
+import { wholeNumber } from "../../server/cli/support/verb_options.ts";
+import { canRunApart, isApart, runApart } from "../support/programs.ts";
 import { runChaos } from "./chaos.ts";
 import { faults } from "./chaos_nemesis.ts";
 import { type ChaosReport, failureText, reportPage, summaryOf, tableText } from "./chaos_report.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { RunningProcess } from "../running_process.ts";
+import { RunningProcess } from "../support/running_process.ts";
 
 /** Name, folder and ports of a node. */
 export interface NodeSetting {

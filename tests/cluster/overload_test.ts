@@ -5,8 +5,8 @@
  */
 import { equal, match, ok } from "node:assert/strict";
 import { until } from "../bench/ankylo_node.ts";
-import { withServers } from "../server_process.ts";
-import { isLongRun } from "../share.ts";
+import { withServers } from "../support/server_process.ts";
+import { isLongRun } from "../support/share.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 
 Deno.test(

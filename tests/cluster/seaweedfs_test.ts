@@ -1,10 +1,10 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { S3Store } from "../../storage/mod.ts";
 import { SeededRandom, SystemClock } from "../../storage/env/mod.ts";
-import { type SeaweedServer, startSeaweed, weedProgram } from "../seaweedfs.ts";
+import { type SeaweedServer, startSeaweed, weedProgram } from "../support/seaweedfs.ts";
 import { cli, withNode } from "../server/cli/harness.ts";
 import { withFolder } from "../server/cli/serve_process.ts";
-import { isLongRun, numbersTo } from "../share.ts";
+import { isLongRun, numbersTo } from "../support/share.ts";
 import { whenProtected } from "./chaos_judge.ts";
 import { get, put, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";

@@ -8,7 +8,7 @@ import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { withNode, withStub } from "../server/cli/harness.ts";
 import { withFolder } from "../server/cli/serve_process.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import type { KeptArchive } from "./write_archive.ts";
 
 const archives = new URL("archives/", import.meta.url);

@@ -11,9 +11,9 @@ import { Node, type WatchEvent } from "../../server/node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/mod.ts";
 import { MemoryHub } from "../consensus/memory_transport.ts";
-import { putText, transaction } from "../sharding/entry_building.ts";
-import { dataDirectory, TestNode } from "../sharding/test_node.ts";
-import type { MemoryDisk } from "../storage/memory_disk.ts";
+import { putText, transaction } from "../support/sharding/entry_building.ts";
+import { dataDirectory, TestNode } from "../support/sharding/test_node.ts";
+import type { MemoryDisk } from "../support/storage/memory_disk.ts";
 import {
   briefMicros,
   diskWith,

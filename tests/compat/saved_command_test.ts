@@ -9,10 +9,10 @@ import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { until, untilHolds } from "../cluster/cluster_life.ts";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { untilReady, withFolder } from "../server/cli/serve_process.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 
 const checkout: string = resolve(fileURLToPath(import.meta.url), "../../..");
 

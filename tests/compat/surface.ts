@@ -16,7 +16,7 @@ import { configFields } from "../../server/config/fields.ts";
 import { problemKinds } from "../../server/wire/errors.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { fakeIo } from "../server/cli/harness.ts";
-import { harness } from "../server/harness.ts";
+import { harness } from "../support/server/harness.ts";
 import { readTree } from "../lint/tree.ts";
 
 const root = new URL("../../", import.meta.url);

@@ -13,9 +13,9 @@
  */
 import { encodeHead } from "../../sharding/shard/model/value.ts";
 import { ByteWriter, type Disk, KeyRing, SeededRandom } from "../../storage/env/mod.ts";
-import { identity, putText, transaction } from "../sharding/entry_building.ts";
-import { dataDirectory, TestNode } from "../sharding/test_node.ts";
-import { MemoryDisk } from "../storage/memory_disk.ts";
+import { identity, putText, transaction } from "../support/sharding/entry_building.ts";
+import { dataDirectory, TestNode } from "../support/sharding/test_node.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 /** One version of a key. */
 export interface ToldVersion {

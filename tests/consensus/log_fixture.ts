@@ -18,7 +18,7 @@ import { latin1Decode, silentLogger } from "../../storage/env/mod.ts";
 import type { NodeLogOptions } from "../../consensus/log/options.ts";
 import { NodeLog } from "../../consensus/log/node_log.ts";
 import type { PlacedEntry } from "../../consensus/log/record.ts";
-import { MemoryDisk } from "../storage/memory_disk.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 /** Small segments, so that a few entries rotate. */
 export const smallLog: Partial<NodeLogOptions> = {

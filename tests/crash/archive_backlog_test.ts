@@ -10,10 +10,10 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { randomFillSync } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { DenoDisk } from "../../storage/env/mod.ts";
-import { RunningProcess } from "../running_process.ts";
-import { ServerProcess } from "../server_process.ts";
+import { RunningProcess } from "../support/running_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
 import { HandArchive, write } from "../server/backup/hand_archive.ts";
-import { isLongRun, isWholeRun } from "../share.ts";
+import { isLongRun, isWholeRun } from "../support/share.ts";
 
 const mebibyte = 1_048_576;
 const backlogMib = Number(Deno.env.get("ANKYLO_TEST_BACKLOG_MIB") ?? 0);

@@ -1,6 +1,6 @@
 import { equal, ok } from "node:assert/strict";
-import { runCommand } from "../command_process.ts";
-import { ServerProcess } from "../server_process.ts";
+import { runCommand } from "../support/command_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
 import { get, put } from "./writers.ts";
 
 interface Written {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { statfsSync } from "node:fs";
-import { ServerProcess } from "../server_process.ts";
-import { isLongRun } from "../share.ts";
+import { ServerProcess } from "../support/server_process.ts";
+import { isLongRun } from "../support/share.ts";
 import { get, put, Writers } from "./writers.ts";
 
 /** Mounts a file system in memory, or changes the size of one. @returns False if that is not allowed. */

@@ -1,6 +1,6 @@
 import { equal } from "node:assert/strict";
-import { ServerProcess, withServers } from "../server_process.ts";
-import { numbersTo, withShare } from "../share.ts";
+import { ServerProcess, withServers } from "../support/server_process.ts";
+import { numbersTo, withShare } from "../support/share.ts";
 import { smallTree, Writers } from "./writers.ts";
 
 Deno.test(

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Watcher } from "../datasets/watcher.ts";
-import { type ServerProcess, withServers } from "../server_process.ts";
-import { numbersTo, withShare } from "../share.ts";
+import { type ServerProcess, withServers } from "../support/server_process.ts";
+import { numbersTo, withShare } from "../support/share.ts";
 import { get, put, smallTree, Writers } from "./writers.ts";
 
 async function putForAWhile(server: ServerProcess, key: string, ttl: string): Promise<void> {

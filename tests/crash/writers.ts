@@ -5,7 +5,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { ServerProcess } from "../server_process.ts";
+import type { ServerProcess } from "../support/server_process.ts";
 
 /** Arguments of a server that flushes and compacts after few writes. */
 export const smallTree: readonly string[] = [

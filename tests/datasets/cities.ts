@@ -13,7 +13,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Api, compareEntries, inPieces, keyPath, setOperation } from "./api.ts";
 import { inKeyOrder, type Place, places } from "./places.ts";
-import { ServerProcess } from "../server_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
 
 /** Figures for the caller to print. */
 export interface CitiesReport {

@@ -10,8 +10,8 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { parseVersionstamp, versionstampText } from "../../server/wire/times.ts";
-import { runCommand } from "../command_process.ts";
-import { ServerProcess } from "../server_process.ts";
+import { runCommand } from "../support/command_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
 import { Api, inPieces, setOperation } from "./api.ts";
 import { type Place, places } from "./places.ts";
 

@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { runRecovery } from "./cities_recovery.ts";
 
 Deno.test("a country that was deleted by mistake comes back, and all else stays", {

@@ -1,8 +1,8 @@
 import { ok } from "node:assert/strict";
 import { bytesOfText } from "../../server/node/mod.ts";
-import { createIndex } from "../sharding/entry_building.ts";
-import { TestNode } from "../sharding/test_node.ts";
-import { isLongRun, withShare } from "../share.ts";
+import { createIndex } from "../support/sharding/entry_building.ts";
+import { TestNode } from "../support/sharding/test_node.ts";
+import { isLongRun, withShare } from "../support/share.ts";
 
 const indexed = ["admin2", "name"];
 const encoder = new TextEncoder();

@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { runCities } from "./cities.ts";
 
 // Guarantee: DUR-2

@@ -1,5 +1,5 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { runCitiesTime } from "./cities_time.ts";
 
 // Guarantee: REQ-4

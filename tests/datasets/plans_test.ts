@@ -12,9 +12,9 @@ import { type Node, parseCondition, parseOrder, prefixRange } from "../../server
 import { bytesOfText } from "../../sharding/shard/documents/fields.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
-import { withNode } from "../server/real_node.ts";
-import { isLongRun, isWholeRun } from "../share.ts";
-import { transaction } from "../sharding/entry_building.ts";
+import { withNode } from "../support/server/real_node.ts";
+import { isLongRun, isWholeRun } from "../support/share.ts";
+import { transaction } from "../support/sharding/entry_building.ts";
 import { jsonEntry } from "../sharding/shard/query/lanes.ts";
 
 const queryCount = isWholeRun ? 1_500 : 300;

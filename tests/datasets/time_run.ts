@@ -7,7 +7,7 @@
 import { equal } from "node:assert/strict";
 import { Api, type BatchResult, inPieces, keyPath, setOperation, versionOf } from "./api.ts";
 import { inKeyOrder, type Place, places } from "./places.ts";
-import { ServerProcess } from "../server_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
 import { Watcher, type WatcherOptions } from "./watcher.ts";
 
 /** Options of the job. */

@@ -4,10 +4,10 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { certificates } from "../certificates.ts";
+import { certificates } from "../support/certificates.ts";
 import { Machines, subnet } from "../cluster/machines.ts";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { withNode } from "../server/cli/harness.ts";
 import { eventually, generated, timed, trial } from "./trials.ts";
 

@@ -7,7 +7,7 @@
 import { ok } from "node:assert/strict";
 import { cpSync, existsSync, readdirSync } from "node:fs";
 import { billOfMaterials } from "../../deploy/sbom.ts";
-import { findProgram, sh } from "../programs.ts";
+import { findProgram, sh } from "../support/programs.ts";
 
 /** The Debian base image has them all. */
 const tools = "sh install sed grep cut dirname head od tr cat id touch".split(" ");

@@ -6,7 +6,7 @@
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
-import type { RunningProcess } from "../running_process.ts";
+import type { RunningProcess } from "../support/running_process.ts";
 import { PlainContainers, removeVolume } from "./plain_containers.ts";
 import { eventually, timed } from "./trials.ts";
 

@@ -1,7 +1,7 @@
 import { equal, ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { canRunApart, runApart } from "../programs.ts";
-import { isLongRun } from "../share.ts";
+import { canRunApart, runApart } from "../support/programs.ts";
+import { isLongRun } from "../support/share.ts";
 
 const isRequired = Deno.env.get("ANKYLO_TEST_PROGRAMS") === "required";
 const pathOf = (path: string) => fileURLToPath(new URL(path, import.meta.url));

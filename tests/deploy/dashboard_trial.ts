@@ -7,9 +7,9 @@ import { deepEqual, equal } from "node:assert/strict";
 import axe from "npm:axe-core@4.14.1/axe.min.js" with { type: "text" };
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../server/dashboard/core/place.js";
-import { barriers, launchChromium } from "../chromium.ts";
+import { barriers, launchChromium } from "../support/chromium.ts";
 import { put } from "../cluster/cluster_life.ts";
-import { runCommand } from "../command_process.ts";
+import { runCommand } from "../support/command_process.ts";
 import { spawnServe } from "../server/cli/serve_process.ts";
 import { eventually, tell, timed, type Trial, trial } from "./trials.ts";
 

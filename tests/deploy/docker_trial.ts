@@ -4,10 +4,10 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { composeFile } from "../../server/cli/gen_files.ts";
+import { composeFile } from "../../server/cli/tools/gen_files.ts";
 import { startDocker } from "../cluster/docker_engine.ts";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { eventually, root, timed, trial } from "./trials.ts";
 
 const compose = "docker compose -f deploy/compose.yaml";

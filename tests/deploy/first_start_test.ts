@@ -7,8 +7,8 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import project from "../../deno.json" with { type: "json" };
-import { sh } from "../programs.ts";
-import { isLongRun } from "../share.ts";
+import { sh } from "../support/programs.ts";
+import { isLongRun } from "../support/share.ts";
 
 const root = new URL("../../", import.meta.url);
 const deno = `"${Deno.execPath()}"`;

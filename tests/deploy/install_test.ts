@@ -7,9 +7,9 @@ import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { pack } from "../../deploy/pack.ts";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
-import { isLongRun } from "../share.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
+import { isLongRun } from "../support/share.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const deno = `"${Deno.execPath()}"`;

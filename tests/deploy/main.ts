@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { canRunApart, runApart } from "../programs.ts";
+import { canRunApart, runApart } from "../support/programs.ts";
 
 const folder = new URL("./", import.meta.url).pathname;
 /** These fetch packages of npm. All others run in a network of their own. */

@@ -5,8 +5,8 @@
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { root, tell, trial } from "./trials.ts";
 
 trial("the objects for Kubernetes fit its schema", ["npm"], async ({ folder }) => {

@@ -6,8 +6,8 @@
  */
 import { equal, ok, rejects, throws } from "node:assert/strict";
 import { cpSync } from "node:fs";
-import { freePorts } from "../free_ports.ts";
-import { isLongRun } from "../share.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { isLongRun } from "../support/share.ts";
 import { runExamples, type ShellExample, shellExamples } from "./shell_examples.ts";
 
 const root = new URL("../../", import.meta.url).pathname;

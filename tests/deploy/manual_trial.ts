@@ -4,7 +4,7 @@
  * @module
  */
 import { equal, match } from "node:assert/strict";
-import { sh } from "../programs.ts";
+import { sh } from "../support/programs.ts";
 import { root, trial } from "./trials.ts";
 
 function blocksOf(page: string, heading: string): string[] {

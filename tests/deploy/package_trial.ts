@@ -5,9 +5,9 @@
  */
 import { doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { pack } from "../../deploy/pack.ts";
-import { freePorts } from "../free_ports.ts";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { eventually, root, timed, trial } from "./trials.ts";
 
 trial(

@@ -9,8 +9,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { parse } from "npm:yaml@2.9.1";
-import { findProgram, isApart, sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { findProgram, isApart, sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { writeBaseImage } from "./base_image.ts";
 
 type Variables = Record<string, string>;

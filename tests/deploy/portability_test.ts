@@ -1,7 +1,7 @@
 import { deepEqual, doesNotMatch, equal, rejects } from "node:assert/strict";
 import { parse } from "npm:yaml@2.9.1";
 import { DenoDisk } from "../../storage/env/disk_deno.ts";
-import { findProgram, sh } from "../programs.ts";
+import { findProgram, sh } from "../support/programs.ts";
 
 const root = new URL("../../", import.meta.url);
 const compose = Deno.readTextFileSync(new URL("deploy/compose.yaml", root));

@@ -5,9 +5,9 @@
  */
 import { deepEqual, equal, fail, ok } from "node:assert/strict";
 import { put } from "../cluster/cluster_life.ts";
-import { runCommand } from "../command_process.ts";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { runCommand } from "../support/command_process.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { eventually, generated, root, tell, trial } from "./trials.ts";
 
 /** A query of a panel of Grafana. */

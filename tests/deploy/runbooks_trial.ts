@@ -4,11 +4,11 @@
  * @module
  */
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
-import { certificates } from "../certificates.ts";
+import { certificates } from "../support/certificates.ts";
 import { get, put, until, untilState } from "../cluster/cluster_life.ts";
 import type { NodeProcess } from "../cluster/node_process.ts";
-import { sh } from "../programs.ts";
-import { RunningProcess } from "../running_process.ts";
+import { sh } from "../support/programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
 import { eventually, root, tell, type Trial, trial } from "./trials.ts";
 
 const ankylo = `${Deno.execPath()} run -A ${root}server/main.ts`;

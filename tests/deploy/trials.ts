@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { until } from "../cluster/cluster_life.ts";
 import { type ClusterOptions, ClusterProcesses } from "../cluster/cluster_processes.ts";
 import type { NodeProcess } from "../cluster/node_process.ts";
-import { findProgram } from "../programs.ts";
+import { findProgram } from "../support/programs.ts";
 import { cli } from "../server/cli/harness.ts";
 
 export const root = new URL("../../", import.meta.url).pathname;

@@ -5,12 +5,12 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { hasChromium, launchChromium } from "../chromium.ts";
-import { freePorts } from "../free_ports.ts";
-import { areProgramsRequired, canUse, startListening } from "../installed_programs.ts";
-import { sh } from "../programs.ts";
+import { hasChromium, launchChromium } from "../support/chromium.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { areProgramsRequired, canUse, startListening } from "../support/installed_programs.ts";
+import { sh } from "../support/programs.ts";
 import { withNode } from "../server/cli/harness.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { examplesFolder, startInterruptingProxy, startNginx } from "./proxies.ts";
 
 const read = (name: string): string => Deno.readTextFileSync(new URL(name, examplesFolder));

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { freePorts } from "../free_ports.ts";
-import { startListening } from "../installed_programs.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { startListening } from "../support/installed_programs.ts";
 
 export const examplesFolder = new URL("../../docs/examples/", import.meta.url);
 

@@ -10,9 +10,9 @@ import {
 } from "../../storage/mod.ts";
 import { parsePieceName, piecesIn } from "../../storage/archive/piece.ts";
 import { folder, HandArchive, write } from "../server/backup/hand_archive.ts";
-import { restoredState } from "../restored_state.ts";
-import { withShare } from "../share.ts";
-import { MemoryDisk } from "../storage/memory_disk.ts";
+import { restoredState } from "../support/restored_state.ts";
+import { withShare } from "../support/share.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 const clock: Clock = new SystemClock();
 const start = Date.UTC(2026, 10, 1) * 1_000;

@@ -15,7 +15,7 @@ import type {
   SnapshotHold,
   StoredValue,
 } from "../../sharding/shard/api/database.ts";
-import type { TableOptions } from "../../storage/options.ts";
+import type { TableOptions } from "../../storage/model/options.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { AppDatabase } from "../../server/http/context.ts";
 import { type SimFront, simFront } from "../server/threads/sim_front.ts";
@@ -25,10 +25,10 @@ import { bytesOf, lineOf, Model, modelValue, resultLine } from "../sim/model.ts"
 import { Scheduler } from "../sim/scheduler.ts";
 import { SimDisk } from "../sim/sim_disk.ts";
 import { SimNode } from "../sim/single_node.ts";
-import { numbersTo, withShare } from "../share.ts";
+import { numbersTo, withShare } from "../support/share.ts";
 import { step, tableOptions } from "./database_steps.ts";
 import type { ScanStep, Step } from "./database_steps.ts";
-import * as fc from "../fast_check.ts";
+import * as fc from "../support/fast_check.ts";
 
 /** A batch that was answered. */
 interface SentBatch {

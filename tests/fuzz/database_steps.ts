@@ -4,8 +4,8 @@
  * @module
  */
 import type { BatchOperation, Command } from "../../sharding/shard/api/database.ts";
-import type { TableOptions } from "../../storage/options.ts";
-import * as fc from "../fast_check.ts";
+import type { TableOptions } from "../../storage/model/options.ts";
+import * as fc from "../support/fast_check.ts";
 
 /** One call. */
 export type Step =

@@ -14,11 +14,11 @@ import { appConfig } from "../../server/http/context.ts";
 import { packMessage } from "../../server/wire/message_pack.ts";
 import { openScratch } from "../../server/node/mod.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
-import { application } from "../server/application.ts";
-import { type Harness, harness, ways } from "../server/harness.ts";
-import { withNode } from "../server/real_node.ts";
-import { numbersTo, withShare } from "../share.ts";
-import { MemoryDisk } from "../storage/memory_disk.ts";
+import { application } from "../support/server/application.ts";
+import { type Harness, harness, ways } from "../support/server/harness.ts";
+import { withNode } from "../support/server/real_node.ts";
+import { numbersTo, withShare } from "../support/share.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 interface Wanted {
   readonly method: string;

@@ -7,11 +7,11 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { appConfig } from "../../server/http/context.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
-import { application } from "../server/application.ts";
+import { application } from "../support/server/application.ts";
 import { message, textKey, withKv } from "../server/kv_connect/kv_client.ts";
-import { idleNode } from "../server/harness.ts";
-import { withNode } from "../server/real_node.ts";
-import { isLongRun, numbersTo, withShare } from "../share.ts";
+import { idleNode } from "../support/server/harness.ts";
+import { withNode } from "../support/server/real_node.ts";
+import { isLongRun, numbersTo, withShare } from "../support/share.ts";
 
 type Part = Deno.KvKeyPart;
 

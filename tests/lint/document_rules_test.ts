@@ -17,7 +17,10 @@ Deno.test("brokenLinks() finds links to files and headings that are not there", 
 });
 
 Deno.test("missingFiles() finds a path in backticks that is not there", () => {
-  const files = { "storage/flush_job.ts": "", "storage/README.md": "`storage/flush_job.ts`" };
+  const files = {
+    "storage/lsm/flush_job.ts": "",
+    "storage/README.md": "`storage/lsm/flush_job.ts`",
+  };
   deepEqual(missingFiles(plant(files)), []);
   finds(missingFiles(plant({ ...files, "a.md": "`storage/lsm/gone.ts`" })), /gone.ts/);
 });

@@ -63,25 +63,25 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   },
   {
     name: "Deno below the server",
-    path: "storage/flush_job.ts",
+    path: "storage/lsm/flush_job.ts",
     source: 'export const a = (): string => Deno.readTextFileSync("a");',
     want: ["ankylo/host-calls"],
   },
   {
     name: "files through Node",
-    path: "storage/flush_job.ts",
+    path: "storage/lsm/flush_job.ts",
     source: 'import { readSync } from "node:fs";\nreadSync(1);',
     want: ["ankylo/host-calls"],
   },
   {
     name: "compression on the runtime's own threads",
-    path: "storage/flush_job.ts",
+    path: "storage/lsm/flush_job.ts",
     source: 'import { deflate } from "node:zlib";\ndeflate(1);',
     want: ["ankylo/host-calls"],
   },
   {
     name: "chance through Node",
-    path: "storage/flush_job.ts",
+    path: "storage/lsm/flush_job.ts",
     source: 'import { hkdfSync, randomBytes } from "node:crypto";\nhkdfSync(randomBytes(1));',
     want: ["ankylo/host-calls"],
   },
@@ -93,7 +93,7 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   },
   {
     name: "compression by way of the whole module",
-    path: "storage/flush_job.ts",
+    path: "storage/lsm/flush_job.ts",
     source: 'import * as zlib from "node:zlib";\nzlib.deflateSync(1);\nzlib.deflate(1);',
     want: ["ankylo/host-calls"],
   },

@@ -12,7 +12,7 @@ export const accessBugs: readonly PlantedBug[] = [
     file: "server/access/authenticator.ts",
     find: "    this.#byHeader.clear();\n    const callers",
     replace: "    const callers",
-    tests: ["tests/server/routes/tokens_test.ts"],
+    tests: ["tests/server/routes/admin/tokens_test.ts"],
   },
   {
     name: "a watch outlives its token",
@@ -24,17 +24,17 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a token is rotated into a secret that outlasts the one that asks",
-    file: "server/routes/tokens.ts",
+    file: "server/routes/admin/tokens.ts",
     find: "        checkWithin(caller, token);\n        const { id, digest",
     replace: "        const { id, digest",
-    tests: ["tests/server/routes/tokens_test.ts"],
+    tests: ["tests/server/routes/admin/tokens_test.ts"],
   },
   {
     name: "an order for a token that comes late brings it back",
-    file: "sharding/cluster/access_state.ts",
+    file: "sharding/cluster/state/access_state.ts",
     find: "revokedIds.includes(change.token.id)",
     replace: "revokedIds.length < 0",
-    tests: ["tests/sharding/cluster/access_state_test.ts"],
+    tests: ["tests/sharding/cluster/state/access_state_test.ts"],
   },
   {
     name: "a token is answered before other nodes know it",
@@ -112,10 +112,10 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a stored page runs as a page of the node",
-    file: "server/routes/key.ts",
+    file: "server/routes/keys/key.ts",
     find: "if (!plainTypes.test(value.contentType)) confine(response);",
     replace: "",
-    tests: ["tests/server/routes/key_test.ts"],
+    tests: ["tests/server/routes/keys/key_test.ts"],
   },
   {
     name: "too many connections end the process",
@@ -143,7 +143,7 @@ export const accessBugs: readonly PlantedBug[] = [
     file: "server/archive/archive_tasks.ts",
     find: "pastPattern.test(given)",
     replace: 'given !== ""',
-    tests: ["tests/server/routes/backups_test.ts"],
+    tests: ["tests/server/routes/admin/backups_test.ts"],
   },
   {
     name: "an item with an empty key in its terms ends the node",
@@ -182,7 +182,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: one token takes all cursors",
-    file: "server/routes/cursor_leases.ts",
+    file: "server/routes/keys/cursor_leases.ts",
     find: "this.#shares.hasRoom(tenant)",
     replace: "this.#shares.hasRoom(tenant, -Infinity)",
     tests: ["tests/server/middleware/shares_test.ts"],
@@ -224,7 +224,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: a tenant gains by making tokens",
-    file: "sharding/cluster/access_state.ts",
+    file: "sharding/cluster/state/access_state.ts",
     find: "[[id, requestsPerSecond], ...makerRates]",
     replace: "[[id, requestsPerSecond]]",
     tests: ["tests/server/access/rates_test.ts"],

@@ -5,70 +5,70 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const queue = ["tests/server/routes/queue_test.ts"];
-const line = ["tests/server/routes/queue_line_test.ts"];
+const queue = ["tests/server/routes/keys/queue_test.ts"];
+const line = ["tests/server/routes/keys/queue_line_test.ts"];
 
 /** The table. */
 export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a list of folders leaps over the key behind a folder",
-    file: "server/routes/folders.ts",
+    file: "server/routes/keys/folders.ts",
     find: ": folder.end;",
     replace: ": `${folder.end}\\0`;",
-    tests: ["tests/server/routes/folders_test.ts"],
+    tests: ["tests/server/routes/keys/folders_test.ts"],
   },
   {
     name: "a browser without a token gets a problem in place of the form for one",
-    file: "server/routes/dashboard.ts",
+    file: "server/routes/monitoring/dashboard.ts",
     find: 'problem.code === "unauthorized" && isBrowser(exchange)',
     replace: 'problem.code === "forbidden" && isBrowser(exchange)',
-    tests: ["tests/server/routes/dashboard_test.ts"],
+    tests: ["tests/server/routes/monitoring/dashboard_test.ts"],
   },
   {
     name: "a delete with a limit that is repeated says that nothing is left",
-    file: "server/routes/range.ts",
+    file: "server/routes/keys/range.ts",
     find: "hasMore || await hasKeys(exchange, readRange(query))",
     replace: "hasMore",
-    tests: ["tests/server/routes/range_test.ts"],
+    tests: ["tests/server/routes/keys/range_test.ts"],
   },
   {
     name: "a client that was cut while it read the state goes on without the rest",
-    file: "server/routes/watch_stream.ts",
+    file: "server/routes/keys/watch_stream.ts",
     find: 'this.#state === undefined ? progressText(this.#sentVersion) : ""',
     replace: "progressText(this.#sentVersion)",
-    tests: ["tests/server/routes/watch_test.ts"],
+    tests: ["tests/server/routes/keys/watch_test.ts"],
   },
   {
     name: "a read that waits misses that its key has gone",
-    file: "server/routes/key_wait.ts",
+    file: "server/routes/keys/key_wait.ts",
     find: "? await hadValue(exchange, key, after)",
     replace: "? false",
-    tests: ["tests/server/routes/key_wait_test.ts"],
+    tests: ["tests/server/routes/keys/key_wait_test.ts"],
   },
   {
     name: "reads that wait keep others out",
     file: "server/middleware/exchange.ts",
     find: "this.#host.giveBack(this);\n    const fromMs",
     replace: "const fromMs",
-    tests: ["tests/server/routes/key_wait_test.ts"],
+    tests: ["tests/server/routes/keys/key_wait_test.ts"],
   },
   {
     name: "a queue forgets items that were due before those that it has given away",
-    file: "server/routes/queue_line.ts",
+    file: "server/routes/keys/queue_line.ts",
     find: "Math.min(first?.due ?? nextDue, version - lateMicros)",
     replace: "version",
     tests: queue,
   },
   {
     name: "an item that fails comes again without a pause",
-    file: "server/routes/queue_line.ts",
+    file: "server/routes/keys/queue_line.ts",
     find: "until + (pausesMs[before] ?? 0) * 1_000",
     replace: "until",
     tests: line,
   },
   {
     name: "a put that is repeated learns the id of an item that is not there",
-    file: "server/routes/queue.ts",
+    file: "server/routes/keys/queue.ts",
     find: "due: Number(numbers[0])",
     replace: "due",
     tests: queue,
@@ -82,14 +82,14 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "a queue takes the version of an idle database for the time",
-    file: "server/routes/queue_line.ts",
+    file: "server/routes/keys/queue_line.ts",
     find: "looking = this.#lookNow()",
     replace: "looking = this.#look()",
     tests: line,
   },
   {
     name: "a delay counts from the last write",
-    file: "server/routes/queue_line.ts",
+    file: "server/routes/keys/queue_line.ts",
     find: "database.versionNow - version <= ageMicrosMax",
     replace: "version >= 0",
     tests: line,
@@ -103,9 +103,9 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "a node without a leader tells an old state as the present one",
-    file: "server/routes/watch.ts",
+    file: "server/routes/keys/watch.ts",
     find: "if (hasState) await",
     replace: "if (false) await",
-    tests: ["tests/server/routes/watch_test.ts"],
+    tests: ["tests/server/routes/keys/watch_test.ts"],
   },
 ];

@@ -13,7 +13,7 @@ export const archivedLinkBugs: readonly PlantedBug[] = [
   {
     ...restored,
     name: "a restore brings keys back without their records",
-    file: "storage/key_space.ts",
+    file: "storage/model/key_space.ts",
     find: 'end: "n" }',
     replace: 'end: "l" }',
   },

@@ -56,6 +56,6 @@ export const auditBugs: readonly PlantedBug[] = [
     file: "server/access/audit.ts",
     find: "exchange.subject ?? subjectOf(",
     replace: "subjectOf(",
-    tests: ["tests/server/cli/audit_verb_test.ts"],
+    tests: ["tests/server/cli/admin/audit_verb_test.ts"],
   },
 ];

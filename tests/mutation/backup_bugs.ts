@@ -62,10 +62,10 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "a recovered cluster goes on in the archive of the one that was lost",
-    file: "sharding/cluster/meta_state.ts",
+    file: "sharding/cluster/state/meta_state.ts",
     find: "    archives: [],\n    ...shards",
     replace: "    ...shards",
-    tests: ["tests/sharding/cluster/meta_state_test.ts"],
+    tests: ["tests/sharding/cluster/state/meta_state_test.ts"],
   },
   {
     name: "a piece of the log lacks the commit at its end",

@@ -32,14 +32,14 @@ export const cutBugs: readonly PlantedBug[] = [
   },
   {
     name: "an order goes on behind a key that may not be read",
-    file: "server/routes/range.ts",
+    file: "server/routes/keys/range.ts",
     find: ': rights.has("read", before.key);',
     replace: ": true;",
     tests,
   },
   {
     name: "a cursor ends the lease of another token",
-    file: "server/routes/cursor_leases.ts",
+    file: "server/routes/keys/cursor_leases.ts",
     find: "lease.callerId === callerId",
     replace: "true",
     tests,
@@ -53,7 +53,7 @@ export const cutBugs: readonly PlantedBug[] = [
   },
   {
     name: "explain counts the partitions of others",
-    file: "server/routes/query_plans.ts",
+    file: "server/routes/keys/query_plans.ts",
     find: "partitionings.filter(isOwn)",
     replace: "partitionings",
     tests,

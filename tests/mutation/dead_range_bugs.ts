@@ -14,21 +14,21 @@ const tests = [
 export const deadRangeBugs: readonly PlantedBug[] = [
   {
     name: "a dead range survives a write",
-    file: "storage/memtables.ts",
+    file: "storage/memtable/memtables.ts",
     find: "this.deadRanges.exclude(key);",
     replace: ";",
     tests,
   },
   {
     name: "a dead range survives a retracted entry",
-    file: "storage/memtables.ts",
+    file: "storage/memtable/memtables.ts",
     find: "retract(): void {\n    this.deadRanges.clear();",
     replace: "retract(): void {",
     tests,
   },
   {
     name: "a dead range survives a snapshot",
-    file: "storage/memtables.ts",
+    file: "storage/memtable/memtables.ts",
     find: "this.#late.retain(() => false);\n    this.deadRanges.clear();",
     replace: "this.#late.retain(() => false);",
     tests,
@@ -49,14 +49,14 @@ export const deadRangeBugs: readonly PlantedBug[] = [
   },
   {
     name: "a dead range includes writes that were flushed during its scan",
-    file: "storage/memtables.ts",
+    file: "storage/memtable/memtables.ts",
     find: "if (laterCount > all.length) return undefined;",
     replace: "",
     tests,
   },
   {
     name: "a dead range includes uncommitted tombstones",
-    file: "storage/memtables.ts",
+    file: "storage/memtable/memtables.ts",
     find: "this.#isMidEntry ? this.#committedCount : first.entryCount",
     replace: "first.entryCount",
     tests,
@@ -91,7 +91,7 @@ export const deadRangeBugs: readonly PlantedBug[] = [
   },
   {
     name: "a dead range includes a newer entry that a reverse scan seeks over",
-    file: "storage/mvcc/visible_cursor.ts",
+    file: "storage/reads/visible_cursor.ts",
     find: "this.#seekVisibleEntry(key);",
     replace: "inner.seek(key, this.#readVersion);",
     tests,

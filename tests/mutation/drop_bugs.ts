@@ -40,7 +40,7 @@ export const dropBugs: readonly PlantedBug[] = [
   },
   {
     name: "a leaf of a memtable forgets its later writes when it is split",
-    file: "storage/lsm/key_tree.ts",
+    file: "storage/memtable/key_tree.ts",
     find: "if (!isLast) right.newestVersion = leaf.newestVersion;",
     replace: "",
     tests: cursors,

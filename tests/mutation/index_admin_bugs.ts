@@ -9,7 +9,10 @@ const check = {
   file: "sharding/shard/maintenance/check.ts",
   tests: ["tests/sharding/shard/maintenance/check_test.ts"],
 };
-const routes = { file: "server/routes/indexes.ts", tests: ["tests/server/routes/indexes_test.ts"] };
+const routes = {
+  file: "server/routes/admin/indexes.ts",
+  tests: ["tests/server/routes/admin/indexes_test.ts"],
+};
 
 /** The table. */
 export const indexAdminBugs: readonly PlantedBug[] = [

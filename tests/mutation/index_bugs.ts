@@ -149,13 +149,13 @@ export const indexBugs: readonly PlantedBug[] = [
     file: "server/node/admin/control.ts",
     find: "?? 0) < protocolSince.catalog",
     replace: "?? 0) < 0",
-    tests: ["tests/server/routes/indexes_test.ts"],
+    tests: ["tests/server/routes/admin/indexes_test.ts"],
   },
   {
     name: "a smaller deletion gets the remembered refusal",
-    file: "server/routes/range.ts",
+    file: "server/routes/keys/range.ts",
     find: "[...scope, String(limit)]",
     replace: "scope",
-    tests: ["tests/server/routes/indexes_test.ts"],
+    tests: ["tests/server/routes/admin/indexes_test.ts"],
   },
 ];

@@ -13,19 +13,19 @@ const source = (path: string): Pick<PlantedBug, "file" | "tests"> => ({
 /** Every one of them. */
 export const keysBugs: readonly PlantedBug[] = [
   {
-    ...source("sharding/cluster/folder_keys"),
+    ...source("sharding/cluster/directory/folder_keys"),
     name: "encryption: the keys of tables are missed only after the log was opened",
     find: "unlessUnreadable(() => checkTreeKeys({ disk, directory }));",
     replace: "",
   },
   {
-    ...source("sharding/cluster/folder_keys"),
+    ...source("sharding/cluster/directory/folder_keys"),
     name: "encryption: a folder is encrypted before older versions refuse it",
     find: "await writeIdentity(disk, dataDirectory, identity);",
     replace: "{}",
   },
   {
-    ...source("sharding/cluster/meta_machine"),
+    ...source("sharding/cluster/directory/meta_machine"),
     name: "encryption: the state keeps its old key until it changes",
     find: "if (durable.keyId !== disk.keys?.firstId) await machine.#write(durable);",
     replace: "",

@@ -5,7 +5,10 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const routes = { file: "server/routes/links.ts", tests: ["tests/server/routes/links_test.ts"] };
+const routes = {
+  file: "server/routes/admin/links.ts",
+  tests: ["tests/server/routes/admin/links_test.ts"],
+};
 const caller = {
   file: "server/link_caller.ts",
   tests: ["tests/server/link_caller_test.ts"],

@@ -8,7 +8,7 @@
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { isLongRun, withShare } from "../share.ts";
+import { isLongRun, withShare } from "../support/share.ts";
 
 /** A change of one place. */
 export interface Change {

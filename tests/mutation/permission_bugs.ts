@@ -5,8 +5,8 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const file = "server/cli/permissions.ts";
-const tests = ["tests/server/cli/permissions_test.ts"];
+const file = "server/cli/cluster/permissions.ts";
+const tests = ["tests/server/cli/cluster/permissions_test.ts"];
 
 /** Every one of them. */
 export const permissionBugs: readonly PlantedBug[] = [

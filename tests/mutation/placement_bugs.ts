@@ -10,13 +10,13 @@ const twinOf = (file: string) => ({
   tests: [`tests/${file}_test.ts`],
 });
 const raft = twinOf("consensus/raft/raft_node");
-const state = twinOf("sharding/cluster/placement_state");
+const state = twinOf("sharding/cluster/state/placement_state");
 const admission = twinOf("sharding/placement/admission");
 const keeper = twinOf("server/node/admin/keeper");
 const placing = twinOf("sharding/placement/placement");
 const orders = twinOf("sharding/placement/placement_orders");
 const recovery = twinOf("sharding/placement/shard_recovery");
-const machines = twinOf("sharding/cluster/machines");
+const machines = twinOf("sharding/cluster/state/machines");
 const balancer = twinOf("sharding/placement/balancer");
 
 /** Every one of them. */
@@ -53,7 +53,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...machines,
     name: "the threads of a removed machine stay",
-    file: "sharding/cluster/meta_state.ts",
+    file: "sharding/cluster/state/meta_state.ts",
     find: "const gone = membersCalled(state.members, name);",
     replace: "const gone = membersCalled(state.members, name).slice(0, 1);",
     filter: "Orders for a machine",
@@ -61,7 +61,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...machines,
     name: "a recovery takes the tree of a thread without its log",
-    file: "sharding/cluster/recover_quorum.ts",
+    file: "sharding/cluster/bootstrap/recover_quorum.ts",
     find: "source.log.entriesOf(groupId, index + 1)",
     replace: "source.log.entriesOf(groupId, Infinity)",
     filter: "is recovered with all",
@@ -322,19 +322,19 @@ export const placementBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...twinOf("sharding/cluster/meta_state"),
+    ...twinOf("sharding/cluster/state/meta_state"),
     name: "a promoted learner is no holder",
     find: "shards: withHolder(state.shards, learner.nodeId)",
     replace: "shards: state.shards",
   },
   {
-    ...twinOf("sharding/cluster/identity"),
+    ...twinOf("sharding/cluster/directory/identity"),
     name: "older versions take a part of the shards for all",
     find: "shards?.placed === undefined ? shardsFormat : placedFormat",
     replace: "shardsFormat",
   },
   {
-    ...twinOf("sharding/cluster/recover_quorum"),
+    ...twinOf("sharding/cluster/bootstrap/recover_quorum"),
     name: "a folder that lacks shards is recovered",
     find: "if (lacking.length > 0) {",
     replace: "if (false) {",
@@ -346,7 +346,7 @@ export const placementBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...twinOf("sharding/cluster/survivors"),
+    ...twinOf("sharding/cluster/state/survivors"),
     name: "the last term alone decides among survivors",
     find: "ranked.filter((one) => has(one, committed))",
     replace: "ranked",

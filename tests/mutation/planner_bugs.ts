@@ -5,23 +5,23 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const sizes = ["tests/storage/range_size_test.ts"];
+const sizes = ["tests/storage/reads/range_size_test.ts"];
 const planner = ["tests/sharding/shard/query/planner_test.ts"];
-const plans = ["tests/server/routes/query_plans_test.ts"];
+const plans = ["tests/server/routes/keys/query_plans_test.ts"];
 const odd = { tests: plans, filter: "as a scan does" };
 
 /** The table. */
 export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "the range count forgets the memtable",
-    file: "storage/range_size.ts",
+    file: "storage/reads/range_size.ts",
     find: "    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),\n",
     replace: "",
     tests: sizes,
   },
   {
     name: "the range count takes no delete back",
-    file: "storage/range_size.ts",
+    file: "storage/reads/range_size.ts",
     find: "if (oldestKind === EntryKind.tombstone) count--;",
     replace: "",
     tests: sizes,
@@ -119,7 +119,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "a stream through an index without the order of keys gets nowhere",
-    file: "server/routes/query.ts",
+    file: "server/routes/keys/query.ts",
     find: 'this.#index = "";',
     replace: 'this.#index ??= "";',
     tests: plans,

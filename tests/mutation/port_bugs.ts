@@ -124,10 +124,10 @@ export const portBugs: readonly PlantedBug[] = [
   },
   {
     name: "lists that wait for a front's holds exceed the limit of cursors",
-    file: "server/routes/cursor_leases.ts",
+    file: "server/routes/keys/cursor_leases.ts",
     find: "if (isOvertaken) return",
     replace: "if (isOvertaken && id < 0) return",
-    tests: ["tests/server/routes/cursor_leases_test.ts"],
+    tests: ["tests/server/routes/keys/cursor_leases_test.ts"],
   },
   {
     name: "the CPU time of a front begins at 0 when it is started anew",

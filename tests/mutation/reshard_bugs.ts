@@ -42,7 +42,7 @@ export const reshardBugs: readonly PlantedBug[] = [
     replace: "false &&",
   },
   {
-    ...twinOf("sharding/cluster/shards_state"),
+    ...twinOf("sharding/cluster/state/shards_state"),
     name: "a target takes over though its attempt was replaced",
     find: "(change.epoch ?? state.epoch) !== state.epoch",
     replace: "false",

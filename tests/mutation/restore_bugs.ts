@@ -33,7 +33,7 @@ export const restoreBugs: readonly PlantedBug[] = [
   },
   {
     name: "a folder opens though its restore was broken off",
-    file: "sharding/cluster/identity.ts",
+    file: "sharding/cluster/directory/identity.ts",
     find: "if (disk.exists(`${directory}/${restoreMarkName}`)) {",
     replace: "if (disk.exists(directory) && directory === path) {",
     tests,
@@ -47,9 +47,9 @@ export const restoreBugs: readonly PlantedBug[] = [
   },
   {
     name: "a key is brought back over what somebody has written since",
-    file: "server/cli/restore_prefix.ts",
+    file: "server/cli/backup/restore_prefix.ts",
     find: "versionstamp: now }));",
     replace: "versionstamp: null }));",
-    tests: ["tests/server/cli/restore_prefix_test.ts"],
+    tests: ["tests/server/cli/backup/restore_prefix_test.ts"],
   },
 ];

@@ -25,7 +25,7 @@ export const rightsBugs: readonly PlantedBug[] = [
   },
   {
     name: "rights: a range delete with a limit looks outside",
-    file: "server/routes/range.ts",
+    file: "server/routes/keys/range.ts",
     find: 'exchange.caller.rights.checkRange("write", readRange(query));',
     replace: "",
     tests,
@@ -46,7 +46,7 @@ export const rightsBugs: readonly PlantedBug[] = [
   },
   {
     name: "rights: every token sees the events",
-    file: "server/routes/cluster.ts",
+    file: "server/routes/admin/cluster.ts",
     find: 'operation: "getEvents",',
     replace: 'operation: "getEvents", access: "token",',
     tests,

@@ -8,7 +8,10 @@ import type { PlantedBug } from "./mutant_runner.ts";
 const page = { file: "server/wire/page_json.ts", tests: ["tests/server/wire/page_json_test.ts"] };
 const step = {
   file: "sharding/shard/query/step.ts",
-  tests: ["tests/sharding/shard/query/path_test.ts", "tests/server/routes/query_random_test.ts"],
+  tests: [
+    "tests/sharding/shard/query/path_test.ts",
+    "tests/server/routes/keys/query_random_test.ts",
+  ],
 };
 
 const scheduler = {
@@ -64,10 +67,10 @@ export const speedBugs: readonly PlantedBug[] = [
   },
   {
     name: "a short cut: a change record skips the key after the previous one",
-    file: "storage/lsm/key_tree.ts",
+    file: "storage/memtable/key_tree.ts",
     find: "key < after;",
     replace: "true;",
-    tests: ["tests/storage/lsm/key_tree_test.ts"],
+    tests: ["tests/storage/memtable/key_tree_test.ts"],
   },
   {
     name: "a cold get keeps its version while it waits for the disk",

@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const sampling = ["tests/storage/sampling_test.ts"];
+const sampling = ["tests/storage/lsm/sampling_test.ts"];
 const sampler = ["tests/sharding/shard/maintenance/sampler_test.ts"];
 const distinct = ["tests/sharding/shard/statistics/distinct_test.ts"];
 
@@ -13,42 +13,42 @@ const distinct = ["tests/sharding/shard/statistics/distinct_test.ts"];
 export const statisticsBugs: readonly PlantedBug[] = [
   {
     name: "a sample has values that the memtable has replaced",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "!newer.some((memtable) => memtable.get(key, newestVersion) !== undefined)",
     replace: "true",
     tests: sampling,
   },
   {
     name: "a sample has values that a newer table has replaced",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "await run.mayHave(key)",
     replace: "false",
     tests: sampling,
   },
   {
     name: "a sample has an old version from the start of a block",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "table.index.find(key, versionMax) === block",
     replace: "true",
     tests: sampling,
   },
   {
     name: "a sample has expired values",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "due <= request.version || ",
     replace: "",
     tests: sampling,
   },
   {
     name: "a sample prefers the memtable",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "sink.limit = Math.min(sink.limit, share);",
     replace: "",
     tests: sampling,
   },
   {
     name: "a sample always reads the same blocks",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "evenlyOf(spans, share, random.fraction())",
     replace: "evenlyOf(spans, share, 0)",
     tests: sampling,
@@ -62,7 +62,7 @@ export const statisticsBugs: readonly PlantedBug[] = [
   },
   {
     name: "VACUUM waits for a draw at its slow pace",
-    file: "storage/sampling.ts",
+    file: "storage/lsm/sampling.ts",
     find: "slices.makeHaste()",
     replace: "void slices",
     tests: sampling,
@@ -76,14 +76,14 @@ export const statisticsBugs: readonly PlantedBug[] = [
   },
   {
     name: "a sample marks its node as damaged",
-    file: "storage/lsm/sstable_reader.ts",
+    file: "storage/reads/sstable_reader.ts",
     find: "return this.#readDataBlock(handle)",
     replace: "return this.#loadFromDisk(block)",
     tests: sampling,
   },
   {
     name: "a sample outlives its tree",
-    file: "storage/memtables.ts",
+    file: "storage/memtable/memtables.ts",
     find: "tally.count = Infinity;",
     replace: "tally.count += 0;",
     tests: sampler,

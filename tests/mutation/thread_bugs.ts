@@ -6,8 +6,8 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const folders = {
-  file: "sharding/cluster/thread_folders.ts",
-  tests: ["tests/sharding/cluster/thread_folders_test.ts"],
+  file: "sharding/cluster/bootstrap/thread_folders.ts",
+  tests: ["tests/sharding/cluster/bootstrap/thread_folders_test.ts"],
 };
 const machine = {
   file: "server/http/machine.ts",

@@ -3,6 +3,6 @@
  *
  * @module
  */
-import { loadPart } from "../together.ts";
+import { loadPart } from "../support/together.ts";
 
 await loadPart(import.meta.url);

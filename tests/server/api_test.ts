@@ -5,8 +5,8 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { Hono } from "npm:hono@4.13.19";
-import { MemoryDisk } from "../storage/memory_disk.ts";
-import { withApp } from "./real_node.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
+import { withApp } from "../support/server/real_node.ts";
 
 Deno.test("values, conditions, lists and a cursor work over a node, and outlive a restart", async () => {
   const disk = new MemoryDisk();

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { InvariantError } from "../../storage/env/mod.ts";
 import { ShardError, type ShardErrorCode } from "../../server/node/mod.ts";
-import { harness, problem, put } from "./harness.ts";
+import { harness, problem, put } from "../support/server/harness.ts";
 
 const tokens = [{ name: "app", token: "secret-1" }, { name: "ops", token: "secret-2" }];
 

@@ -16,7 +16,7 @@ import { formatValue } from "../../server/config/config.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
 import { until } from "../cluster/cluster_life.ts";
-import { freePorts } from "../free_ports.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
 import { withFolder } from "./cli/serve_process.ts";
 

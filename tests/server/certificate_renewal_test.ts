@@ -5,12 +5,12 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { presentedCertificate } from "../../consensus/peers/stream_deno.ts";
-import { authority, issue, mount } from "../certificate_authority.ts";
-import { hasOpenssl } from "../certificates.ts";
-import { freePorts } from "../free_ports.ts";
-import { untilPasses } from "../installed_programs.ts";
-import { RunningProcess } from "../running_process.ts";
-import { isLongRun } from "../share.ts";
+import { authority, issue, mount } from "../support/certificate_authority.ts";
+import { hasOpenssl } from "../support/certificates.ts";
+import { freePorts } from "../support/free_ports.ts";
+import { untilPasses } from "../support/installed_programs.ts";
+import { RunningProcess } from "../support/running_process.ts";
+import { isLongRun } from "../support/share.ts";
 import { withFolder } from "./cli/serve_process.ts";
 
 Deno.test({

@@ -6,8 +6,8 @@ import { readConfig } from "../../server/config/config.ts";
 import { readCredentials } from "../../server/config/credentials.ts";
 import { CredentialReloader } from "../../server/credential_reloader.ts";
 import { type Clock, type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
-import { authority, issue, mount } from "../certificate_authority.ts";
-import { type Certificates, hasOpenssl } from "../certificates.ts";
+import { authority, issue, mount } from "../support/certificate_authority.ts";
+import { type Certificates, hasOpenssl } from "../support/certificates.ts";
 import { settled } from "../storage/env/held_lookups.ts";
 import { withFolder } from "./cli/serve_process.ts";
 

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { takesGzip } from "../../server/middleware/compression.ts";
 import { Forwarding } from "./forwarding/forwarding_fixture.ts";
-import { type Harness, harness, problem, put } from "./harness.ts";
+import { type Harness, harness, problem, put } from "../support/server/harness.ts";
 
 async function keysOf(h: Harness, query: string): Promise<string[]> {
   const { entries } = await (await h.send("GET", `/v1/kv?${query}`)).json();

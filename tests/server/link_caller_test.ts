@@ -2,8 +2,8 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { HttpLinkCaller } from "../../server/link_caller.ts";
 import type { LinkError, LinkPeer } from "../../server/node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
-import { certificates, hasOpenssl } from "../certificates.ts";
-import { freePorts } from "../free_ports.ts";
+import { certificates, hasOpenssl } from "../support/certificates.ts";
+import { freePorts } from "../support/free_ports.ts";
 
 const packed = { headers: { "content-type": "application/msgpack" } };
 const [closedPort] = freePorts(1);

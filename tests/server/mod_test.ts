@@ -4,9 +4,9 @@ import { type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts
 import { createServer, readConfig } from "../../server/mod.ts";
 import { Fronts } from "../../server/threads/fronts.ts";
 import { Port } from "../../server/wire/port.ts";
-import { type Certificates, certificates, hasOpenssl } from "../certificates.ts";
+import { type Certificates, certificates, hasOpenssl } from "../support/certificates.ts";
 import { until } from "../cluster/cluster_life.ts";
-import { isLongRun } from "../share.ts";
+import { isLongRun } from "../support/share.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
 import { withFolder } from "./cli/serve_process.ts";
 

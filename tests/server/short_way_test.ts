@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { loadTests } from "../together.ts";
-import { ways } from "./harness.ts";
+import { loadTests } from "../support/together.ts";
+import { ways } from "../support/server/harness.ts";
 
 ways.isShort = false;
-await loadTests(["tests/server/app_test.ts", "tests/server/routes/key_test.ts"]);
+await loadTests(["tests/server/app_test.ts", "tests/server/routes/keys/key_test.ts"]);

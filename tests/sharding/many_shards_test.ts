@@ -3,7 +3,7 @@ import { ConsensusError } from "../../consensus/mod.ts";
 import { retry } from "../../sharding/shard/rpc/retry.ts";
 import { Scheduler } from "../sim/scheduler.ts";
 import { SimClock } from "../sim/sim_clock.ts";
-import { TestCluster } from "./test_cluster.ts";
+import { TestCluster } from "../support/sharding/test_cluster.ts";
 
 const shardCount = 65;
 const keys = Array.from({ length: 100 }, (_, place) => `k${100 + place}`);

@@ -7,7 +7,7 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { protocolSince } from "../../consensus/mod.ts";
 import { ClusterControl } from "../../server/node/admin/control.ts";
 import type { ClusterParts } from "../../sharding/cluster/parts.ts";
-import { olderShardCountMax } from "../../sharding/cluster/shards_state.ts";
+import { olderShardCountMax } from "../../sharding/cluster/state/shards_state.ts";
 import { reshard } from "../../sharding/placement/reshard_order.ts";
 import { packBody } from "../../sharding/shard/rpc/group_calls.ts";
 import { FakeCluster } from "./cluster/admin_fixture.ts";

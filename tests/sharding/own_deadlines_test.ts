@@ -1,6 +1,6 @@
 import { deepEqual, ok } from "node:assert/strict";
 import type { Database } from "../../sharding/shard/api/database.ts";
-import { TestCluster } from "./test_cluster.ts";
+import { TestCluster } from "../support/sharding/test_cluster.ts";
 
 type Request = (database: Database, options: { readonly deadlineMs: number }) => Promise<unknown>;
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { expireArchive } from "../../storage/mod.ts";
 import { piecesIn } from "../../storage/archive/piece.ts";
 import { reachOf } from "../../storage/archive/reach.ts";
-import { restoredState } from "../restored_state.ts";
+import { restoredState } from "../support/restored_state.ts";
 import { ArchivedCluster, target, TestStore } from "../server/backup/archive_fixture.ts";
 import { SimMember } from "../sharding/cluster/sim_members.ts";
 

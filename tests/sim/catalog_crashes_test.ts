@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Command } from "../../server/node/mod.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../share.ts";
-import { createIndex, putJson } from "../sharding/entry_building.ts";
+import { numbersTo, withShare } from "../support/share.ts";
+import { createIndex, putJson } from "../support/sharding/entry_building.ts";
 import { crashed, damageName, damages, processKill } from "./disk_damage.ts";
 import { DiskImage } from "./disk_image.ts";
 import { Scheduler } from "./scheduler.ts";

@@ -1,6 +1,6 @@
 import { ok } from "node:assert/strict";
-import { combinations, numbersTo, withShare } from "../share.ts";
-import { ringOf } from "../storage/key_fixture.ts";
+import { combinations, numbersTo, withShare } from "../support/share.ts";
+import { ringOf } from "../support/storage/key_fixture.ts";
 import { crashEverywhere, type ReferenceRun, referenceRun } from "./crash_points.ts";
 
 /** The changes of the disk are spread over so many parts. A case crashes at those of one part. */

@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { numbersTo, withShare } from "../share.ts";
+import { numbersTo, withShare } from "../support/share.ts";
 import { runFull } from "./disk_full.ts";
 
 const stepBytes = 700;

@@ -1,5 +1,5 @@
 import { ok } from "node:assert/strict";
-import { combinations, numbersTo, withShare } from "../share.ts";
+import { combinations, numbersTo, withShare } from "../support/share.ts";
 import type { OperationKind } from "./disk_faults.ts";
 import { type FaultyOutcome, runFaulty } from "./io_failures.ts";
 

@@ -1,6 +1,6 @@
 import { ok } from "node:assert/strict";
-import { withShare } from "../share.ts";
-import { ringOf } from "../storage/key_fixture.ts";
+import { withShare } from "../support/share.ts";
+import { ringOf } from "../support/storage/key_fixture.ts";
 import { judge, makeSpecimen, type RotOutcome, rotsOf } from "./rot.ts";
 
 /** Returns the kind of a file, for the counts. */

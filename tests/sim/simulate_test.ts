@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { fewOf, numbersTo, withShare } from "../share.ts";
+import { fewOf, numbersTo, withShare } from "../support/share.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import type { LifeCounts } from "./judge.ts";
 import { faultNames } from "./nemesis.ts";

@@ -6,7 +6,7 @@
  */
 import { silentLogger } from "../../storage/env/mod.ts";
 import type { Logger, Random } from "../../storage/env/mod.ts";
-import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";
+import { InlineCompactionExecutor } from "../../storage/merge/executor.ts";
 import type { TreeOptions } from "../../storage/mod.ts";
 import { Node } from "../../server/node/node.ts";
 import { nodeOptionsDefault } from "../../server/node/options.ts";

@@ -1,23 +1,29 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { crc32 } from "node:zlib";
-import { EntryKind } from "../../storage/cursor.ts";
+import { EntryKind } from "../../storage/model/cursor.ts";
 import type { Engine } from "../../storage/engine.ts";
 import { KeyRing, type NamedKey, SeededRandom } from "../../storage/env/mod.ts";
 import { readManifest } from "../../storage/lsm/manifest.ts";
-import { checksumSeed } from "../../storage/lsm/physical_block.ts";
-import { checkTreeKeys } from "../../storage/recovery.ts";
+import { checksumSeed } from "../../storage/sstable/physical_block.ts";
+import { checkTreeKeys } from "../../storage/lsm/recovery.ts";
 import { readAll, writeAll } from "../consensus/log_fixture.ts";
-import { applyEntry, directory, EngineModel, memoryDisk, openEngine } from "./engine_fixture.ts";
-import { filesIn, forgedRing, keyOf, ringOf } from "./key_fixture.ts";
+import {
+  applyEntry,
+  directory,
+  EngineModel,
+  memoryDisk,
+  openEngine,
+} from "../support/storage/engine_fixture.ts";
+import { filesIn, forgedRing, keyOf, ringOf } from "../support/storage/key_fixture.ts";
 import {
   diskWith,
   openTable,
   readTable,
   smallTableOptions,
   writeTable,
-} from "./lsm/table_fixture.ts";
-import type { MemoryDisk } from "./memory_disk.ts";
-import { bring, expectTree, fill } from "./snapshot_fixture.ts";
+} from "./sstable/table_fixture.ts";
+import type { MemoryDisk } from "../support/storage/memory_disk.ts";
+import { bring, expectTree, fill } from "../support/storage/snapshot_fixture.ts";
 
 const entries = Array.from({ length: 3 }, (_, index) => ({
   key: `ksecret${index}`,

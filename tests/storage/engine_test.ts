@@ -1,11 +1,11 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import { EntryKind, versionMax } from "../../storage/cursor.ts";
-import type { EngineConfig } from "../../storage/tree.ts";
+import { EntryKind, versionMax } from "../../storage/model/cursor.ts";
+import type { EngineConfig } from "../../storage/lsm/tree.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
-import type { StorageError } from "../../storage/errors.ts";
-import { decodePiece } from "../../storage/range_content.ts";
-import { BlockCache } from "../../storage/lsm/block_cache.ts";
-import { treeOptions } from "../../storage/options.ts";
+import type { StorageError } from "../../storage/model/errors.ts";
+import { decodePiece } from "../../storage/mvcc/range_content.ts";
+import { BlockCache } from "../../storage/cache/block_cache.ts";
+import { treeOptions } from "../../storage/model/options.ts";
 import { FaultPlan } from "../sim/disk_faults.ts";
 import { DiskImage } from "../sim/disk_image.ts";
 import { Scheduler } from "../sim/scheduler.ts";
@@ -21,8 +21,8 @@ import {
   openEngine,
   textAt,
   tinyOptions,
-} from "./engine_fixture.ts";
-import * as fc from "../fast_check.ts";
+} from "../support/storage/engine_fixture.ts";
+import * as fc from "../support/fast_check.ts";
 
 const keyArbitrary = fc.integer({ min: 0, max: 30 }).map((n) => `k${String(n).padStart(2, "0")}`);
 const writeArbitrary = fc.record({

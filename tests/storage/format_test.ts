@@ -1,10 +1,10 @@
 import { equal } from "node:assert/strict";
-import { EntryKind } from "../../storage/cursor.ts";
-import { treeOptions } from "../../storage/options.ts";
+import { EntryKind } from "../../storage/model/cursor.ts";
+import { treeOptions } from "../../storage/model/options.ts";
 import { readAll } from "../consensus/log_fixture.ts";
-import { exampleBehind } from "./format_example.ts";
-import { exampleRing } from "./key_fixture.ts";
-import { diskWith, writeTable } from "./lsm/table_fixture.ts";
+import { exampleBehind } from "../support/storage/format_example.ts";
+import { exampleRing } from "../support/storage/key_fixture.ts";
+import { diskWith, writeTable } from "./sstable/table_fixture.ts";
 
 const document = Deno.readTextFileSync(new URL("../../storage/FORMAT.md", import.meta.url));
 

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { pickCompaction } from "../../storage/compaction/picker.ts";
+import { pickCompaction } from "../../storage/merge/picker.ts";
 import { Semaphore } from "../../storage/env/mod.ts";
 import { DeadRangeBudget, DeadRanges } from "../../storage/mvcc/dead_ranges.ts";
-import { optionsForShare, type TreeOptions, treeOptions } from "../../storage/options.ts";
+import { optionsForShare, type TreeOptions, treeOptions } from "../../storage/model/options.ts";
 import { TreeModel } from "./compaction/tree_model.ts";
 
 Deno.test("trees share one budget for dead ranges, and small caches keep theirs", () => {

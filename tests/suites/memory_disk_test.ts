@@ -1,5 +1,5 @@
 import { diskSuite } from "./disk_suite.ts";
-import { MemoryDisk } from "../storage/memory_disk.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 diskSuite("MemoryDisk", () => {
   const disk = new MemoryDisk();

@@ -8,7 +8,7 @@ import { formatTuple } from "../../dashboard/core/tuples.js";
 import { utf8Text } from "../../node/mod.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
-import type { ExportedEntry, ImportOperation } from "../import_line.ts";
+import type { ExportedEntry, ImportOperation } from "./import_line.ts";
 import type { ImportEntry, ImportRecord, ImportRejection } from "./source.ts";
 import type { ContentTypeOf } from "./value_types.ts";
 

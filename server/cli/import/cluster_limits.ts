@@ -6,8 +6,8 @@
 import { valueSizeBytesDefault } from "../../node/mod.ts";
 import { parseType } from "../../wire/entries.ts";
 import { ttl as ttlField } from "../../wire/fields.ts";
-import type { ImportOperation } from "../import_line.ts";
-import type { ServerCalls } from "../server_calls.ts";
+import type { ImportOperation } from "./import_line.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 import type { Change } from "./changes.ts";
 
 export interface LimitOptions {

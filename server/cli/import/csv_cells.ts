@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { shellWord, shorten } from "../output.ts";
+import { shellWord, shorten } from "../support/output.ts";
 import type { NullRules } from "./csv_evidence.ts";
 import {
   type Decimal,

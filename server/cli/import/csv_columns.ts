@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { usageError } from "../cli_error.ts";
-import { shellWord, shorten } from "../output.ts";
+import { usageError } from "../support/cli_error.ts";
+import { shellWord, shorten } from "../support/output.ts";
 import { copyNull } from "./copy_text.ts";
 import { ambiguity, type Column, typesFlag } from "./csv_cells.ts";
 import { ColumnEvidence, type Example, type NullRules } from "./csv_evidence.ts";

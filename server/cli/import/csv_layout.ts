@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { shorten } from "../output.ts";
+import { shorten } from "../support/output.ts";
 import { isCopyText } from "./copy_text.ts";
 import type { Dialect, Row } from "./csv_rows.ts";
 import { InputError, lineError } from "./input_error.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { readExportedEntry } from "../import_line.ts";
-import { usageError } from "../cli_error.ts";
+import { readExportedEntry } from "./import_line.ts";
+import { usageError } from "../support/cli_error.ts";
 import type { InputRecord } from "./changes.ts";
 import { cellConverter, type Column, keyPartConverter } from "./csv_cells.ts";
 import { inferColumns, nullRules } from "./csv_columns.ts";

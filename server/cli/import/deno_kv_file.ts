@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { setImmediate } from "node:timers/promises";
 import { storedValue } from "../../kv_connect/database.ts";
-import { usageError } from "../cli_error.ts";
+import { usageError } from "../support/cli_error.ts";
 import type { ByteInput } from "./byte_input.ts";
 import { InputError } from "./input_error.ts";
 import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";

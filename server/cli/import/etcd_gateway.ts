@@ -6,9 +6,9 @@
  * @module
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { backoffMs } from "../backoff.ts";
-import { CliError, usageError } from "../cli_error.ts";
-import { certificateAdvice } from "../network_error.ts";
+import { backoffMs } from "../support/backoff.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import { certificateAdvice } from "../support/network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
 import { proxyNote } from "../../wire/proxy.ts";

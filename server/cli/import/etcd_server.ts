@@ -6,8 +6,8 @@
  * @module
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { backoffMs } from "../backoff.ts";
-import { usageError } from "../cli_error.ts";
+import { backoffMs } from "../support/backoff.ts";
+import { usageError } from "../support/cli_error.ts";
 import {
   EtcdGateway,
   type EtcdPage,

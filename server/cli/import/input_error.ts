@@ -4,8 +4,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { CliError } from "../cli_error.ts";
-import { sizeText } from "../output.ts";
+import { CliError } from "../support/cli_error.ts";
+import { sizeText } from "../support/output.ts";
 
 export class InputError extends CliError {}
 

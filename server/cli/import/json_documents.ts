@@ -5,8 +5,8 @@
  */
 import { parseUserJson } from "../../../storage/env/mod.ts";
 import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
-import { entryFields } from "../import_line.ts";
-import { shellWord, shorten } from "../output.ts";
+import { entryFields } from "./import_line.ts";
+import { shellWord, shorten } from "../support/output.ts";
 import { lineError } from "./input_error.ts";
 import {
   type Collection,

@@ -4,8 +4,8 @@
  * @module
  */
 import { parseUserJson } from "../../../storage/env/mod.ts";
-import { readExportedEntry } from "../import_line.ts";
-import { shellWord } from "../output.ts";
+import { readExportedEntry } from "./import_line.ts";
+import { shellWord } from "../support/output.ts";
 import type { InputRecord } from "./changes.ts";
 import { InputError, lineError } from "./input_error.ts";
 import {

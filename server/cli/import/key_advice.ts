@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { shellWord, shorten } from "../output.ts";
+import { shellWord, shorten } from "../support/output.ts";
 import { InputError } from "./input_error.ts";
 import { fieldAt, rowNumberField } from "./key_template.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { isRawNumber } from "../../wire/exact_json.ts";
-import { usageError } from "../cli_error.ts";
+import { usageError } from "../support/cli_error.ts";
 
 /** Stands for the number of a record, from 1, unless the record has a field of that name. */
 export const rowNumberField = "#";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { usageError } from "../cli_error.ts";
-import type { ServerVerbOptions } from "../verb_options.ts";
+import { usageError } from "../support/cli_error.ts";
+import type { ServerVerbOptions } from "../support/verb_options.ts";
 
 export const fileFormats = [
   "ndjson",

@@ -6,8 +6,8 @@
 import { Buffer } from "node:buffer";
 import { isIP } from "node:net";
 import type * as Redis from "npm:@redis/client@6.4.0";
-import { CliError, usageError } from "../cli_error.ts";
-import { certificateAdvice } from "../network_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import { certificateAdvice } from "../support/network_error.ts";
 import { rootCauseOf, serverAddressOf } from "./server_address.ts";
 import type { SourceContext } from "./source.ts";
 

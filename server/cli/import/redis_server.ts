@@ -6,7 +6,7 @@
  * @module
  */
 import type { Buffer } from "node:buffer";
-import { CliError, usageError } from "../cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import { readCollection } from "./redis_collections.ts";
 import { clusterModeError, connectRedis, type RedisConnection } from "./redis_connection.ts";
 import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { grouped, shorten, visible } from "../output.ts";
+import { grouped, shorten, visible } from "../support/output.ts";
 import { keyLabel } from "./changes.ts";
 import type { ImportRejection } from "./source.ts";
 

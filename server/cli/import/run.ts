@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { CliError, exitCodes, oneLine, usageError } from "../cli_error.ts";
-import type { CliIo } from "../cli_io.ts";
-import { keyBytes } from "../key_argument.ts";
-import { grouped, printJson, Progress, shellWord, visible } from "../output.ts";
-import { countRange } from "../range_reads.ts";
-import { clientOf, rangeClientOf } from "../verb_options.ts";
+import { CliError, exitCodes, oneLine, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { keyBytes } from "../support/key_argument.ts";
+import { grouped, printJson, Progress, shellWord, visible } from "../support/output.ts";
+import { countRange } from "../support/range_reads.ts";
+import { clientOf, rangeClientOf } from "../support/verb_options.ts";
 import type { InputRecord } from "./changes.ts";
 import { openEtcdServer } from "./etcd_server.ts";
 import { openFileList } from "./file_list.ts";

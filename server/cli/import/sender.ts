@@ -6,9 +6,9 @@
  */
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
-import { backoffMs, retryAfterOf } from "../backoff.ts";
-import { CliError } from "../cli_error.ts";
-import type { ServerCalls } from "../server_calls.ts";
+import { backoffMs, retryAfterOf } from "../support/backoff.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 
 /** A result of `POST /v1/batch`. */
 export interface OperationResult {

@@ -7,7 +7,7 @@
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { decodeTextFile } from "../../config/text_file.ts";
-import { usageError } from "../cli_error.ts";
+import { usageError } from "../support/cli_error.ts";
 
 export interface ServerAddress {
   /** An IPv6 address is in brackets. */

@@ -5,8 +5,8 @@
  */
 import { Buffer } from "node:buffer";
 import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/mod.ts";
-import type { CliError } from "../cli_error.ts";
-import { grouped, shorten, visible } from "../output.ts";
+import type { CliError } from "../support/cli_error.ts";
+import { grouped, shorten, visible } from "../support/output.ts";
 import { type Change, keyLabel } from "./changes.ts";
 import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
 import type { ImportReport } from "./report.ts";

@@ -10,22 +10,22 @@ import type { NodeId } from "../../../consensus/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
-import { onlyHeldBy } from "../../../sharding/cluster/placement_state.ts";
-import { dataGroupId, shardIdOf } from "../../../sharding/cluster/shards_state.ts";
+import { onlyHeldBy } from "../../../sharding/cluster/state/placement_state.ts";
+import { dataGroupId, shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
-import { idsCalled, machineOf } from "../../../sharding/cluster/machines.ts";
+import { idsCalled, machineOf } from "../../../sharding/cluster/state/machines.ts";
 import {
   type AdminCommand,
   type AdminOutcome,
   type Member,
   refused,
-} from "../../../sharding/cluster/member.ts";
+} from "../../../sharding/cluster/state/member.ts";
 import {
   type EventText,
   lastRemovedId,
   memberOfId,
   memberOfName,
-} from "../../../sharding/cluster/meta_state.ts";
+} from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type AdminGroup,
   type ClusterParts,

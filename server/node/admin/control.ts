@@ -28,23 +28,23 @@ import {
   type AccessState,
   emptyAccess,
   isOfSecrets,
-} from "../../../sharding/cluster/access_state.ts";
+} from "../../../sharding/cluster/state/access_state.ts";
 import { type AdminContext, runAdminCommand, serveLeadership } from "./admin_commands.ts";
 import { campaignAlong } from "./leader_affinity.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
 import { Balancer } from "../../../sharding/placement/balancer.ts";
-import { serveClaims } from "../../../sharding/cluster/founding.ts";
+import { serveClaims } from "../../../sharding/cluster/bootstrap/founding.ts";
 import {
   checkIntroduction,
   type JoinQuestion,
   type MembershipGrant,
-} from "../../../sharding/cluster/introduction.ts";
+} from "../../../sharding/cluster/bootstrap/introduction.ts";
 import { ClusterJournal, whyLeaderless } from "../../../sharding/cluster/journal.ts";
 import { ElectionEventLimit } from "./election_events.ts";
 import { JoinProgress } from "./join_progress.ts";
 import { ClusterKeeper } from "./keeper.ts";
-import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/machines.ts";
+import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/state/machines.ts";
 import type {
   AdminCommand,
   AdminOutcome,
@@ -54,14 +54,14 @@ import type {
   Member,
   ShardView,
   Standings,
-} from "../../../sharding/cluster/member.ts";
+} from "../../../sharding/cluster/state/member.ts";
 import {
   type EventText,
   isPlaceOf,
   memberOfId,
   memberOfName,
   type MetaCommand,
-} from "../../../sharding/cluster/meta_state.ts";
+} from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type AdminGroup,
   type ClusterParts,
@@ -75,7 +75,7 @@ import {
   whyUnknown,
 } from "../../../sharding/cluster/parts.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
-import { layoutFrom } from "../../../sharding/cluster/shard_layout.ts";
+import { layoutFrom } from "../../../sharding/cluster/state/shard_layout.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import {
   mapOf,
@@ -83,14 +83,14 @@ import {
   recoveredShards,
   shardIdOf,
   type ShardsState,
-} from "../../../sharding/cluster/shards_state.ts";
+} from "../../../sharding/cluster/state/shards_state.ts";
 import {
   type CopyReport,
   serveCopies,
   shardsView,
 } from "../../../sharding/placement/shards_view.ts";
 import { answerSpare, serveSpare } from "../../../sharding/placement/sparing.ts";
-import { isStandby } from "../../../sharding/cluster/standby_state.ts";
+import { isStandby } from "../../../sharding/cluster/state/standby_state.ts";
 import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
 import { serveRoom } from "../../../sharding/placement/reshard_order.ts";
 

@@ -7,13 +7,13 @@
  *
  * @module
  */
-import { groupTitle } from "../../../sharding/cluster/data_folder.ts";
-import { machineCount, machineOf } from "../../../sharding/cluster/machines.ts";
-import type { Member } from "../../../sharding/cluster/member.ts";
-import { memberOfId } from "../../../sharding/cluster/meta_state.ts";
+import { groupTitle } from "../../../sharding/cluster/directory/data_folder.ts";
+import { machineCount, machineOf } from "../../../sharding/cluster/state/machines.ts";
+import type { Member } from "../../../sharding/cluster/state/member.ts";
+import { memberOfId } from "../../../sharding/cluster/state/meta_state.ts";
 import { type AdminGroup, type ClusterParts, shardsOf } from "../../../sharding/cluster/parts.ts";
-import { dataMembers, keeps } from "../../../sharding/cluster/placement_state.ts";
-import type { ShardRecord } from "../../../sharding/cluster/shards_state.ts";
+import { dataMembers, keeps } from "../../../sharding/cluster/state/placement_state.ts";
+import type { ShardRecord } from "../../../sharding/cluster/state/shards_state.ts";
 
 type Parts = Pick<
   ClusterParts,

@@ -35,9 +35,13 @@ import {
 } from "../../../consensus/mod.ts";
 import { buggify, PeriodicTask } from "../../../storage/env/mod.ts";
 import { admit, isNewest, tellMoved } from "../../../sharding/placement/admission.ts";
-import { idsCalled, siblingsAmong } from "../../../sharding/cluster/machines.ts";
-import type { Member } from "../../../sharding/cluster/member.ts";
-import { isLeaderOrder, memberOfId, type MetaState } from "../../../sharding/cluster/meta_state.ts";
+import { idsCalled, siblingsAmong } from "../../../sharding/cluster/state/machines.ts";
+import type { Member } from "../../../sharding/cluster/state/member.ts";
+import {
+  isLeaderOrder,
+  memberOfId,
+  type MetaState,
+} from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type AdminGroup,
   type ClusterParts,
@@ -50,7 +54,7 @@ import {
 import { leadersOf } from "../../../sharding/placement/placement.ts";
 import type { ShardLoads } from "../../../sharding/placement/shard_loads.ts";
 import { keepRecoveries } from "../../../sharding/placement/shard_recovery.ts";
-import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/shards_state.ts";
+import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/state/shards_state.ts";
 
 const lookMs = 200;
 const groupsPerLook = 128;

@@ -19,8 +19,8 @@ import type {
   Member,
   MemberState,
   MemberView,
-} from "../../../sharding/cluster/member.ts";
-import { memberOfId } from "../../../sharding/cluster/meta_state.ts";
+} from "../../../sharding/cluster/state/member.ts";
+import { memberOfId } from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type AdminGroup,
   type ClusterParts,

@@ -12,7 +12,7 @@
  * marker: varint count of lost writes | u8 1 if one of them is new
  * ```
  *
- * `storage/key_space.ts` has the tree keys. The identity of an own write is stored as 0: a cluster that was set back
+ * `storage/model/key_space.ts` has the tree keys. The identity of an own write is stored as 0: a cluster that was set back
  * learns only later where its new past began. On disk: never renumber.
  *
  * @module

@@ -1,5 +1,5 @@
 /**
- * Finds the local partitions of a rule (`storage/partition.ts`) that have keys.
+ * Finds the local partitions of a rule (`storage/model/partition.ts`) that have keys.
  *
  * Nothing lists partitions. A walk finds them with one seek each, so its cost does not grow with their keys.
  *

@@ -1,5 +1,5 @@
 /**
- * Declarations: the changes of a catalog (`storage/catalog.ts`) that operators order. All functions are pure.
+ * Declarations: the changes of a catalog (`storage/model/catalog.ts`) that operators order. All functions are pure.
  *
  * ```
  * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) or exact links (6)

@@ -1,7 +1,7 @@
 /**
  * User keys: in the tree, in ranges, and in the bytes of commands.
  *
- * A tree key is a user key after the tag of its key space (`storage/key_space.ts`).
+ * A tree key is a user key after the tag of its key space (`storage/model/key_space.ts`).
  *
  * ```
  * key in a command:     varint length, tree key

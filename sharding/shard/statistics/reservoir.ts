@@ -1,5 +1,5 @@
 /**
- * The entries of a sample while it is drawn and kept: those of the lowest ranks (`storage/sampling.ts`).
+ * The entries of a sample while it is drawn and kept: those of the lowest ranks (`storage/lsm/sampling.ts`).
  *
  * Of a value only the scalars are kept, and of a large one only some. Taking out the highest ranks leaves a sample
  * that is as uniform as before: so it can always be made to fit.

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { transaction } from "../../sharding/entry_building.ts";
-import { dataDirectory, TestNode } from "../../sharding/test_node.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
+import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { diskWith, filesOf } from "../write_folder.ts";
 
 const options = { log: { segmentSizeBytes: 65_536, logSizeBytesMax: 1_048_576 } };

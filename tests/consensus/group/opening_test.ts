@@ -6,7 +6,7 @@ import { WitnessMachine } from "../../../consensus/group/witness_machine.ts";
 import type { Membership } from "../../../consensus/raft/types.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/log/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { votersOf } from "./group_fixture.ts";
 import type { OpenedLog } from "../log_fixture.ts";
 import { entryOf, openLog, settle } from "../log_fixture.ts";

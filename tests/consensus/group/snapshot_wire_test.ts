@@ -14,7 +14,7 @@ import {
   snapshotOptionsDefault,
 } from "../../../consensus/group/snapshot_wire.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const answer = {
   transferId: 7,

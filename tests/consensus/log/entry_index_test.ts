@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import type { EntryLocation } from "../../../consensus/log/entry_index.ts";
 import { EntryIndex } from "../../../consensus/log/entry_index.ts";
 import { placedEntry } from "../log_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const kinds = ["command", "membership", "noop"] as const;
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { DiskError } from "../../../storage/env/mod.ts";
-import { SlowReads } from "../../sharding/slow_reads.ts";
+import { SlowReads } from "../../support/sharding/slow_reads.ts";
 import { entryOf, FaultDisk, openLog, settle } from "../log_fixture.ts";
 
 const all = { to: 40, sizeBytesMax: Infinity };

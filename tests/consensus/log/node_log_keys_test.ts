@@ -3,8 +3,14 @@ import { checkLogKeys } from "../../../consensus/log/recovery.ts";
 import { segmentName } from "../../../consensus/log/segment.ts";
 import { type Disk, KeyRing, secureRandom } from "../../../storage/env/mod.ts";
 import { sealFrame } from "../../../storage/log/log_format.ts";
-import { exampleBehind } from "../../storage/format_example.ts";
-import { exampleRing, filesIn, forgedRing, keyOf, ringOf } from "../../storage/key_fixture.ts";
+import { exampleBehind } from "../../support/storage/format_example.ts";
+import {
+  exampleRing,
+  filesIn,
+  forgedRing,
+  keyOf,
+  ringOf,
+} from "../../support/storage/key_fixture.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 import {
   copyOf,

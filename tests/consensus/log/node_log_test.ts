@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { DiskError, SeededRandom } from "../../../storage/env/mod.ts";
 import { NodeLog } from "../../../consensus/log/node_log.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import {
   copyOf,
   entryOf,
@@ -12,7 +12,7 @@ import {
   settle,
   textsOf,
 } from "../log_fixture.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { LogLife } from "./log_model.ts";
 
 const hardState = { term: 3, vote: 1, commit: 9 };

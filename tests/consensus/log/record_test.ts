@@ -12,7 +12,7 @@ import {
 import { encodeMembership } from "../../../consensus/raft/membership.ts";
 import { frameHeaderSizeBytes, startFrame } from "../../../storage/log/mod.ts";
 import { placedEntry } from "../log_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const nodes = fc.uniqueArray(fc.integer({ min: 1, max: 300 }), { maxLength: 9 })
   .map((ids) => ids.sort((left, right) => left - right));

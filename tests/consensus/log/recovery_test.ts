@@ -5,7 +5,7 @@ import { writeSegmentHeader } from "../../../consensus/log/record.ts";
 import { segmentName } from "../../../consensus/log/segment.ts";
 import type { NodeLog } from "../../../consensus/log/node_log.ts";
 import { recoverLog } from "../../../consensus/log/recovery.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import {
   copyOf,
   entryOf,

@@ -10,7 +10,7 @@ import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { isError } from "../../suites/transport_suite.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 function sentCalls(incarnation = 7) {
   const scheduler = new Scheduler();

@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { PeerConnection } from "../../../consensus/peers/connection_deno.ts";
 import type { PeerStream } from "../../../consensus/peers/stream_deno.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** A stream that gives what it was given, in pieces, and holds writes back where that is wanted. */
 class FakeStream implements PeerStream {

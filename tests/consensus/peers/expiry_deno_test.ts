@@ -1,7 +1,7 @@
 import { equal, match, rejects } from "node:assert/strict";
 import type { LogFields } from "../../../storage/env/mod.ts";
-import { authority, issue } from "../../certificate_authority.ts";
-import { hasOpenssl } from "../../certificates.ts";
+import { authority, issue } from "../../support/certificate_authority.ts";
+import { hasOpenssl } from "../../support/certificates.ts";
 import { introduce, type TcpNode, tcpNode, until } from "./tcp_fixture.ts";
 
 function ask(from: TcpNode, to: TcpNode): Promise<Uint8Array> {

@@ -9,7 +9,7 @@ import {
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 function gatherer(version = { of: 2 }) {
   const scheduler = new Scheduler();

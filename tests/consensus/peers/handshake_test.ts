@@ -15,7 +15,7 @@ import {
   provenBytes,
 } from "../../../consensus/peers/handshake.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const hello: Hello = {
   nodeId: 1,

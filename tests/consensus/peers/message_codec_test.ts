@@ -3,7 +3,7 @@ import { encodeMessage, readMessage } from "../../../consensus/peers/message_cod
 import type { Message } from "../../../consensus/raft/message.ts";
 import type { Entry, EntryKind } from "../../../consensus/raft/types.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const number = fc.oneof(fc.nat(300), fc.maxSafeNat());
 const entry: fc.Arbitrary<Entry> = fc.record({

@@ -9,7 +9,7 @@ import {
 } from "../../../consensus/peers/relay_wire.ts";
 import type { TransportHandler } from "../../../consensus/peers/transport.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { numbersTo } from "../../share.ts";
+import { numbersTo } from "../../support/share.ts";
 import { SimNetwork, type SimTransport } from "../../sim/cluster/sim_network.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";

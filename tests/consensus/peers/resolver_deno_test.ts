@@ -2,10 +2,10 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { PeerResolver } from "../../../consensus/peers/resolver_deno.ts";
 import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
 import type { LogFields } from "../../../storage/env/mod.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
-import { canUse } from "../../installed_programs.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
+import { canUse } from "../../support/installed_programs.ts";
 import { withFolder } from "../../server/cli/serve_process.ts";
-import { isLongRun } from "../../share.ts";
+import { isLongRun } from "../../support/share.ts";
 import { HeldLookups } from "../../storage/env/held_lookups.ts";
 import { secret, tcpNode, until } from "./tcp_fixture.ts";
 

@@ -3,11 +3,11 @@ import { type PeerTls, splitAddress } from "../../../consensus/peers/stream_deno
 import { dialStream, listenStreams } from "../../../consensus/peers/stream_deno.ts";
 import { TcpTransport } from "../../../consensus/peers/transport_tcp_deno.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
-import { limitedCommand } from "../../limited_process.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
+import { limitedCommand } from "../../support/limited_process.ts";
 import { bytes, isError } from "../../suites/transport_suite.ts";
 import { drained, introduce, secret, tcpNode, until } from "./tcp_fixture.ts";
-import { fewOf } from "../../share.ts";
+import { fewOf } from "../../support/share.ts";
 
 const addresses = [
   { address: "127.0.0.1:4513", want: { hostname: "127.0.0.1", port: 4513 } },

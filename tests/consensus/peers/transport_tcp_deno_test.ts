@@ -7,7 +7,7 @@ import { encodeHello, HandshakeRefusedError } from "../../../consensus/peers/han
 import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
 import { RefusalNotes, TcpTransport } from "../../../consensus/peers/transport_tcp_deno.ts";
 import { type Logger, silentLogger } from "../../../storage/env/mod.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { Relay, type RelayCuts } from "../../cluster/relay.ts";
 import { bytes, isError, RecordingHandler, transportSuite } from "../../suites/transport_suite.ts";
 import { clusterId, drained, introduce, secret, strange, tcpNode, until } from "./tcp_fixture.ts";

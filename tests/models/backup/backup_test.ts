@@ -1,5 +1,5 @@
 import { equal, notEqual } from "node:assert/strict";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { whyWrong } from "./history.ts";
 import { type Mistake, mistakes, planted, shownBy } from "./mistakes.ts";
 

@@ -1,5 +1,5 @@
 import { ok, throws } from "node:assert/strict";
-import { fewOf, isWholeRun, numbersTo, withShare } from "../../share.ts";
+import { fewOf, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
 import { mistakes } from "./cluster.ts";
 import { runHistory } from "./history.ts";
 import { stories } from "./stories.ts";

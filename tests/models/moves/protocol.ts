@@ -1,5 +1,5 @@
 /**
- * A model of replica moves (`sharding/cluster/placement_state.ts`,
+ * A model of replica moves (`sharding/cluster/state/placement_state.ts`,
  * `sharding/placement/admission.ts`), explored exhaustively. It includes joint consensus (`log.ts`)
  * and nodes that wipe a replica and receive it again under the same ID. `scenarios.ts` has the
  * scenarios and mutants.

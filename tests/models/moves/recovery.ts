@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { heirsOf, type Survivor } from "../../../sharding/cluster/survivors.ts";
+import { heirsOf, type Survivor } from "../../../sharding/cluster/state/survivors.ts";
 import type { Model, Step } from "../shards/explore.ts";
 import {
   has,

@@ -1,6 +1,6 @@
 import { equal, notEqual } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { fewOf, numbersTo, withShare } from "../../share.ts";
+import { fewOf, numbersTo, withShare } from "../../support/share.ts";
 import { explore, type Findings, wander } from "./explore.ts";
 import { protocol } from "./protocol.ts";
 import { type Mistake, mistakes, type Scenario } from "./scenario.ts";

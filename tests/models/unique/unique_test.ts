@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { fewOf, withShare } from "../../share.ts";
+import { fewOf, withShare } from "../../support/share.ts";
 import { explore } from "../shards/explore.ts";
 import { protocol } from "./protocol.ts";
 import { large, type Mistake, mistakes, type Scenario, small } from "./scenarios.ts";

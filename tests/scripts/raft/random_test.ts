@@ -1,7 +1,7 @@
 import { ok } from "node:assert/strict";
 import { RandomCluster } from "./random_cluster.ts";
 import type { ClusterShape } from "./random_run.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 
 const shapes: readonly ClusterShape[] = [
   { voters: [1, 2, 3], learners: [], witnesses: [], nodeCount: 3 },

@@ -11,9 +11,9 @@ import {
 } from "../../../server/access/audit_seals.ts";
 import type { AppConfig } from "../../../server/http/context.ts";
 import { DiskError, type DiskFile, type OpenMode } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { type Harness, harness, idleNode } from "../harness.ts";
-import { MemoryCluster } from "../memory_cluster.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { type Harness, harness, idleNode } from "../../support/server/harness.ts";
+import { MemoryCluster } from "../../support/server/memory_cluster.ts";
 
 /** A disk whose writes tear, or whose syncs fail. */
 export class FailingDisk extends MemoryDisk {

@@ -1,6 +1,6 @@
 import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
-import { keyRoutes } from "../../../server/routes/key.ts";
-import { emptyAccess, withAccess } from "../../../sharding/cluster/access_state.ts";
+import { keyRoutes } from "../../../server/routes/keys/key.ts";
+import { emptyAccess, withAccess } from "../../../sharding/cluster/state/access_state.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { Audited } from "./audit_fixture.ts";
 import { grant } from "./made_tokens.ts";

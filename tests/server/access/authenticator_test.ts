@@ -5,9 +5,9 @@ import { deepEqual, equal, match, throws } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { checkReach } from "../../../server/access/authenticator.ts";
 import type { AccessChange } from "../../../server/node/mod.ts";
-import { type Harness, harness, problem } from "../harness.ts";
+import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
-import type { MemoryCluster } from "../memory_cluster.ts";
+import type { MemoryCluster } from "../../support/server/memory_cluster.ts";
 import { grant } from "./made_tokens.ts";
 
 Deno.test("callerOf() knows every token, and returns no name without tokens", () => {

@@ -14,8 +14,8 @@ import { escapedBytes } from "../../../server/wire/keys.ts";
 import { rightLevels } from "../../../server/node/mod.ts";
 import { latin1Bytes, latin1Decode, SeededRandom } from "../../../storage/env/mod.ts";
 import { join, placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
-import { createIndexes } from "../../sharding/indexed_cluster.ts";
-import { isLongRun, numbersTo, withShare } from "../../share.ts";
+import { createIndexes } from "../../support/sharding/indexed_cluster.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import {
   behindAll,

@@ -3,10 +3,10 @@ import type { AppConfig } from "../../../server/http/context.ts";
 import { type CursorToken, decodeCursor, encodeCursor } from "../../../server/wire/cursor_token.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { ConflictingCluster } from "../../sharding/conflicting_cluster.ts";
+import { ConflictingCluster } from "../../support/sharding/conflicting_cluster.ts";
 import { join, placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { createIndexes, loneNode, putAll } from "../../sharding/indexed_cluster.ts";
-import { numbersTo } from "../../share.ts";
+import { createIndexes, loneNode, putAll } from "../../support/sharding/indexed_cluster.ts";
+import { numbersTo } from "../../support/share.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { type Answered, eventsIn, hasTold, ServedCluster } from "./served_cluster.ts";
 

@@ -4,12 +4,19 @@ import { Rights } from "../../../server/access/rights.ts";
 import type { Exchange } from "../../../server/middleware/exchange.ts";
 import { itemName, itemType, withTerms } from "../../../server/wire/queue_item.ts";
 import type { RightLevel } from "../../../server/node/mod.ts";
-import { application } from "../application.ts";
+import { application } from "../../support/server/application.ts";
 import { cli, withNode as withServer } from "../cli/harness.ts";
-import { type Harness, harness, idleNode, noArchives, noLinks, problem } from "../harness.ts";
+import {
+  type Harness,
+  harness,
+  idleNode,
+  noArchives,
+  noLinks,
+  problem,
+} from "../../support/server/harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
-import { west } from "../link_view.ts";
-import { type RealNode, withNode } from "../real_node.ts";
+import { west } from "../../support/server/link_view.ts";
+import { type RealNode, withNode } from "../../support/server/real_node.ts";
 import { grant } from "./made_tokens.ts";
 
 const root = { authorization: "Bearer root" };

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { KeyRotation } from "../../../server/access/key_rotation.ts";
 import { member } from "../../sharding/cluster/member_fixture.ts";
-import { harness, idleNode } from "../harness.ts";
+import { harness, idleNode } from "../../support/server/harness.ts";
 
 /** Runs a rotation on `node1`, whose work takes a minute, and whose log needs two seconds more. */
 async function rotate(names: readonly string[], failure?: Error) {

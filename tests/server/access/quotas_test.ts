@@ -1,10 +1,10 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { appConfig } from "../../../server/http/context.ts";
 import { hashCount, type ShardBytes } from "../../../server/node/mod.ts";
-import { fewOf } from "../../share.ts";
+import { fewOf } from "../../support/share.ts";
 import { placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
-import { clientOf } from "../cluster_client.ts";
-import { harness, idleNode, problem } from "../harness.ts";
+import { clientOf } from "../../support/server/cluster_client.ts";
+import { harness, idleNode, problem } from "../../support/server/harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { grant } from "./made_tokens.ts";
 

@@ -3,7 +3,7 @@ import { operationCountOf } from "../../../server/access/rates.ts";
 import { PassedRequest } from "../../../server/forwarding/passed_requests.ts";
 import type { MadeToken } from "../../../server/node/mod.ts";
 import { Forwarding } from "../forwarding/forwarding_fixture.ts";
-import { type Harness, harness, problem } from "../harness.ts";
+import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { grant } from "./made_tokens.ts";
 import type { RouteTraits } from "../../../server/middleware/route_traits.ts";

@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { Rights } from "../../../server/access/rights.ts";
 import { type Right, rightLevels } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 
 /** Neighbours, and the two bytes at which ranges of prefixes are special. */
 const letters = ["\0", "a", "b", "\xff"];

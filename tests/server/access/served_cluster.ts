@@ -7,8 +7,8 @@ import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import type { RightLevel } from "../../../server/node/mod.ts";
 import { latin1Decode, silentLogger } from "../../../storage/env/mod.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { type Application, application } from "../application.ts";
-import { idleNode } from "../harness.ts";
+import { type Application, application } from "../../support/server/application.ts";
+import { idleNode } from "../../support/server/harness.ts";
 import { grant } from "./made_tokens.ts";
 
 /** A request. */

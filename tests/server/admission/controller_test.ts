@@ -8,10 +8,10 @@ import { AdmissionController } from "../../../server/admission/controller.ts";
 import { MemoryGuard } from "../../../server/admission/memory_guard.ts";
 import { windowInitial } from "../../../server/admission/window.ts";
 import { grant } from "../access/made_tokens.ts";
-import { servingCount } from "../application.ts";
-import { type Harness, harness, problem } from "../harness.ts";
-import { heldUp, settled } from "../held_calls.ts";
-import { ManualClock } from "../manual_clock.ts";
+import { servingCount } from "../../support/server/application.ts";
+import { type Harness, harness, problem } from "../../support/server/harness.ts";
+import { heldUp, settled } from "../../support/server/held_calls.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
 
 const brief = { "ankylo-timeout": "200ms" };
 const set = { op: "set", key: "k", value: 1 };

@@ -9,7 +9,7 @@ import type { ObjectStore } from "../../../storage/archive/object_store.ts";
 import { putPast } from "../../../storage/archive/past.ts";
 import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import type { Disk } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 /** The past of the archive. */
 export const past = "20261201T000000-3f2a91c4";

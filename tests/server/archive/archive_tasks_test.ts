@@ -10,9 +10,9 @@ import { openScratch } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { pieceName, putPast, SealedStore, versionName } from "../../../storage/mod.ts";
 import { folder, HandArchive, write } from "../backup/hand_archive.ts";
-import { ringOf } from "../../storage/key_fixture.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { ManualClock } from "../manual_clock.ts";
+import { ringOf } from "../../support/storage/key_fixture.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
 import { december, manifestOf, past, smallArchive } from "./archive_fixture.ts";
 
 async function run(

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ArchiveAdmin, ArchiveState, ArchiveStatus } from "../../../server/node/mod.ts";
-import { noArchives } from "../harness.ts";
+import { noArchives } from "../../support/server/harness.ts";
 import { december, past, smallArchive } from "./archive_fixture.ts";
 
 /** The URL of the archive. */

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { chainPermissions } from "../../../server/archive/credential_chain.ts";
-import { sh } from "../../programs.ts";
-import { fewOf, isLongRun } from "../../share.ts";
+import { sh } from "../../support/programs.ts";
+import { fewOf, isLongRun } from "../../support/share.ts";
 import { mockProxy } from "../wire/mock_proxy.ts";
 import { withFolder } from "../cli/serve_process.ts";
 import { printed } from "../cli/printed_command.ts";

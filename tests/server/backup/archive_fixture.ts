@@ -6,7 +6,7 @@
 import { deepEqual } from "node:assert/strict";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import type { ArchiveStatus } from "../../../server/backup/archive_admin.ts";
-import type { ArchiveState } from "../../../sharding/cluster/archive_state.ts";
+import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
 import { type Piece, piecesIn } from "../../../storage/archive/piece.ts";
@@ -15,7 +15,7 @@ import { PieceMerge } from "../../../storage/archive/piece_merge.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import {
   foundersOf,
   SimMember,

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, notEqual } from "node:assert/strict";
 import { ArchiveFollower, type FollowerConfig } from "../../../server/backup/archive_follower.ts";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
-import type { StandbyState } from "../../../sharding/cluster/standby_state.ts";
+import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
 import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
 import { decodeCommand, type ImportCommand } from "../../../sharding/shard/commands/command.ts";
 import type { AppliedResult } from "../../../sharding/shard/model/command_result.ts";
@@ -9,11 +9,11 @@ import { type Following, nothingFollowed } from "../../../sharding/shard/command
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { noHorizons, pieceName } from "../../../storage/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { createIndex } from "../../sharding/entry_building.ts";
+import { createIndex } from "../../support/sharding/entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
-import { buildUnique, putUser, setUsers, told } from "../../sharding/unique_users.ts";
+import { buildUnique, putUser, setUsers, told } from "../../support/sharding/unique_users.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 import {
   centuryMicros,
@@ -33,8 +33,8 @@ import {
   simWorld,
 } from "../../sharding/cluster/sim_members.ts";
 import { folder, TestArchive, write } from "../../storage/archive/archive_fixture.ts";
-import { AppliedStore } from "../../sharding/applied_store.ts";
-import { buildEntry } from "../../sharding/entry_building.ts";
+import { AppliedStore } from "../../support/sharding/applied_store.ts";
+import { buildEntry } from "../../support/sharding/entry_building.ts";
 import {
   done,
   ended,

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { archivedKeys, planArchived } from "../../../server/backup/archived_keys.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { folder, HandArchive, write } from "./hand_archive.ts";
 
 const start = 1_760_000_000_000_000;

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { OffsetLog, versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
 import { backUpFull } from "../../../server/backup/full_backup.ts";
-import { placeTime } from "../../../server/cli/archive_clock.ts";
+import { placeTime } from "../../../server/cli/backup/archive_clock.ts";
 import type { SurveyedPast } from "../../../server/node/mod.ts";
 import { timeText, versionstampText } from "../../../server/wire/times.ts";
 import { versionOfMoment } from "../../../server/wire/wall_times.ts";

@@ -3,7 +3,7 @@ import { findWrites, type WriteSearch } from "../../../server/backup/archived_wr
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { pieceName } from "../../../storage/archive/piece.ts";
 import type { PieceWrite } from "../../../storage/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { folder, HandArchive, write } from "./hand_archive.ts";
 
 const start = 1_760_000_000_000_000;

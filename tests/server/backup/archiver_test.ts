@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { olderMember } from "../../../server/backup/archiver.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { FaultyStore } from "../../faulty_store.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { FaultyStore } from "../../support/faulty_store.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { SimClock } from "../../sim/sim_clock.ts";

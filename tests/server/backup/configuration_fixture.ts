@@ -1,6 +1,6 @@
 /** Tokens and configurations for tests of archives. @module */
-import type { MadeToken } from "../../../sharding/cluster/access_state.ts";
-import type { Configuration } from "../../../sharding/cluster/imported_configuration.ts";
+import type { MadeToken } from "../../../sharding/cluster/state/access_state.ts";
+import type { Configuration } from "../../../sharding/cluster/state/imported_configuration.ts";
 
 /** Returns a token whose name is one hex digit. */
 export function tokenOf(name: string, digest = `${name}1`): MadeToken {

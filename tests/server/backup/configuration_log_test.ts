@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { ConfigurationLog } from "../../../server/backup/configuration_log.ts";
-import { emptyAccess } from "../../../sharding/cluster/access_state.ts";
+import { emptyAccess } from "../../../sharding/cluster/state/access_state.ts";
 import { listConfigurations, listRevocations } from "../../../storage/mod.ts";
 import { ArchivedCluster, TestStore } from "./archive_fixture.ts";
 import { tokenOf } from "./configuration_fixture.ts";

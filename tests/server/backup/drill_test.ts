@@ -5,8 +5,8 @@ import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
-import { putText, transaction } from "../../sharding/entry_building.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { ArchivedCluster, target } from "./archive_fixture.ts";
 import { DrivenArchive } from "./driven_archive.ts";
 

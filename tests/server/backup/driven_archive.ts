@@ -4,7 +4,7 @@
  * @module
  */
 import type { ArchiveWork } from "../../../server/backup/archive_work.ts";
-import type { ArchiveState } from "../../../sharding/cluster/archive_state.ts";
+import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import { GivenVersions } from "../../../sharding/shard/replica/given_versions.ts";
@@ -29,10 +29,10 @@ import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import { PieceMerge } from "../../../storage/archive/piece_merge.ts";
 import { type PieceWrite, writeLogPiece } from "../../../storage/archive/piece_table.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { oracleOver, SetClock } from "../../sharding/driven_replica.ts";
-import { buildEntry, putText } from "../../sharding/entry_building.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { oracleOver, SetClock } from "../../support/sharding/driven_replica.ts";
+import { buildEntry, putText } from "../../support/sharding/entry_building.ts";
 
 /** A clock whose timers fire at once: time passes by as much as they wait for. */
 export class HastyClock extends SetClock implements Clock {

@@ -3,8 +3,8 @@ import { foundStore } from "../../../server/backup/found_store.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { SealedStore } from "../../../storage/archive/sealed_store.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
-import { keyOf } from "../../storage/key_fixture.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { keyOf } from "../../support/storage/key_fixture.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { ArchivedCluster, type ArchivedOptions, TestStore } from "./archive_fixture.ts";
 
 /** A cluster whose archive is on a disk of its own. Without that, its folder is on the disk below, and empty. */

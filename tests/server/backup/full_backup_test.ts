@@ -3,7 +3,7 @@ import { backUpFull, keptPlace } from "../../../server/backup/full_backup.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { DiskError } from "../../../storage/env/mod.ts";
 import { isFull, parsePieceName, type Piece, piecesIn } from "../../../storage/archive/piece.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { DrivenArchive } from "./driven_archive.ts";
 
 const options = { bytesPerSecond: 0, onProgress: () => {} };

@@ -16,8 +16,8 @@ import { encodeManifest } from "../../../storage/archive/manifest.ts";
 import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import { type PieceWrite, writeLogPiece } from "../../../storage/archive/piece_table.ts";
 import { openScratch, type Scratch } from "../../../storage/archive/scratch.ts";
-import { SstableWriter } from "../../../storage/lsm/sstable_writer.ts";
-import { treeOptionsDefault } from "../../../storage/options.ts";
+import { SstableWriter } from "../../../storage/sstable/sstable_writer.ts";
+import { treeOptionsDefault } from "../../../storage/model/options.ts";
 import { treeKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import {
   encodeHead,
@@ -26,7 +26,7 @@ import {
   TombstoneCause,
 } from "../../../sharding/shard/model/value.ts";
 import { ByteWriter, type Disk, SystemClock } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 /** The past of all archives made here. */
 export const folder = "20261223T071405-3f2a91c4/";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { groupDirectory } from "../../../sharding/cluster/data_folder.ts";
+import { groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import type { Node } from "../../../server/node/node.ts";
 import type { Command } from "../../../sharding/shard/commands/command.ts";
 import {
@@ -29,10 +29,10 @@ import {
   treeOptions,
 } from "../../../storage/mod.ts";
 import { filesOf } from "../../compat/write_folder.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { putJson, putText, transaction } from "../../sharding/entry_building.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { putJson, putText, transaction } from "../../support/sharding/entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
-import { dataDirectory } from "../../sharding/test_node.ts";
+import { dataDirectory } from "../../support/sharding/test_node.ts";
 import type { ArchivedCluster } from "./archive_fixture.ts";
 
 /** The settings with which a history begins. */

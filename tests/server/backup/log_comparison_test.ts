@@ -6,9 +6,9 @@ import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import { writeLogPiece } from "../../../storage/archive/piece_table.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import type { CatalogChanges } from "../../../storage/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { DrivenReplica, SetClock } from "../../sharding/driven_replica.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { target, TestStore } from "./archive_fixture.ts";
 
 const folder = "p/";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { readLog } from "../../../server/backup/log_reader.ts";
-import { DrivenReplica, SetClock } from "../../sharding/driven_replica.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 
 /** A replica that is written to, and how it is read. */
 function driven({ retentionMs = 600_000 } = {}) {

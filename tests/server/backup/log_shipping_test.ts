@@ -1,16 +1,16 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { LogShipping } from "../../../server/backup/log_shipping.ts";
 import type { WrittenBytes } from "../../../server/backup/written_bytes.ts";
-import type { ArchiveState } from "../../../sharding/cluster/archive_state.ts";
+import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { openScratch } from "../../../storage/archive/scratch.ts";
 import { DiskError, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { type Engine, StorageError } from "../../../storage/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { DrivenReplica, SetClock } from "../../sharding/driven_replica.ts";
-import { putText, transaction } from "../../sharding/entry_building.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 
 const minuteMs = 60_000;

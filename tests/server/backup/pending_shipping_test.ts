@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { selectPendingLogs, withPendingLog, withSelectedLogs } from "../../../storage/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 
 /** Returns the writes that a restore would find now. */

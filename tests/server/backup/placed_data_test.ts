@@ -3,9 +3,9 @@ import type { DrillReport } from "../../../server/backup/drill.ts";
 import { readLog } from "../../../server/backup/log_reader.ts";
 import { restoreFolder } from "../../../server/backup/restored_folder.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import type { SimMember } from "../../sharding/cluster/sim_members.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { all, keys, servingAt, setAll } from "../../sharding/resharding/resharded_cluster.ts";
 import {
   commit,
@@ -14,7 +14,7 @@ import {
   settle,
   unplacedCluster,
 } from "../../sharding/router/placed_cluster.ts";
-import { dataDirectory, TestNode } from "../../sharding/test_node.ts";
+import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { type ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 
 /** Opens a cluster that is protected. @returns It, its archiver, and the names of the other nodes. */

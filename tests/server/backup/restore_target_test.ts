@@ -1,6 +1,6 @@
 import { equal, throws } from "node:assert/strict";
 import { isRestoring } from "../../../server/backup/restore_target.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 function targetWith(name: string, text = "mine"): MemoryDisk {
   const [disk, path] = [new MemoryDisk(), `/target/${name}`];

@@ -1,8 +1,12 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { firstVersionAfter, restoreFolder } from "../../../server/backup/restored_folder.ts";
 import type { RestoreReport, RestoreRequest } from "../../../server/backup/restored_folder.ts";
-import { identityName, readIdentity, restoreMarkName } from "../../../sharding/cluster/identity.ts";
-import { shardCountMax } from "../../../sharding/cluster/shards_state.ts";
+import {
+  identityName,
+  readIdentity,
+  restoreMarkName,
+} from "../../../sharding/cluster/directory/identity.ts";
+import { shardCountMax } from "../../../sharding/cluster/state/shards_state.ts";
 import type { StoredEntry } from "../../../sharding/shard/api/database.ts";
 import { type Disk, SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import type { PieceWrite, RetentionRule } from "../../../storage/mod.ts";
@@ -12,13 +16,13 @@ import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory as simDirectory } from "../../sim/single_node.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
-import { putText, transaction } from "../../sharding/entry_building.ts";
-import { dataDirectory, TestNode } from "../../sharding/test_node.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
+import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 import { folder, HandArchive, write } from "./hand_archive.ts";
-import { fewOf, isLongRun } from "../../share.ts";
+import { fewOf, isLongRun } from "../../support/share.ts";
 
 const second = 1_000_000;
 const hour = 3_600 * second;

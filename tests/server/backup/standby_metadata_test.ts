@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { neverArchived } from "../../../server/backup/archived_configuration.ts";
-import type { AccessChange } from "../../../sharding/cluster/access_state.ts";
-import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
+import type { AccessChange } from "../../../sharding/cluster/state/access_state.ts";
+import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import { versionMax } from "../../../storage/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import { foundersOf, SimMember } from "../../sharding/cluster/sim_members.ts";

@@ -1,14 +1,14 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { ArchiveError, putPast, versionMax } from "../../../storage/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { FaultyStore } from "../../faulty_store.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { FaultyStore } from "../../support/faulty_store.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { SimClock, wallStartMicros } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { target, TestStore } from "./archive_fixture.ts";
 import { folder, HandArchive } from "./hand_archive.ts";
 import {

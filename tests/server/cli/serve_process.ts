@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { limitedCommand } from "../../limited_process.ts";
+import { limitedCommand } from "../../support/limited_process.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
 

@@ -1,8 +1,8 @@
 import { equal } from "node:assert/strict";
 import { dirname } from "node:path";
 import { cgroupLimitBytes } from "../../../server/config/cgroup_memory.ts";
-import { sh, succeeds } from "../../programs.ts";
-import { isLongRun } from "../../share.ts";
+import { sh, succeeds } from "../../support/programs.ts";
+import { isLongRun } from "../../support/share.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 const root = new URL("../../../", import.meta.url);

@@ -1,7 +1,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
 import { parseTokens, readCredentials, withNames } from "../../../server/config/credentials.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 Deno.test("parseTokens() reads tokens with and without a name", () => {

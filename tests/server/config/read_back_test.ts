@@ -2,10 +2,10 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { parseDuration as parseInClient } from "../../../client/time.ts";
 import { openStore } from "../../../server/archive/open_store.ts";
-import { localTimeText, readMoment } from "../../../server/cli/moment_argument.ts";
-import { momentText } from "../../../server/cli/moment_text.ts";
-import { ageText, sizeText } from "../../../server/cli/output.ts";
-import * as options from "../../../server/cli/verb_options.ts";
+import { localTimeText, readMoment } from "../../../server/cli/support/moment_argument.ts";
+import { momentText } from "../../../server/cli/support/moment_text.ts";
+import { ageText, sizeText } from "../../../server/cli/support/output.ts";
+import * as options from "../../../server/cli/support/verb_options.ts";
 import { formatValue, readConfig } from "../../../server/config/config.ts";
 import { configFields } from "../../../server/config/fields.ts";
 import { formatHostPort, parseHostPort, parseSize } from "../../../server/config/values.ts";
@@ -14,7 +14,7 @@ import { durationText, parseDurationMs } from "../../../server/wire/durations.ts
 import { moment, ttl } from "../../../server/wire/fields.ts";
 import { ttlMsMax } from "../../../server/wire/limits.ts";
 import { httpDate, timeText, versionstampText } from "../../../server/wire/times.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** Integers of every magnitude. */
 const amount = fc.integer({ min: 0, max: 52 }).chain((bits) =>

@@ -1,10 +1,10 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { readServeConfig } from "../../../server/cli/serve_verb.ts";
+import { readServeConfig } from "../../../server/cli/cluster/serve_verb.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { readCredentials } from "../../../server/config/credentials.ts";
 import { readKeyFile } from "../../../server/config/key_file.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { fakeIo, withStub } from "../cli/harness.ts";
 import { withFolder } from "../cli/serve_process.ts";
 

@@ -8,7 +8,7 @@ import {
   parseSize,
   serverUrl,
 } from "../../../server/config/values.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const sizes = [
   { text: "4096", want: 4_096 },

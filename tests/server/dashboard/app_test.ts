@@ -8,8 +8,8 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
-import { hasChromium, launchChromium } from "../../chromium.ts";
-import { isLongRun } from "../../share.ts";
+import { hasChromium, launchChromium } from "../../support/chromium.ts";
+import { isLongRun } from "../../support/share.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
 
 const reason = hasChromium ? "" : " (left out: there is no Chromium)";

@@ -7,11 +7,11 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
-import { barriers, hasChromium, launchChromium } from "../../chromium.ts";
+import { barriers, hasChromium, launchChromium } from "../../support/chromium.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
 import type { NodeProcess } from "../../cluster/node_process.ts";
-import { isLongRun } from "../../share.ts";
+import { isLongRun } from "../../support/share.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 interface Visit {

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { archiveState, smallArchives, target } from "../archive/archived_node.ts";
-import { noArchives, problem } from "../harness.ts";
+import { noArchives, problem } from "../../support/server/harness.ts";
 import { Forwarding } from "./forwarding_fixture.ts";
 
 const away = noArchives({

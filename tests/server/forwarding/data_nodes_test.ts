@@ -3,8 +3,8 @@ import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { DataNodes } from "../../../server/forwarding/data_nodes.ts";
 import { type PeerChannel, ShardError } from "../../../server/node/mod.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { ManualClock } from "../manual_clock.ts";
-import { memberView, MemoryCluster } from "../memory_cluster.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
+import { memberView, MemoryCluster } from "../../support/server/memory_cluster.ts";
 
 function setUp(config: Partial<AppConfig> = {}) {
   const cluster = new MemoryCluster();

@@ -12,10 +12,10 @@ import type { ArchiveAdmin, PeerChannel } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
-import { application } from "../application.ts";
-import { idleNode, noArchives } from "../harness.ts";
-import { memberView, MemoryCluster } from "../memory_cluster.ts";
-import { MemoryDatabase } from "../memory_database.ts";
+import { application } from "../../support/server/application.ts";
+import { idleNode, noArchives } from "../../support/server/harness.ts";
+import { memberView, MemoryCluster } from "../../support/server/memory_cluster.ts";
+import { MemoryDatabase } from "../../support/server/memory_database.ts";
 
 /** A request as another node gets it. */
 export interface Sent {

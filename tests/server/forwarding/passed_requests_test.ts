@@ -5,10 +5,10 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
 import { grant } from "../access/made_tokens.ts";
-import { application } from "../application.ts";
-import { idleNode, problem } from "../harness.ts";
-import { memberView, MemoryCluster } from "../memory_cluster.ts";
-import { MemoryDatabase } from "../memory_database.ts";
+import { application } from "../../support/server/application.ts";
+import { idleNode, problem } from "../../support/server/harness.ts";
+import { memberView, MemoryCluster } from "../../support/server/memory_cluster.ts";
+import { MemoryDatabase } from "../../support/server/memory_database.ts";
 import { Forwarding } from "./forwarding_fixture.ts";
 
 /** A router and the node with data behind it, both with the real application. */

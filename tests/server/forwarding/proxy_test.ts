@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { problem } from "../harness.ts";
-import { memberView } from "../memory_cluster.ts";
+import { problem } from "../../support/server/harness.ts";
+import { memberView } from "../../support/server/memory_cluster.ts";
 import { type Answer, Forwarding } from "./forwarding_fixture.ts";
 
 const ok = (text = "ok") =>

@@ -4,7 +4,7 @@
  * @module
  */
 import { equal, match } from "node:assert/strict";
-import { certificates, hasOpenssl } from "../../certificates.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { type ServeProcess, spawnLimited, withFolder } from "../cli/serve_process.ts";
 
 const descriptorCountMax = 200;

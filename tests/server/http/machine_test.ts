@@ -7,7 +7,7 @@ import { checkMachine, serveMachine, vacuumMachine } from "../../../server/http/
 import { Port, portEnds } from "../../../server/wire/port.ts";
 import { serveDatabase } from "../../../server/threads/served_database.ts";
 import { ShardError } from "../../../server/node/mod.ts";
-import { harness, idleNode } from "../harness.ts";
+import { harness, idleNode } from "../../support/server/harness.ts";
 
 /** Returns the applications of two threads, of which the first asks the second. */
 function machine(own: Partial<NodeView> = {}, further: Partial<NodeView> = {}) {

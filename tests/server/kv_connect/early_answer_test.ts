@@ -4,8 +4,8 @@ import { connect } from "../../../client/mod.ts";
 import { ShardError } from "../../../server/node/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { grant } from "../access/made_tokens.ts";
-import { type Harness, harness, put } from "../harness.ts";
-import { settled } from "../queue_client.ts";
+import { type Harness, harness, put } from "../../support/server/harness.ts";
+import { settled } from "../../support/server/queue_client.ts";
 import { withNode } from "../cli/harness.ts";
 import { call, message, openKv, textKey, withKv } from "./kv_client.ts";
 

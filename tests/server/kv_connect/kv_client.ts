@@ -4,10 +4,10 @@
  * @module
  */
 import type { Server } from "../../../server/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { ways } from "../application.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { ways } from "../../support/server/application.ts";
 import { withNode } from "../cli/harness.ts";
-import { withApp } from "../real_node.ts";
+import { withApp } from "../../support/server/real_node.ts";
 
 /** The token that all clients of the tests name. */
 export const accessToken = "kv-test-token";

@@ -3,8 +3,8 @@ import { deserialize, Serializer } from "node:v8";
 import { makeRemoteService } from "npm:@deno/kv@0.14.0";
 import { commitsOf } from "../../../client/mod.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
-import { combinations, withShare } from "../../share.ts";
-import { harness } from "../harness.ts";
+import { combinations, withShare } from "../../support/share.ts";
+import { harness } from "../../support/server/harness.ts";
 import { withNode } from "../cli/harness.ts";
 import { accessToken, call, entriesOf, message, openKv, textKey, withKv } from "./kv_client.ts";
 

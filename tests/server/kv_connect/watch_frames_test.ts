@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { setImmediate } from "node:timers";
-import { harness } from "../harness.ts";
+import { harness } from "../../support/server/harness.ts";
 import { call, message, textKey, withKv } from "./kv_client.ts";
 
 Deno.test("watch tells all keys first, and then what has changed", async () => {

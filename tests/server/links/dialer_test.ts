@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { decodeMessage, encodeMessage } from "../../../server/links/message.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("A link whose peer denies or is away is made, and asks again", async () => {

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { isLongRun } from "../../share.ts";
+import { isLongRun } from "../../support/share.ts";
 import { LinkedClusters, type Site } from "./linked_clusters.ts";
 
 const older = { nodeCount: 2, protocol: 13 };

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { idleMs } from "../../../server/links/giver.ts";
 import { decodeMessage } from "../../../server/links/message.ts";
 import { linksOf, unnamedLinks } from "../../../server/node/mod.ts";
-import { isLongRun, withShare } from "../../share.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };

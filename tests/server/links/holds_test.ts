@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { LinkHolds, type WantedHold } from "../../../server/links/holds.ts";
-import { applyMeta, emptyMetaState } from "../../../sharding/cluster/meta_state.ts";
-import { TestNode } from "../../sharding/test_node.ts";
+import { applyMeta, emptyMetaState } from "../../../sharding/cluster/state/meta_state.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
 import { hourMs, LinkedData } from "./linked_data.ts";
 
 const mebibyte = 1_048_576;

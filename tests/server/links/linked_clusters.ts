@@ -17,12 +17,12 @@ import {
   ShardError,
 } from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { type Clock, SeededRandom } from "../../../storage/env/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { dataDirectory } from "../../sharding/test_node.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { dataDirectory } from "../../support/sharding/test_node.ts";
 
 /** The shape of a cluster. */
 export interface SiteShape {

@@ -11,9 +11,9 @@ import type { Offer } from "../../../sharding/shard/conflicts/rule.ts";
 import type { LinkSettings } from "../../../sharding/shard/conflicts/settings.ts";
 import { encodeHead } from "../../../sharding/shard/model/value.ts";
 import { ByteWriter, type Clock, silentLogger } from "../../../storage/env/mod.ts";
-import { transaction } from "../../sharding/entry_building.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
 import { text } from "../../sharding/resharding/resharded_cluster.ts";
-import type { TestNode } from "../../sharding/test_node.ts";
+import type { TestNode } from "../../support/sharding/test_node.ts";
 
 export const own = 11;
 export const peer = 22;

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { isLongRun } from "../../share.ts";
+import { isLongRun } from "../../support/share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("Links join the keys of two clusters, and carry their changes both ways", async () => {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { LinkWish } from "../../../server/node/mod.ts";
-import { isLongRun } from "../../share.ts";
+import { isLongRun } from "../../support/share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { decodeMessage } from "../../../server/links/message.ts";
-import { withShare } from "../../share.ts";
+import { withShare } from "../../support/share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("Pause and rate count for both ends, and a paused link shows what waits", async () => {

@@ -2,7 +2,7 @@ import { deepEqual, equal, notEqual, ok, rejects } from "node:assert/strict";
 import { everywhere } from "../../../server/links/knowledge.ts";
 import type { ChangedKeys, LinkReads } from "../../../server/links/reads.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { TestNode } from "../../sharding/test_node.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
 import { drain, keysOf, LinkedData, links, offerOf, own, peer } from "./linked_data.ts";
 
 const bounds = { keyCountMax: 1_000, sizeBytesMax: 1_000_000 };

@@ -1,11 +1,11 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import type { AdminCommand } from "../../../sharding/cluster/member.ts";
+import type { AdminCommand } from "../../../sharding/cluster/state/member.ts";
 import { decodeMessage } from "../../../server/links/message.ts";
 import { recoverQuorum } from "../../../server/node/mod.ts";
 import { linksOf } from "../../../sharding/shard/conflicts/settings.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { isLongRun, withShare } from "../../share.ts";
-import { dataDirectory } from "../../sharding/test_node.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
+import { dataDirectory } from "../../support/sharding/test_node.ts";
 import { keysOf, LinkedClusters, type Site } from "./linked_clusters.ts";
 
 /** Gives an order to a cluster, and waits until its shards are at rest. */

@@ -1,6 +1,6 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun } from "../../share.ts";
-import { TestNode } from "../../sharding/test_node.ts";
+import { isLongRun } from "../../support/share.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
 import { drain, keysOf, LinkedData, offerOf } from "./linked_data.ts";
 
 const keyCount = isLongRun ? 100_000 : 2_000;

@@ -3,7 +3,7 @@ import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { SweepConfig } from "../../../server/links/sweep.ts";
 import { dueKeyOf } from "../../../sharding/shard/conflicts/record.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { TestNode } from "../../sharding/test_node.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
 import { drain, hourMs, keysOf, LinkedData, links, offerOf, own } from "./linked_data.ts";
 
 for (const shardCount of [1, 3]) {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { decodeMessage, encodeMessage, type Message } from "../../../server/links/message.ts";
-import { isLongRun, withShare } from "../../share.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };

@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { type TreeRead, Trees } from "../../../server/links/trees.ts";
 import { retry } from "../../../sharding/shard/rpc/retry.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { TestCluster } from "../../sharding/test_cluster.ts";
+import { TestCluster } from "../../support/sharding/test_cluster.ts";
 import { keysOf, LinkedData } from "./linked_data.ts";
 
 Deno.test("Trees.read() holds its version, reads again if the tree was replaced, and ends with its node", async () => {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { changedPolicies } from "../../../server/links/policies.ts";
-import { withShare } from "../../share.ts";
+import { withShare } from "../../support/share.ts";
 import { LinkedClusters, type Site } from "./linked_clusters.ts";
 
 async function settingsOf({ node: { linkData: { reads } }, soon }: Site) {

@@ -8,9 +8,9 @@ import { appConfig } from "../../../server/http/context.ts";
 import { AnswerMemory, answerSizeBytesSmall } from "../../../server/middleware/answer_memory.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
-import { servingCount } from "../application.ts";
-import { harness, problem } from "../harness.ts";
-import { ManualClock } from "../manual_clock.ts";
+import { servingCount } from "../../support/server/application.ts";
+import { harness, problem } from "../../support/server/harness.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
 
 const size = 600_000;
 const path = "/v1/kv/large";

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { GzipPieces, isCompressible, takesGzip } from "../../../server/middleware/compression.ts";
-import { harness, put } from "../harness.ts";
+import { harness, put } from "../../support/server/harness.ts";
 
 const accepted: readonly [string | null, boolean][] = [
   [null, false],

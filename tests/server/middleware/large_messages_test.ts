@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
-import { harness } from "../harness.ts";
+import { harness } from "../../support/server/harness.ts";
 
 const values = Array.from({ length: 20 }, (_, at) => ({ at, text: "é".repeat(20_000) }));
 const keys = values.map((_, at) => `k${10 + at}`);

@@ -4,7 +4,7 @@
 import { equal, match, throws } from "node:assert/strict";
 import { PageGuard } from "../../../server/middleware/page_guard.ts";
 import { splitUrl } from "../../../server/wire/url.ts";
-import { harness, problem } from "../harness.ts";
+import { harness, problem } from "../../support/server/harness.ts";
 
 /** Returns the reason for which a request is refused; empty if it is let in. */
 function refusal(url: string, headers: Record<string, string> = {}): string {

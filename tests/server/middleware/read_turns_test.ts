@@ -7,11 +7,11 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { ReadTurns } from "../../../server/middleware/read_turns.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { grant } from "../access/made_tokens.ts";
-import { servingCount, withFronts } from "../application.ts";
-import { type Harness, harness, problem } from "../harness.ts";
-import { heldUp, settled } from "../held_calls.ts";
+import { servingCount, withFronts } from "../../support/server/application.ts";
+import { type Harness, harness, problem } from "../../support/server/harness.ts";
+import { heldUp, settled } from "../../support/server/held_calls.ts";
 import { message } from "../kv_connect/kv_client.ts";
-import { ManualClock } from "../manual_clock.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
 
 type Who = Record<string, string>;
 

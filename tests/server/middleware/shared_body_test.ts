@@ -2,9 +2,9 @@ import { deepEqual, equal, fail, notEqual, ok } from "node:assert/strict";
 import { SharedBody } from "../../../server/middleware/shared_body.ts";
 import { answerRequests, passRequests } from "../../../server/threads/front_requests.ts";
 import { Port, portEnds } from "../../../server/wire/port.ts";
-import { ways } from "../application.ts";
+import { ways } from "../../support/server/application.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
-import { harness, idleNode } from "../harness.ts";
+import { harness, idleNode } from "../../support/server/harness.ts";
 
 const streamCount = 200;
 const FrameType = { headers: 1, settings: 4 } as const;

@@ -6,11 +6,11 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { until } from "../../cluster/cluster_life.ts";
-import { withShare } from "../../share.ts";
-import { servingCount } from "../application.ts";
+import { withShare } from "../../support/share.ts";
+import { servingCount } from "../../support/server/application.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withNode } from "../cli/harness.ts";
-import { type Harness, harness, problem } from "../harness.ts";
+import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { UnfinishedBodies } from "./unfinished_bodies.ts";
 
 const tokens = [{ name: "alice", token: "a" }, { name: "bob", token: "b" }];

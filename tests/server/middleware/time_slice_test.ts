@@ -2,10 +2,10 @@ import { equal, ok, rejects } from "node:assert/strict";
 import type { Exchange } from "../../../server/middleware/exchange.ts";
 import { clientCheck } from "../../../server/middleware/time_slice.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
-import { loneNode } from "../../sharding/indexed_cluster.ts";
-import { harness, put } from "../harness.ts";
+import { loneNode } from "../../support/sharding/indexed_cluster.ts";
+import { harness, put } from "../../support/server/harness.ts";
 import { message } from "../kv_connect/kv_client.ts";
 
 const loops = [

@@ -1,10 +1,10 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
-import { groupDirectory, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
+import { groupDirectory, metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
 import { checkDataFolder } from "../../../server/node/mod.ts";
 import { CheckDisk } from "../../../server/node/check.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { putText } from "../../sharding/entry_building.ts";
-import { dataDirectory, TestNode, tinyOptions } from "../../sharding/test_node.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { dataDirectory, TestNode, tinyOptions } from "../../support/sharding/test_node.ts";
 import { filesOf } from "./folder_files.ts";
 
 async function filledNode(): Promise<TestNode> {

@@ -3,7 +3,7 @@
  * answered write is lost in silence, and nobody votes as a member whose votes it may have forgotten.
  */
 import { equal, ok, rejects } from "node:assert/strict";
-import { withShare } from "../../share.ts";
+import { withShare } from "../../support/share.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";

@@ -4,7 +4,7 @@ import { crashed, type Damage, damageName, damages } from "../../sim/disk_damage
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import {
   foundersOf,
   openMembers,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { groupName } from "../../../sharding/cluster/data_folder.ts";
+import { groupName } from "../../../sharding/cluster/directory/data_folder.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { openMembers, simWorld } from "../../sharding/cluster/sim_members.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { MemoryDisk } from "../../storage/memory_disk.ts";
+import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 /** Returns the bytes of all files below a folder, by their paths. */
 export function filesOf(disk: MemoryDisk, directory: string): Map<string, Uint8Array> {

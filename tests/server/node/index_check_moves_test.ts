@@ -2,7 +2,7 @@ import { equal, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { checkNodeIndexes } from "../../../server/node/index_check.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { putUser, UniqueShard } from "../../sharding/unique_users.ts";
+import { putUser, UniqueShard } from "../../support/sharding/unique_users.ts";
 
 /** Checks a node whose shard closes while the check waits for it. */
 function checkClosing({ isReplaced }: { readonly isReplaced: boolean }) {

@@ -5,7 +5,7 @@ import { SimDisk } from "../../sim/sim_disk.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { place, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
-import { dataDirectory, TestNode, tinyOptions } from "../../sharding/test_node.ts";
+import { dataDirectory, TestNode, tinyOptions } from "../../support/sharding/test_node.ts";
 import { filesOf } from "./folder_files.ts";
 import { keys, reshard, run } from "../../sharding/resharding/resharded_cluster.ts";
 

@@ -1,8 +1,8 @@
 import { deepEqual } from "node:assert/strict";
 import { indexFigures, joinedIndexFigures } from "../../../server/node/index_figures.ts";
 import { StorageError } from "../../../storage/mod.ts";
-import { DrivenReplica, SetClock } from "../../sharding/driven_replica.ts";
-import { putText } from "../../sharding/entry_building.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 
 Deno.test("indexFigures() tells the last use, and leaves out other indexes and damage", async () => {
   const driven = new DrivenReplica(new SetClock());

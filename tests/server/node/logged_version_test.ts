@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { putText } from "../../sharding/entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import {
   commit,
   holdersOf,

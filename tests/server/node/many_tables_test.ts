@@ -1,14 +1,14 @@
 import { equal, ok } from "node:assert/strict";
 import { treeKeyOf } from "../../../sharding/shard/model/key_codec.ts";
-import { findInTables } from "../../../storage/engine_reads.ts";
-import { SstableWriter } from "../../../storage/lsm/sstable_writer.ts";
-import { levelCount, treeOptionsDefault } from "../../../storage/options.ts";
-import { recoverTree } from "../../../storage/recovery.ts";
-import { putText } from "../../sharding/entry_building.ts";
-import { dataDirectory, TestNode } from "../../sharding/test_node.ts";
-import { isLongRun } from "../../share.ts";
-import { configOf } from "../../storage/engine_fixture.ts";
-import type { MemoryDisk } from "../../storage/memory_disk.ts";
+import { findInTables } from "../../../storage/lsm/engine_reads.ts";
+import { SstableWriter } from "../../../storage/sstable/sstable_writer.ts";
+import { levelCount, treeOptionsDefault } from "../../../storage/model/options.ts";
+import { recoverTree } from "../../../storage/lsm/recovery.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
+import { isLongRun } from "../../support/share.ts";
+import { configOf } from "../../support/storage/engine_fixture.ts";
+import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { spawnLimited, withFolder } from "../cli/serve_process.ts";
 
 const tableCount = 10_000;

@@ -1,11 +1,16 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { type Command, Node } from "../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
-import { putLiving } from "../../sharding/applied_store.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
+import { putLiving } from "../../support/sharding/applied_store.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { identity, putText, transaction } from "../../sharding/entry_building.ts";
-import { dataDirectory, hourMicros, TestNode, tinyOptions } from "../../sharding/test_node.ts";
+import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
+import {
+  dataDirectory,
+  hourMicros,
+  TestNode,
+  tinyOptions,
+} from "../../support/sharding/test_node.ts";
 
 Deno.test("Node.open() finds everything that was acknowledged, with tiny memtables", async () => {
   await using test = await TestNode.open(tinyOptions);

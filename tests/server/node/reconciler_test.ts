@@ -2,10 +2,10 @@ import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { type Command, recoverQuorum } from "../../../server/node/mod.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { fewOf, numbersTo } from "../../share.ts";
+import { fewOf, numbersTo } from "../../support/share.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { createIndex, putText } from "../../sharding/entry_building.ts";
+import { createIndex, putText } from "../../support/sharding/entry_building.ts";
 import { commit, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import {
   buildUnique,
@@ -14,7 +14,7 @@ import {
   expectAll,
   putUser,
   setUsers,
-} from "../../sharding/unique_users.ts";
+} from "../../support/sharding/unique_users.ts";
 import { staleSurvivor } from "./stale_survivor.ts";
 
 const declare = (declaration: Declaration): Command => ({ kind: "declare", declaration });

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { previewRecovery } from "../../../server/node/mod.ts";
-import { createIndex } from "../../sharding/entry_building.ts";
+import { createIndex } from "../../support/sharding/entry_building.ts";
 import { unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { staleSurvivor } from "./stale_survivor.ts";
 

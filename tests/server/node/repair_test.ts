@@ -6,7 +6,7 @@ import { Repair, type RepairConfig, type ReplicaHealth } from "../../../server/n
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
-import { ConflictingCluster } from "../../sharding/conflicting_cluster.ts";
+import { ConflictingCluster } from "../../support/sharding/conflicting_cluster.ts";
 import { keyOf, largestTable, openFilled, rot } from "./filled_members.ts";
 
 const damage = new StorageError("corruption", "a block is not what was written");

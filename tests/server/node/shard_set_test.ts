@@ -1,11 +1,11 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { RaftGroup } from "../../../consensus/group/raft_group.ts";
-import { groupIdsIn } from "../../../sharding/cluster/data_folder.ts";
-import { recoverQuorum } from "../../../sharding/cluster/recover_quorum.ts";
+import { groupIdsIn } from "../../../sharding/cluster/directory/data_folder.ts";
+import { recoverQuorum } from "../../../sharding/cluster/bootstrap/recover_quorum.ts";
 import { checkDataFolder } from "../../../server/node/check.ts";
 import type { Freshness } from "../../../sharding/shard/api/database.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { crashed, damages } from "../../sim/disk_damage.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { TestCluster } from "../../sharding/test_cluster.ts";
+import { TestCluster } from "../../support/sharding/test_cluster.ts";
 import { keyOf, largestTable, openFilled, rot } from "./filled_members.ts";
 
 Deno.test("A watch on any node hears of a key that expires while nobody writes", async () => {

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { putText, transaction } from "../../sharding/entry_building.ts";
-import { TestNode } from "../../sharding/test_node.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
 
 Deno.test("nodeStatistics() is plain data that survives JSON", async () => {
   await using test = await TestNode.open();

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { foundersOf, memtableFullFraction } from "../../../server/node/stores.ts";
-import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
+import { plainLayout } from "../../../sharding/cluster/state/shard_layout.ts";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import { member, nonceOf } from "../../sharding/cluster/member_fixture.ts";
 import { foundersOf as namesOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";

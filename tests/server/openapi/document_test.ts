@@ -8,7 +8,7 @@ import { z } from "zod";
 import { patternFinder } from "../../../server/middleware/route.ts";
 import { examples } from "../../../server/openapi/examples.ts";
 import { withNode } from "../cli/harness.ts";
-import { harness } from "../harness.ts";
+import { harness } from "../../support/server/harness.ts";
 
 interface Message {
   readonly headers?: Record<string, object>;

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Harness } from "../harness.ts";
+import type { Harness } from "../../support/server/harness.ts";
 
 /** One event of a stream, or a comment. */
 export interface Told {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { nodeOptions } from "../../../server/assemble.ts";
 import { createServer, readConfig } from "../../../server/mod.ts";
-import { isLongRun } from "../../share.ts";
+import { isLongRun } from "../../support/share.ts";
 
 Deno.test("Data threads share the memory and the speed of VACUUM", () => {
   const flags = { memoryBudget: "96MiB", blockCache: "64MiB", vacuumIoMax: "8MiB", dataThreads: 4 };

@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, throws } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
 import { frontCountOf } from "../../../server/threads/front_count.ts";
-import { sh } from "../../programs.ts";
-import { isLongRun } from "../../share.ts";
+import { sh } from "../../support/programs.ts";
+import { isLongRun } from "../../support/share.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 const ignore = Deno.build.os !== "linux";

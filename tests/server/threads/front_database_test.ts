@@ -7,7 +7,7 @@ import { text } from "../../sharding/resharding/resharded_cluster.ts";
 import { keysIn, moveTo, placedCluster } from "../../sharding/router/placed_cluster.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { MemoryDatabase } from "../memory_database.ts";
+import { MemoryDatabase } from "../../support/server/memory_database.ts";
 import { simFront } from "./sim_front.ts";
 
 const aheadMs = 1e9;

@@ -5,12 +5,12 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
-import { isLongRun, withShare } from "../../share.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { grant } from "../access/made_tokens.ts";
-import { withFronts } from "../application.ts";
-import { type Harness, harness, problem, put } from "../harness.ts";
-import { ManualClock } from "../manual_clock.ts";
+import { withFronts } from "../../support/server/application.ts";
+import { type Harness, harness, problem, put } from "../../support/server/harness.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
 
 const tokens = [{ name: "root", token: "root" }];
 const root = { authorization: "Bearer root" };

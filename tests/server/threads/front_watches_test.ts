@@ -12,10 +12,10 @@ import {
   watchOptionsDefault,
   type WatchRequest,
 } from "../../../server/node/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { isInRange } from "../../sharding/shard/watch/in_range.ts";
-import { eventText, settle, WatchFixture } from "../../sharding/watch_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import { eventText, settle, WatchFixture } from "../../support/sharding/watch_fixture.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** A front's watches over a hub. A message travels only when the test lets it. */
 function connect(queues: Partial<QueueOptions> = {}, options: Partial<WatchOptions> = {}) {

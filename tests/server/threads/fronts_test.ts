@@ -4,10 +4,10 @@
  * @module
  */
 import { equal, match, ok, rejects } from "node:assert/strict";
-import { certificates, hasOpenssl } from "../../certificates.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { until } from "../../cluster/cluster_life.ts";
-import { RunningProcess } from "../../running_process.ts";
-import { isLongRun, isWholeRun } from "../../share.ts";
+import { RunningProcess } from "../../support/running_process.ts";
+import { isLongRun, isWholeRun } from "../../support/share.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 const ignore = !isLongRun || Deno.build.os !== "linux";

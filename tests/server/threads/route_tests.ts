@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { loadTests, testFiles } from "../../together.ts";
+import { loadTests, testFiles } from "../../support/together.ts";
 import { closeMemoryFronts } from "./memory_fronts.ts";
 
 Deno.test.afterEach(closeMemoryFronts);

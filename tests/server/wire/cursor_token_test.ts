@@ -3,7 +3,7 @@
  */
 import { deepEqual, throws } from "node:assert/strict";
 import { decodeCursor, encodeCursor } from "../../../server/wire/cursor_token.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const key = fc.uint8Array({ maxLength: 40 }).map((bytes) => String.fromCharCode(...bytes));
 const bound = fc.option(key, { nil: undefined });

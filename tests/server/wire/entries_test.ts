@@ -9,7 +9,7 @@ import {
   entryJson,
   entryObject,
 } from "../../../server/wire/entries.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const bytes = fc.uint8Array({ maxLength: 20 });
 const types = fc.constantFrom("application/json", "text/plain", "image/png", 'a/b;c="d"');

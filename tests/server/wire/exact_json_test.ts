@@ -6,7 +6,7 @@ import {
   parseExactJsonInSteps,
   roundedNumber,
 } from "../../../server/wire/exact_json.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 Deno.test("parseExactJson() keeps the spelling of every number", () => {
   const numbers = "1234567890123456789 -9007199254740993 9007199254740992 19.90 1.0 -0 -0.0 1E3 " +

@@ -1,7 +1,7 @@
 import { deepEqual, ok, throws } from "node:assert/strict";
 import { parseJsonInSteps } from "../../../server/wire/json_steps.ts";
 import { finishSteps } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 import { parseExactJson } from "../../../server/wire/exact_json.ts";
 
 const encoder = new TextEncoder();

@@ -11,8 +11,8 @@ import {
   prefixDetails,
   readKey,
 } from "../../../server/wire/keys.ts";
-import { anyText } from "../any_text.ts";
-import * as fc from "../../fast_check.ts";
+import { anyText } from "../../support/server/any_text.ts";
+import * as fc from "../../support/fast_check.ts";
 
 Deno.test("keyText() undoes bytesOfText() for every well-formed text", () => {
   fc.assert(fc.property(anyText(), (text) => {

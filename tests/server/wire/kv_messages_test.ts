@@ -10,7 +10,7 @@ import {
   writeAnswer,
 } from "../../../server/wire/kv_messages.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const hex = (text: string) => Uint8Array.fromHex(text.replaceAll(" ", ""));
 

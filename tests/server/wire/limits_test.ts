@@ -2,7 +2,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import * as storage from "../../../storage/key_space.ts";
+import * as storage from "../../../storage/model/key_space.ts";
 import { boundSizeBytesMax, keySizeBytesMax } from "../../../server/wire/limits.ts";
 
 Deno.test("the API's key limit is the store's", () => {

@@ -4,7 +4,7 @@
 import { deepEqual, throws } from "node:assert/strict";
 import { packMessage, unpackInSteps, unpackMessage } from "../../../server/wire/message_pack.ts";
 import { finishSteps } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 Deno.test("unpackMessage() undoes packMessage() for all that JSON can say", () => {
   fc.assert(fc.property(fc.json(), (text) => {

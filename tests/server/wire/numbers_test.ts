@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
-import { createIndexes, loneNode } from "../../sharding/indexed_cluster.ts";
+import { createIndexes, loneNode } from "../../support/sharding/indexed_cluster.ts";
 import { commit, placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { ExactClient } from "../exact_client.ts";
+import { ExactClient } from "../../support/server/exact_client.ts";
 
 const json = '{"id":1234567890123456789,"more":[19.90,-0,0.1234567890123456789]}';
 const packed = { "content-type": "application/msgpack", accept: "application/msgpack" };

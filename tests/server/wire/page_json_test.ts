@@ -3,7 +3,7 @@ import { entryJson, type EntryShape } from "../../../server/wire/entries.ts";
 import { pageJson } from "../../../server/wire/page_json.ts";
 import type { StoredEntry } from "../../../server/node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const encoder = new TextEncoder();
 

@@ -3,7 +3,7 @@
  */
 import { equal, throws } from "node:assert/strict";
 import { readRange } from "../../../server/wire/parameters.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 // A small alphabet, so that keys and bounds meet.
 const key = fc.array(fc.constantFrom("\0", "a", "b", "\xfe", "\xff"), { maxLength: 4 })

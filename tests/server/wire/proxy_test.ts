@@ -1,6 +1,6 @@
 import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { proxyNote, proxyVariables } from "../../../server/wire/proxy.ts";
-import { fewOf } from "../../share.ts";
+import { fewOf } from "../../support/share.ts";
 import { mockProxy } from "./mock_proxy.ts";
 
 const root = new URL("../../../", import.meta.url);

@@ -3,7 +3,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { normalizeQuery } from "../../../server/wire/query_encoding.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 Deno.test("+ is a space only in a form-encoded value, and doubt gives a warning", () => {
   const cases: [given: string, normalized: string, isAmbiguous: boolean][] = [

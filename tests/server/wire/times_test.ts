@@ -15,7 +15,7 @@ import {
   versionNever,
   versionstampText,
 } from "../../../server/wire/times.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 Deno.test("versionstampText() is 16 digits of the version and four zeros", () => {
   equal(versionstampText(0), "00000000000000000000");

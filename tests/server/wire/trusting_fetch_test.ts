@@ -1,6 +1,6 @@
 import { equal, rejects, throws } from "node:assert/strict";
 import { trustingFetch } from "../../../server/wire/trusting_fetch.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
 
 Deno.test({
   name: "trustingFetch() believes the authority that it is given, and nobody else a new one",

@@ -3,7 +3,7 @@
  */
 import { deepEqual, equal, notEqual, throws } from "node:assert/strict";
 import { hasDotSegment, percentDecode, splitUrl } from "../../../server/wire/url.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const urls: [string, string, string, string][] = [
   ["http://h:1/a/b?c=d", "http://h:1", "/a/b", "c=d"],

@@ -6,7 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { recoverQuorum } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { fewOf, isLongRun, numbersTo, withShare } from "../../share.ts";
+import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { simulateTokens } from "../../sim/cluster/tokens/simulate_tokens.ts";
 import { root, TokenCluster, tokensPath } from "../../sim/cluster/tokens/token_cluster.ts";
 import { SimClock } from "../../sim/sim_clock.ts";

@@ -13,16 +13,16 @@ import {
   PeerCallError,
   type PeerChannel,
 } from "../../../consensus/mod.ts";
-import { dataGroupId, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
-import type { AdminOutcome, Member } from "../../../sharding/cluster/member.ts";
-import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
-import type { MetaCommand } from "../../../sharding/cluster/meta_state.ts";
+import { dataGroupId, metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
+import type { AdminOutcome, Member } from "../../../sharding/cluster/state/member.ts";
+import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
+import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
 import type { AdminGroup, ClusterParts } from "../../../sharding/cluster/parts.ts";
 import { GroupCalls, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter, silentLogger } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
 
 const directory = "/meta";

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
-import type { AdminOutcome } from "../../../sharding/cluster/member.ts";
+import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";
 

@@ -4,7 +4,7 @@ import {
   ArchivePositions,
   type PositionSources,
 } from "../../../sharding/cluster/archive_positions.ts";
-import { emptyMetaState } from "../../../sharding/cluster/meta_state.ts";
+import { emptyMetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 

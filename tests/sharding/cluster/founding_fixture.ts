@@ -4,10 +4,10 @@
  * @module
  */
 import { PeerCallError } from "../../../consensus/mod.ts";
-import { type Founder, foundOrJoin } from "../../../sharding/cluster/founding.ts";
-import type { NodeIdentity } from "../../../sharding/cluster/identity.ts";
-import type { MemberIntroduction, MemberRole } from "../../../sharding/cluster/member.ts";
-import type { ShardLayout } from "../../../sharding/cluster/shard_layout.ts";
+import { type Founder, foundOrJoin } from "../../../sharding/cluster/bootstrap/founding.ts";
+import type { NodeIdentity } from "../../../sharding/cluster/directory/identity.ts";
+import type { MemberIntroduction, MemberRole } from "../../../sharding/cluster/state/member.ts";
+import type { ShardLayout } from "../../../sharding/cluster/state/shard_layout.ts";
 import { packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub, type MemoryTransport } from "../../consensus/memory_transport.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { ClusterJournal, whyLeaderless } from "../../../sharding/cluster/journal.ts";
-import type { EventText } from "../../../sharding/cluster/meta_state.ts";
+import type { EventText } from "../../../sharding/cluster/state/meta_state.ts";
 import type { Clock, LogFields } from "../../../storage/env/mod.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";

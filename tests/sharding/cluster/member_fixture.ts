@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Member, MemberIntroduction } from "../../../sharding/cluster/member.ts";
+import type { Member, MemberIntroduction } from "../../../sharding/cluster/state/member.ts";
 
 /** Returns a nonce that is told from others by a digit. */
 export function nonceOf(digit: number): string {

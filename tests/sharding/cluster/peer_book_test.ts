@@ -1,7 +1,10 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
-import type { Member } from "../../../sharding/cluster/member.ts";
-import { type MembersAnswer, removedError } from "../../../sharding/cluster/members_question.ts";
+import type { Member } from "../../../sharding/cluster/state/member.ts";
+import {
+  type MembersAnswer,
+  removedError,
+} from "../../../sharding/cluster/bootstrap/members_question.ts";
 import { goneFrom, MovedMembers, PeerBook } from "../../../sharding/cluster/peer_book.ts";
 import { packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { FakeCluster } from "./admin_fixture.ts";

@@ -4,19 +4,23 @@
  * @module
  */
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
-import type { Founder } from "../../../sharding/cluster/founding.ts";
-import { readIdentity } from "../../../sharding/cluster/identity.ts";
-import type { AdminCommand, AdminOutcome, MemberRole } from "../../../sharding/cluster/member.ts";
+import type { Founder } from "../../../sharding/cluster/bootstrap/founding.ts";
+import { readIdentity } from "../../../sharding/cluster/directory/identity.ts";
+import type {
+  AdminCommand,
+  AdminOutcome,
+  MemberRole,
+} from "../../../sharding/cluster/state/member.ts";
 import { Node, type NodeClusterConfig, type NodeConfig } from "../../../server/node/node.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { PowerLossError, Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
-import { putText } from "../entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {

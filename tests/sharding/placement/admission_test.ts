@@ -6,8 +6,8 @@ import {
   serveAdmission,
   tellMoved,
 } from "../../../sharding/placement/admission.ts";
-import { keeps } from "../../../sharding/cluster/placement_state.ts";
-import { stepOf } from "../../../sharding/cluster/shards_state.ts";
+import { keeps } from "../../../sharding/cluster/state/placement_state.ts";
+import { stepOf } from "../../../sharding/cluster/state/shards_state.ts";
 import type { ShardParts } from "../../../server/node/shard.ts";
 import { ShardSet } from "../../../server/node/shard_set.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";

@@ -5,7 +5,7 @@ import { shardsOf } from "../../../sharding/cluster/parts.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { servingAt } from "../resharding/resharded_cluster.ts";
-import type { ShardView } from "../../../sharding/cluster/member.ts";
+import type { ShardView } from "../../../sharding/cluster/state/member.ts";
 import { FakeCluster } from "../cluster/admin_fixture.ts";
 import { arrive, membersTo, move, nodesIn, placedCluster } from "./placement_fixture.ts";
 

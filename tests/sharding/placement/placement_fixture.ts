@@ -6,10 +6,14 @@
 import { ok } from "node:assert/strict";
 import type { NodeId } from "../../../consensus/mod.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
-import type { AdminOutcome, Member } from "../../../sharding/cluster/member.ts";
+import type { AdminOutcome, Member } from "../../../sharding/cluster/state/member.ts";
 import { shardsOf } from "../../../sharding/cluster/parts.ts";
-import { layoutFrom } from "../../../sharding/cluster/shard_layout.ts";
-import { dataGroupId, type Placement, stepOf } from "../../../sharding/cluster/shards_state.ts";
+import { layoutFrom } from "../../../sharding/cluster/state/shard_layout.ts";
+import {
+  dataGroupId,
+  type Placement,
+  stepOf,
+} from "../../../sharding/cluster/state/shards_state.ts";
 import { FakeCluster } from "../cluster/admin_fixture.ts";
 import { member } from "../cluster/member_fixture.ts";
 

@@ -5,11 +5,11 @@ import {
   type PlacementInput,
   type PlacementNode,
 } from "../../../sharding/placement/placement.ts";
-import type { PlacedState } from "../../../sharding/cluster/placement_state.ts";
+import type { PlacedState } from "../../../sharding/cluster/state/placement_state.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { member } from "../cluster/member_fixture.ts";
 import { membersTo } from "./placement_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const ids = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
 const rarely = fc.nat(4).map((number) => number === 4);

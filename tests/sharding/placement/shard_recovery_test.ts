@@ -1,16 +1,16 @@
 import { deepEqual, equal, match, notEqual, ok, rejects } from "node:assert/strict";
-import type { AdminOutcome, MemberRole } from "../../../sharding/cluster/member.ts";
+import type { AdminOutcome, MemberRole } from "../../../sharding/cluster/state/member.ts";
 import { giveUp as runGiveUp } from "../../../sharding/placement/shard_recovery.ts";
 import { PeerCallError } from "../../../consensus/mod.ts";
 import { placedCluster } from "./placement_fixture.ts";
-import { stepOf } from "../../../sharding/cluster/shards_state.ts";
+import { stepOf } from "../../../sharding/cluster/state/shards_state.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import {
   ArchivedCluster,
   type ArchivedOptions,
   TestStore,
 } from "../../server/backup/archive_fixture.ts";
-import { putText, transaction } from "../entry_building.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { all, keys, setAll, text, textsAt } from "../resharding/resharded_cluster.ts";
 import {
   commit,
@@ -23,8 +23,13 @@ import {
   settled,
   watchAt,
 } from "../router/placed_cluster.ts";
-import { buildUnique, checkClaims, expectAll, putUser } from "../unique_users.ts";
-import { fewOf } from "../../share.ts";
+import {
+  buildUnique,
+  checkClaims,
+  expectAll,
+  putUser,
+} from "../../support/sharding/unique_users.ts";
+import { fewOf } from "../../support/share.ts";
 
 const lost = ["d", "e"];
 

@@ -5,8 +5,8 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
-import { clientOf } from "../../server/cluster_client.ts";
-import { withShare } from "../../share.ts";
+import { clientOf } from "../../support/server/cluster_client.ts";
+import { withShare } from "../../support/share.ts";
 import { order } from "./resharded_cluster.ts";
 
 const body = "x".repeat(2_000);

@@ -1,11 +1,11 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { AdminCommand, Command } from "../../../server/node/mod.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
-import { withShare } from "../../share.ts";
+import { withShare } from "../../support/share.ts";
 import type { SimMember } from "../cluster/sim_members.ts";
-import { transaction } from "../entry_building.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
 import { settle } from "../router/placed_cluster.ts";
-import { createUnique, user } from "../unique_users.ts";
+import { createUnique, user } from "../../support/sharding/unique_users.ts";
 import { run, text } from "./resharded_cluster.ts";
 
 /** Closed-loop clients on all nodes during a split or merge. Pieces have 8 KiB here. */

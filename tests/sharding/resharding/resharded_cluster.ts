@@ -7,7 +7,7 @@ import { equal } from "node:assert/strict";
 import type { AdminCommand, Command, CommandResult } from "../../../server/node/mod.ts";
 import type { RequestIdentity } from "../../../sharding/shard/api/database.ts";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
-import { transaction } from "../entry_building.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
 
 /** Keys that lie in all shards. */
 export const keys = Array.from({ length: 40 }, (_, at) => `key${String(at).padStart(2, "0")}`);

@@ -1,9 +1,9 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../server/node/mod.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
-import { transaction } from "../entry_building.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
 import { all, keys, order, reshard, servingAt, setAll, textsAt } from "./resharded_cluster.ts";
 
 const names = ["a", "b", "c"];

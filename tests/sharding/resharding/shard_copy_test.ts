@@ -5,13 +5,13 @@ import { joinedHorizons } from "../../../sharding/resharding/shard_copy.ts";
 import type { Watch } from "../../../sharding/shard/api/database.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { Engine, noHorizons } from "../../../storage/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { countRule, timeRule } from "../../storage/mvcc/rule_fixture.ts";
 import { ArchivedCluster, target } from "../../server/backup/archive_fixture.ts";
 import { LinkedHistory, treesOf } from "../../server/backup/linked_history.ts";
-import { identity, putText, transaction } from "../entry_building.ts";
+import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
 import { keysIn, settle, unplacedCluster } from "../router/placed_cluster.ts";
-import { dataDirectory, TestNode } from "../test_node.ts";
+import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { all, keys, reshard, run, servingAt, setAll, text, textsAt } from "./resharded_cluster.ts";
 
 const split = { kind: "split", shard: 1 } as const;

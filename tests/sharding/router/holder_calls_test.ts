@@ -7,7 +7,7 @@ import {
 import type { RoutedShard } from "../../../sharding/router/routed_shard.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { putText } from "../entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { SetView } from "../shard/rpc/call_fixture.ts";
 import { commit, eventsThrough, placedCluster, textOf, watchAt } from "./placed_cluster.ts";
 

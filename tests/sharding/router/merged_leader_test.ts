@@ -5,7 +5,7 @@ import { footprint } from "../../../sharding/shard/commands/command.ts";
 import type { Command, CommandResult } from "../../../sharding/shard/api/database.ts";
 import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { putText, transaction } from "../entry_building.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
 
 const map = new ShardMap(3, { kind: "tag" });
 

@@ -2,9 +2,9 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
 import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { DrivenReplica, SetClock } from "../driven_replica.ts";
-import { putText } from "../entry_building.ts";
-import { drop } from "../partitioned_cluster.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { drop } from "../../support/sharding/partitioned_cluster.ts";
 
 function open(count = 3) {
   const clock = new SetClock();

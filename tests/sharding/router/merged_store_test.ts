@@ -4,8 +4,8 @@ import { treeKeyOf, treeRange, userKeyOf } from "../../../sharding/shard/model/k
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import type { StoreCursor } from "../../../sharding/shard/model/replica_store.ts";
 import { EntryKind } from "../../../storage/mod.ts";
-import { ModelStore } from "../model_store.ts";
-import * as fc from "../../fast_check.ts";
+import { ModelStore } from "../../support/sharding/model_store.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const bytes = Uint8Array.of(0, 1);
 

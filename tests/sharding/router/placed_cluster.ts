@@ -5,7 +5,7 @@
  */
 import { equal } from "node:assert/strict";
 import type { AdminCommand, Command } from "../../../server/node/mod.ts";
-import type { MemberRole } from "../../../sharding/cluster/member.ts";
+import type { MemberRole } from "../../../sharding/cluster/state/member.ts";
 import type { Watch, WatchEvent, WatchRequest } from "../../../sharding/shard/api/database.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../../server/backup/archive_fixture.ts";
 import { SimMember } from "../cluster/sim_members.ts";

@@ -10,7 +10,7 @@ import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import { parseCondition } from "../../../sharding/shard/documents/language.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
-import { putText, transaction } from "../entry_building.ts";
+import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import {
   all,
   keys,
@@ -21,7 +21,7 @@ import {
   text,
   textsAt,
 } from "../resharding/resharded_cluster.ts";
-import { createIndexes, putAll } from "../indexed_cluster.ts";
+import { createIndexes, putAll } from "../../support/sharding/indexed_cluster.ts";
 import {
   commit,
   keysIn,

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import type { ShardReport } from "../../../sharding/router/neighbours.ts";
 import { PlacedShard, type PlacedShardConfig } from "../../../sharding/router/placed_shard.ts";
-import { identity, putText, transaction } from "../entry_building.ts";
+import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
 import {
   all,
   keys,

@@ -3,7 +3,7 @@ import { protocolSince } from "../../../consensus/mod.ts";
 import { setLinks } from "../../server/backup/linked_history.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { all, keys, servingAt, setAll, textsAt } from "../resharding/resharded_cluster.ts";
-import { drop } from "../partitioned_cluster.ts";
+import { drop } from "../../support/sharding/partitioned_cluster.ts";
 import {
   commit,
   eventsThrough,

@@ -1,6 +1,6 @@
 import { deepEqual, ok } from "node:assert/strict";
 import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
-import { createIndex } from "../entry_building.ts";
+import { createIndex } from "../../support/sharding/entry_building.ts";
 import { reshard } from "../resharding/resharded_cluster.ts";
 import { jsonEntry } from "../shard/query/lanes.ts";
 import { commit, place, unplacedCluster } from "./placed_cluster.ts";

@@ -5,7 +5,7 @@ import type { Watch, WatchEvent } from "../../../sharding/shard/api/database.ts"
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { putText } from "../entry_building.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
 import { keys, setAll, text } from "../resharding/resharded_cluster.ts";
 import {
   commit,

@@ -8,10 +8,10 @@ import type {
 } from "../../../sharding/shard/api/database.ts";
 import { stampedKey } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { identity, putText, transaction } from "../entry_building.ts";
-import { TestCluster } from "../test_cluster.ts";
-import { TestNode } from "../test_node.ts";
-import * as fc from "../../fast_check.ts";
+import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
+import { TestCluster } from "../../support/sharding/test_cluster.ts";
+import { TestNode } from "../../support/sharding/test_node.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const shardCount = 4;
 const map = new ShardMap(shardCount, { kind: "tag" });

@@ -14,8 +14,8 @@ import { stampedKey, treeKeyOf } from "../../../sharding/shard/model/key_codec.t
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { decodeValue } from "../../../sharding/shard/model/value.ts";
 import { ByteWriter, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { DrivenReplica, SetClock } from "../driven_replica.ts";
-import { buildEntry, identity, transaction } from "../entry_building.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { buildEntry, identity, transaction } from "../../support/sharding/entry_building.ts";
 import { text } from "../resharding/resharded_cluster.ts";
 import { CallFixture } from "../shard/rpc/call_fixture.ts";
 import { commit, eventsThrough, unplacedCluster, watchAt } from "./placed_cluster.ts";

@@ -15,7 +15,7 @@ import type {
   StoredValue,
 } from "../../../sharding/shard/api/database.ts";
 import type { UpkeepCommand } from "../../../sharding/shard/commands/command.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** Few keys, so that commands meet; a high byte and a prefix of another among them. */
 export const someKey: fc.Arbitrary<string> = fc.constantFrom(

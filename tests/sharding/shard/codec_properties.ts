@@ -4,7 +4,7 @@
  * @module
  */
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /**
  * Cuts and changes bytes in many ways: decoding either succeeds or says that they are malformed.

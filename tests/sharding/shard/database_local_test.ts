@@ -1,8 +1,8 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import type { Command } from "../../../server/node/mod.ts";
-import { putLiving } from "../applied_store.ts";
-import { identity, putText, transaction } from "../entry_building.ts";
-import { hourMicros, TestNode, tinyOptions } from "../test_node.ts";
+import { putLiving } from "../../support/sharding/applied_store.ts";
+import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
+import { hourMicros, TestNode, tinyOptions } from "../../support/sharding/test_node.ts";
 import { tellsThePast } from "./told_past.ts";
 
 function conditional(command: Command, condition: object): Command {

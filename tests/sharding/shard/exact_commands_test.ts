@@ -3,7 +3,7 @@ import type { WriteOptions } from "../../../sharding/shard/api/database.ts";
 import { refusingToRound } from "../../../sharding/shard/exact_commands.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { decodeValue } from "../../../sharding/shard/model/value.ts";
-import { transaction } from "../entry_building.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
 import { envelopeOf } from "./conflicts/fixture.ts";
 
 async function refusalCode(

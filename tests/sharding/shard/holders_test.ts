@@ -1,8 +1,8 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { holdersOf, retentionOf } from "../../../sharding/shard/holders.ts";
-import { DrivenReplica, SetClock } from "../driven_replica.ts";
-import { putText } from "../entry_building.ts";
-import { hourMicros, TestNode } from "../test_node.ts";
+import { DrivenReplica, SetClock } from "../../support/sharding/driven_replica.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { hourMicros, TestNode } from "../../support/sharding/test_node.ts";
 
 const vacuumed = { code: "version_vacuumed" };
 

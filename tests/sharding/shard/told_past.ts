@@ -8,9 +8,9 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Command, SnapshotHold } from "../../../server/node/mod.ts";
 import { ShardError } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { putLiving } from "../applied_store.ts";
-import { putText } from "../entry_building.ts";
-import { hourMicros, TestNode, tinyOptions } from "../test_node.ts";
+import { putLiving } from "../../support/sharding/applied_store.ts";
+import { putText } from "../../support/sharding/entry_building.ts";
+import { hourMicros, TestNode, tinyOptions } from "../../support/sharding/test_node.ts";
 
 const keys = ["a", "a/1", "a/2", "a/b/1", "b", "b/1"];
 const prefixes = ["a/", "a/b/", "b"];

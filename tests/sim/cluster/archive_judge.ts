@@ -9,7 +9,7 @@ import { crc32 } from "node:zlib";
 import { pasts } from "../../../storage/archive/past.ts";
 import { type Piece, piecesIn } from "../../../storage/archive/piece.ts";
 import { reachOf, type Span } from "../../../storage/archive/reach.ts";
-import { restoredState, type RestoredValue } from "../../restored_state.ts";
+import { restoredState, type RestoredValue } from "../../support/restored_state.ts";
 import { ringPrefix, whyNoRing } from "../shards/ring.ts";
 import { accountKeys, type ClusterStage, setPrefix, sleep } from "./cluster_clients.ts";
 import {

@@ -1,4 +1,4 @@
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { busyKind } from "./run_kind.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
 

@@ -23,8 +23,8 @@ import {
 import { type Declaration, findIndex } from "../../../sharding/shard/model/declarations.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { Catalog } from "../../../storage/mod.ts";
-import { transaction } from "../../sharding/entry_building.ts";
-import { numbersTo } from "../../share.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
+import { numbersTo } from "../../support/share.ts";
 import {
   ask,
   type ClusterStage,

@@ -28,9 +28,9 @@ import {
 import { linksOf, unnamedLinks } from "../../../sharding/shard/conflicts/settings.ts";
 import type { Replica } from "../../../sharding/shard/replica/replica.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { createIndex, transaction } from "../../sharding/entry_building.ts";
-import { user } from "../../sharding/unique_users.ts";
-import { numbersTo } from "../../share.ts";
+import { createIndex, transaction } from "../../support/sharding/entry_building.ts";
+import { user } from "../../support/sharding/unique_users.ts";
+import { numbersTo } from "../../support/share.ts";
 import { note } from "../nemesis.ts";
 import { SimClock } from "../sim_clock.ts";
 import { SimDisk } from "../sim_disk.ts";

@@ -11,7 +11,7 @@ import { appConfig, type ReadPolicy } from "../../../server/http/context.ts";
 import type { Node } from "../../../server/node/mod.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import { openScratch } from "../../../storage/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 

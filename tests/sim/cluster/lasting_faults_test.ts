@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { withShare } from "../../share.ts";
+import { withShare } from "../../support/share.ts";
 import {
   expectProgress,
   killMinority,

@@ -5,7 +5,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../../share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { statusOf } from "./faults/overload_faults.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 import type { SimMember } from "./sim_member.ts";

@@ -14,13 +14,13 @@ import {
   groupDirectory,
   logDirectory,
   metaGroupId,
-} from "../../../sharding/cluster/data_folder.ts";
-import { writeIdentity } from "../../../sharding/cluster/identity.ts";
-import type { Member } from "../../../sharding/cluster/member.ts";
-import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
-import { emptyMetaState, type MetaState } from "../../../sharding/cluster/meta_state.ts";
-import { layoutFrom } from "../../../sharding/cluster/shard_layout.ts";
-import { firstShards } from "../../../sharding/cluster/shards_state.ts";
+} from "../../../sharding/cluster/directory/data_folder.ts";
+import { writeIdentity } from "../../../sharding/cluster/directory/identity.ts";
+import type { Member } from "../../../sharding/cluster/state/member.ts";
+import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
+import { emptyMetaState, type MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+import { layoutFrom } from "../../../sharding/cluster/state/shard_layout.ts";
+import { firstShards } from "../../../sharding/cluster/state/shards_state.ts";
 import { place } from "../../../sharding/placement/placement.ts";
 import { type Clock, silentLogger } from "../../../storage/env/mod.ts";
 import type { DiskImage } from "../disk_image.ts";

@@ -9,7 +9,7 @@ import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import { type LinksConfig, type MemberRole, Node } from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import type { Logger, Random } from "../../../storage/env/mod.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { crashed, type Damage, processKill } from "../disk_damage.ts";
 import { DiskImage } from "../disk_image.ts";
 import type { Scheduler } from "../scheduler.ts";

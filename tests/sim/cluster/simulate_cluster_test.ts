@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../../share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 
 // Guarantee: AVL-1

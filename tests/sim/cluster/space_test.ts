@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Command, RetentionTerm } from "../../../sharding/shard/api/database.ts";
-import { withShare } from "../../share.ts";
+import { withShare } from "../../support/share.ts";
 import { SpaceCluster } from "./space_cluster.ts";
 
 const hourMicros = 3_600_000_000;

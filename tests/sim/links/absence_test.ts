@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Mutation } from "../../../server/node/mod.ts";
-import { isLongRun, numbersTo, withShare } from "../../share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { valueOf } from "./clients.ts";
 import { readSite } from "./judge.ts";
 import { addLink, linksOf, settle } from "./operator.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { groupDirectory } from "../../../sharding/cluster/data_folder.ts";
+import { groupDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
 import type { Conflict } from "../../../sharding/shard/conflicts/conflicts.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import {

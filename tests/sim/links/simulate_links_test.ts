@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../../share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { simulateLinks } from "./simulate_links.ts";
 
 const sites = ["east", "west"].map((name, place) => (

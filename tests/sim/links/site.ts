@@ -8,7 +8,7 @@ import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import { LinkError, type Node, restoreFolder, ShardError } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { FolderStore } from "../../../storage/mod.ts";
-import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { MemberClock } from "../cluster/member_clock.ts";
 import { isResharded } from "../cluster/resharding_operator.ts";
 import { type MemberWorld, SimMember } from "../cluster/sim_member.ts";

@@ -1,7 +1,7 @@
 import { equal, match } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { type AppendEvent, type Lists, whyNotSerializable } from "./list_append.ts";
 
 type Row = [

@@ -14,14 +14,14 @@ import {
 import type { ObjectStore } from "../../../storage/archive/object_store.ts";
 import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import { type PieceWrite, readWhole, writeLogPiece } from "../../../storage/archive/piece_table.ts";
-import type { RetentionRule } from "../../../storage/key_space.ts";
+import type { RetentionRule } from "../../../storage/model/key_space.ts";
 import { openScratch, type Scratch } from "../../../storage/archive/scratch.ts";
-import { type Cursor, EntryKind } from "../../../storage/cursor.ts";
+import { type Cursor, EntryKind } from "../../../storage/model/cursor.ts";
 import { latin1Bytes, latin1Decode, SystemClock } from "../../../storage/env/mod.ts";
-import { SstableWriter } from "../../../storage/lsm/sstable_writer.ts";
-import { tableFileName } from "../../../storage/lsm/table_footer.ts";
-import { treeOptionsDefault } from "../../../storage/options.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { SstableWriter } from "../../../storage/sstable/sstable_writer.ts";
+import { tableFileName } from "../../../storage/sstable/table_footer.ts";
+import { treeOptionsDefault } from "../../../storage/model/options.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 /** The folder of the past that tests write to. */
 export const folder = "19700101T000000-00000001/";

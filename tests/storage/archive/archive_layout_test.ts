@@ -13,7 +13,7 @@ import {
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { DeclaredHistory, protect } from "../../server/backup/declared_history.ts";
 import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const clock = new SystemClock();
 

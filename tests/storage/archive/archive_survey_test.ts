@@ -3,7 +3,7 @@ import { surveyArchive } from "../../../storage/archive/archive_survey.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { type Backup, encodeManifest } from "../../../storage/archive/manifest.ts";
 import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const dayMicros = 86_400_000_000;
 const log = (from: number, to: number): Piece => ({ folder: "p/", from, to, job: undefined });

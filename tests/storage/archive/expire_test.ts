@@ -7,11 +7,11 @@ import { pasts, putPast } from "../../../storage/archive/past.ts";
 import { parsePieceName, type Piece, pieceName, piecesIn } from "../../../storage/archive/piece.ts";
 import { reachOf } from "../../../storage/archive/reach.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
-import { FaultyStore } from "../../faulty_store.ts";
+import { FaultyStore } from "../../support/faulty_store.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { MemoryDisk } from "../memory_disk.ts";
-import * as fc from "../../fast_check.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const past = "19700101T000000-00000001";
 const folder = `${past}/`;

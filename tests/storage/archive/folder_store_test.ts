@@ -8,7 +8,7 @@ import { DiskImage } from "../../sim/disk_image.ts";
 import { PowerLossError } from "../../sim/scheduler.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { objectStoreSuite } from "../../suites/object_store_suite.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 objectStoreSuite("FolderStore in memory", () => {
   const disk = new MemoryDisk();

@@ -5,8 +5,8 @@ import { pieceName } from "../../../storage/archive/piece.ts";
 import { writeLogPiece } from "../../../storage/archive/piece_table.ts";
 import { SealedStore } from "../../../storage/archive/sealed_store.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { exampleBehind } from "../format_example.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { exampleBehind } from "../../support/storage/format_example.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { cluster, TestArchive, write } from "./archive_fixture.ts";
 
 const document = Deno.readTextFileSync(

@@ -7,7 +7,7 @@ import { PieceMerge } from "../../../storage/archive/piece_merge.ts";
 import type { PieceWrite } from "../../../storage/archive/piece_table.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { drain, folder, inOrder, newestOf, TestArchive, textOf, write } from "./archive_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** A clock whose time a test moves. */
 class MovedClock extends SystemClock {

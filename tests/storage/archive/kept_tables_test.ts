@@ -6,10 +6,10 @@ import { type Backup, decodeManifest } from "../../../storage/archive/manifest.t
 import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { DiskError, SystemClock } from "../../../storage/env/mod.ts";
-import { openEngine } from "../engine_fixture.ts";
-import { filesIn, ringOf } from "../key_fixture.ts";
-import { MemoryDisk } from "../memory_disk.ts";
-import { fill } from "../snapshot_fixture.ts";
+import { openEngine } from "../../support/storage/engine_fixture.ts";
+import { filesIn, ringOf } from "../../support/storage/key_fixture.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { fill } from "../../support/storage/snapshot_fixture.ts";
 
 const clock = new SystemClock();
 const piece: Piece = { folder: "shop-3f2a91c4/", from: 0, to: 1_700_000_000_000_000, job: "7c1d" };

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { getNote, getSoundNote, isNote, putNote } from "../../../storage/archive/note.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const name = "p/point/x";
 const content = { name: "x", version: 1_798_000_000_000_000 };

@@ -14,7 +14,7 @@ import {
 } from "../../../storage/archive/past.ts";
 import { SealedStore } from "../../../storage/archive/sealed_store.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const past = (name: string, beganAt: number): Past => {
   return { name, beganAt, clusterId: "ab", reason: "new" };

@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { isArchiveName } from "../../../storage/archive/archive_layout.ts";
 import { selectPendingLogs, withPendingLog } from "../../../storage/archive/pending_log.ts";
 import { FolderStore, pieceName, piecesIn, putPast, versionName } from "../../../storage/mod.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const past = "20260101T000000-00000001";
 

@@ -3,7 +3,7 @@ import { fetchPiece } from "../../../storage/archive/fetched_piece.ts";
 import { type MergeStep, PieceMerge, runCountMax } from "../../../storage/archive/piece_merge.ts";
 import type { PieceWrite } from "../../../storage/archive/piece_table.ts";
 import { drain, inOrder, newestOf, TestArchive, textOf, write } from "./archive_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const writes = fc.array(
   fc.record({

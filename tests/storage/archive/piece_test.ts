@@ -8,7 +8,7 @@ import {
   piecesIn,
   versionName,
 } from "../../../storage/archive/piece.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const log = (from: number, to: number): Piece => ({ folder: "p/", from, to, job: undefined });
 const backup = (from: number, to: number): Piece => ({ folder: "p/", from, to, job: "a1" });

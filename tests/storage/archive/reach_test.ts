@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { findRoute, type Piece } from "../../../storage/archive/piece.ts";
 import { gapsOf, reachOf } from "../../../storage/archive/reach.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 // Guarantee: BAK-1
 Deno.test("reachOf() has each version to which a route leads, and no other", () => {

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { RunWriter } from "../../../storage/archive/run_writer.ts";
-import { EntryKind } from "../../../storage/cursor.ts";
+import { EntryKind } from "../../../storage/model/cursor.ts";
 import { DiskError, type DiskFile, type OpenMode } from "../../../storage/env/mod.ts";
-import { tinyOptions } from "../engine_fixture.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { tinyOptions } from "../../support/storage/engine_fixture.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const noBytes = new Uint8Array(0);
 

@@ -1,7 +1,7 @@
 import { deepEqual, equal, notEqual } from "node:assert/strict";
 import { openScratch } from "../../../storage/archive/scratch.ts";
-import { tableFileName } from "../../../storage/lsm/table_footer.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { tableFileName } from "../../../storage/sstable/table_footer.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 Deno.test("openScratch() empties its folder and hands out each number once", () => {
   const disk = new MemoryDisk();

@@ -4,7 +4,7 @@ import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { keyIdOf, SealedStore } from "../../../storage/archive/sealed_store.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { objectStoreSuite } from "../../suites/object_store_suite.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const clock = new SystemClock();
 const random = new SeededRandom(1);

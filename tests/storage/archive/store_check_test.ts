@@ -2,7 +2,7 @@ import { deepEqual, rejects } from "node:assert/strict";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { checkStore } from "../../../storage/archive/store_check.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const clock = new SystemClock();
 

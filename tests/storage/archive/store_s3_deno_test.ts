@@ -4,8 +4,8 @@ import S3rver from "npm:s3rver@3.7.1";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { type S3Options, S3Store } from "../../../storage/archive/store_s3_deno.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
-import { certificates, hasOpenssl } from "../../certificates.ts";
-import { freePorts } from "../../free_ports.ts";
+import { certificates, hasOpenssl } from "../../support/certificates.ts";
+import { freePorts } from "../../support/free_ports.ts";
 import { objectStoreSuite } from "../../suites/object_store_suite.ts";
 
 /** A clock that sleeps for no time, and remembers for how long it was asked to. */

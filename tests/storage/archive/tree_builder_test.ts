@@ -5,13 +5,13 @@ import { buildTrees } from "../../../storage/archive/tree_builder.ts";
 import type { PieceWrite } from "../../../storage/archive/piece_table.ts";
 import { type Disk, getU64, latin1Decode, SeededRandom, setU64 } from "../../../storage/env/mod.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
-import { treeOptions } from "../../../storage/options.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { crashed, damageName, damages } from "../../sim/disk_damage.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
-import { drain, openEngine, textAt, tinyOptions } from "../engine_fixture.ts";
-import { ringOf } from "../key_fixture.ts";
+import { drain, openEngine, textAt, tinyOptions } from "../../support/storage/engine_fixture.ts";
+import { ringOf } from "../../support/storage/key_fixture.ts";
 import {
   cluster,
   folder,
@@ -21,7 +21,7 @@ import {
   textOf,
   write,
 } from "./archive_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const expiryFlag = 0x40;
 const options = treeOptions({ ...tinyOptions, table: { ...tinyOptions.table, expiryFlag } });

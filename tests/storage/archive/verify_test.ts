@@ -5,7 +5,7 @@ import { putNote } from "../../../storage/archive/note.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";
 import { parsePieceName, pieceName } from "../../../storage/archive/piece.ts";
 import { verifyArchive, verifyBackup } from "../../../storage/archive/verify.ts";
-import { ringOf } from "../key_fixture.ts";
+import { ringOf } from "../../support/storage/key_fixture.ts";
 import { folder, TestArchive, write } from "./archive_fixture.ts";
 
 const writes = [write("ka", 2, "2"), write("kb", 4, "4"), write("ka", 7), write("kc", 12, "12")];

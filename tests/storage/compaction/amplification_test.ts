@@ -1,5 +1,5 @@
 import { equal, ok } from "node:assert/strict";
-import { compactionDebtBytes, pickCompaction } from "../../../storage/compaction/picker.ts";
+import { compactionDebtBytes, pickCompaction } from "../../../storage/merge/picker.ts";
 import { leveledPolicy } from "./leveled_policy.ts";
 import { TreeModel } from "./tree_model.ts";
 

@@ -6,18 +6,23 @@ import {
   shadowShare,
 } from "../../../storage/compaction/autovacuum.ts";
 import { ReclaimMemory } from "../../../storage/compaction/dead_estimate.ts";
-import { EntryKind } from "../../../storage/cursor.ts";
-import type { SstableReader } from "../../../storage/lsm/sstable_reader.ts";
+import { EntryKind } from "../../../storage/model/cursor.ts";
+import type { SstableReader } from "../../../storage/reads/sstable_reader.ts";
 import { TableSet } from "../../../storage/lsm/version_set.ts";
-import { diskWith, openTable, writeTable } from "../lsm/table_fixture.ts";
-import type { Horizons } from "../../../storage/key_space.ts";
-import type { DeathSketch } from "../../../storage/lsm/death_sketch.ts";
-import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
+import { diskWith, openTable, writeTable } from "../sstable/table_fixture.ts";
+import type { Horizons } from "../../../storage/model/key_space.ts";
+import type { DeathSketch } from "../../../storage/sstable/death_sketch.ts";
+import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
-import { levelCount, treeOptions } from "../../../storage/options.ts";
+import { levelCount, treeOptions } from "../../../storage/model/options.ts";
 import { countRule, timeRule } from "../mvcc/rule_fixture.ts";
-import { deathsOf, levelsAfter, stateOf, tableOf } from "../table_meta_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import {
+  deathsOf,
+  levelsAfter,
+  stateOf,
+  tableOf,
+} from "../../support/storage/table_meta_fixture.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const at = (userVersion: number): Horizons => ({ ...noHorizons, userVersion });
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { DiskError } from "../../../storage/env/mod.ts";
-import { treeOptions } from "../../../storage/options.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
 import {
   applyEntry,
   EngineModel,
@@ -9,7 +9,7 @@ import {
   openEngine,
   settled,
   tinyOptions,
-} from "../engine_fixture.ts";
+} from "../../support/storage/engine_fixture.ts";
 import { countRule } from "../mvcc/rule_fixture.ts";
 
 /** Levels with room for all, so that nothing but VACUUM asks for a merge. */

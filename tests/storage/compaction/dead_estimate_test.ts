@@ -6,12 +6,12 @@ import {
   isWhollyDead,
   ReclaimMemory,
 } from "../../../storage/compaction/dead_estimate.ts";
-import { emptyCatalog } from "../../../storage/catalog.ts";
-import type { Horizons } from "../../../storage/key_space.ts";
-import type { DeathSketch } from "../../../storage/lsm/death_sketch.ts";
+import { emptyCatalog } from "../../../storage/model/catalog.ts";
+import type { Horizons } from "../../../storage/model/key_space.ts";
+import type { DeathSketch } from "../../../storage/sstable/death_sketch.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
 import { countRule, retiredRule, timeRule } from "../mvcc/rule_fixture.ts";
-import { deathsOf, tableOf } from "../table_meta_fixture.ts";
+import { deathsOf, tableOf } from "../../support/storage/table_meta_fixture.ts";
 
 const at = (given: Partial<Horizons>): Horizons => ({ ...noHorizons, ...given });
 

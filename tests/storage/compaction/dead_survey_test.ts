@@ -1,7 +1,12 @@
 import { equal, ok } from "node:assert/strict";
 import { DiskError } from "../../../storage/env/mod.ts";
-import { treeOptions } from "../../../storage/options.ts";
-import { applyEntry, memoryDisk, openEngine, tinyOptions } from "../engine_fixture.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
+import {
+  applyEntry,
+  memoryDisk,
+  openEngine,
+  tinyOptions,
+} from "../../support/storage/engine_fixture.ts";
 
 const options = treeOptions({
   ...tinyOptions,

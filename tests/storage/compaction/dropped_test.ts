@@ -1,15 +1,15 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { emptyCatalog } from "../../../storage/catalog.ts";
+import { emptyCatalog } from "../../../storage/model/catalog.ts";
 import { lingeringCountMax } from "../../../storage/compaction/dropped.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { StorageError } from "../../../storage/errors.ts";
-import { indexPrefix, keyOfOwner } from "../../../storage/key_space.ts";
-import { BlockCache } from "../../../storage/lsm/block_cache.ts";
+import { StorageError } from "../../../storage/model/errors.ts";
+import { indexPrefix, keyOfOwner } from "../../../storage/model/key_space.ts";
+import { BlockCache } from "../../../storage/cache/block_cache.ts";
 import { dropsOf } from "../../../storage/mvcc/drops.ts";
 import { horizonOf, largestHorizon } from "../../../storage/mvcc/retention.ts";
-import { treeOptions } from "../../../storage/options.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
 import { crashed, damages } from "../../sim/disk_damage.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
@@ -23,7 +23,7 @@ import {
   keysUnder,
   storedKeys,
   withDrop,
-} from "../drop_fixture.ts";
+} from "../../support/storage/drop_fixture.ts";
 import {
   applyEntry,
   directory,
@@ -35,7 +35,7 @@ import {
   settled,
   textAt,
   tinyOptions,
-} from "../engine_fixture.ts";
+} from "../../support/storage/engine_fixture.ts";
 import { countRule, timeRule } from "../mvcc/rule_fixture.ts";
 
 const indexed = { catalog: { ...emptyCatalog, indexes: [indexOver("k")] } };

@@ -1,13 +1,13 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { CompactionJob } from "../../../storage/compaction/compaction.ts";
+import type { CompactionJob } from "../../../storage/merge/compaction.ts";
 import { WorkerCompactionExecutor } from "../../../storage/compaction/executor_worker.ts";
-import { EntryKind } from "../../../storage/cursor.ts";
+import { EntryKind } from "../../../storage/model/cursor.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
-import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
-import { openEngine } from "../engine_fixture.ts";
-import { ringOf } from "../key_fixture.ts";
-import { expectTree, fill } from "../snapshot_fixture.ts";
-import { readTable, writeTable } from "../lsm/table_fixture.ts";
+import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
+import { openEngine } from "../../support/storage/engine_fixture.ts";
+import { ringOf } from "../../support/storage/key_fixture.ts";
+import { expectTree, fill } from "../../support/storage/snapshot_fixture.ts";
+import { readTable, writeTable } from "../sstable/table_fixture.ts";
 import { jobOf } from "./job_fixture.ts";
 
 const entries = Array.from({ length: 500 }, (_, index) => ({

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import type { CompactionJob } from "../../../storage/compaction/compaction.ts";
-import type { CompactionPlan } from "../../../storage/compaction/picker.ts";
-import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
+import type { CompactionJob } from "../../../storage/merge/compaction.ts";
+import type { CompactionPlan } from "../../../storage/merge/picker.ts";
+import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
-import { treeOptions } from "../../../storage/options.ts";
-import { smallTableOptions } from "../lsm/table_fixture.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
+import { smallTableOptions } from "../sstable/table_fixture.ts";
 
 /** Returns an urgent merge of some runs into level 1 that drops nothing. Its tables count from 100. */
 export function jobOf(

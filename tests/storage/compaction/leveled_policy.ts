@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { level0Closure, overlap, planDown } from "../../../storage/compaction/picker.ts";
-import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
+import { level0Closure, overlap, planDown } from "../../../storage/merge/picker.ts";
+import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
 import { type Policy, sizeOf } from "./tree_model.ts";
 
 export interface LeveledOptions {

@@ -1,8 +1,8 @@
 import { equal, ok } from "node:assert/strict";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { applyEntry, openEngine, settled } from "../engine_fixture.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { applyEntry, openEngine, settled } from "../../support/storage/engine_fixture.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 /** Loads a tree in bursts, and returns the number of size-triggered merges that had a limit. */
 async function pacedCount(mode: "sync" | "async", writesDuringMerges: boolean): Promise<number> {

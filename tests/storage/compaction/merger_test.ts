@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import type { CompactionJob } from "../../../storage/compaction/compaction.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
+import type { CompactionJob } from "../../../storage/merge/compaction.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { StorageError } from "../../../storage/errors.ts";
+import { StorageError } from "../../../storage/model/errors.ts";
 import {
   applyEntry,
   EngineModel,
@@ -10,7 +10,7 @@ import {
   memoryDisk,
   openEngine,
   settled,
-} from "../engine_fixture.ts";
+} from "../../support/storage/engine_fixture.ts";
 
 /** Notes the jobs, and fails them while `failure` is set. */
 function watchedExecutor(disk: ReturnType<typeof memoryDisk>) {

@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { buildTrees } from "../../../storage/archive/tree_builder.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { emptyCatalog } from "../../../storage/mod.ts";
-import { treeOptions } from "../../../storage/options.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
 import { cluster, folder, TestArchive } from "../archive/archive_fixture.ts";
 import {
   applyEntry,
@@ -12,7 +12,7 @@ import {
   openEngine,
   type TestWrite,
   tinyOptions,
-} from "../engine_fixture.ts";
+} from "../../support/storage/engine_fixture.ts";
 
 const options = treeOptions({
   ...tinyOptions,

@@ -1,9 +1,9 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { CompactionJob } from "../../../storage/compaction/compaction.ts";
+import type { CompactionJob } from "../../../storage/merge/compaction.ts";
 import type { CompactionReply } from "../../../storage/compaction/thread_worker.ts";
-import { EntryKind } from "../../../storage/cursor.ts";
+import { EntryKind } from "../../../storage/model/cursor.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
-import { readTable, writeTable } from "../lsm/table_fixture.ts";
+import { readTable, writeTable } from "../sstable/table_fixture.ts";
 import { jobOf } from "./job_fixture.ts";
 
 const entry = new URL("../../../storage/compaction/thread_worker.ts", import.meta.url);

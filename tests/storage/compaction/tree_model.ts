@@ -7,11 +7,11 @@
  *
  * @module
  */
-import { writeStallMs } from "../../../storage/admission.ts";
-import type { CompactionPlan, CompactionState } from "../../../storage/compaction/picker.ts";
-import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
-import { type TreeOptions, treeOptions } from "../../../storage/options.ts";
-import { levelsAfter, stateOf, tableOf } from "../table_meta_fixture.ts";
+import { writeStallMs } from "../../../storage/lsm/admission.ts";
+import type { CompactionPlan, CompactionState } from "../../../storage/merge/picker.ts";
+import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
+import { type TreeOptions, treeOptions } from "../../../storage/model/options.ts";
+import { levelsAfter, stateOf, tableOf } from "../../support/storage/table_meta_fixture.ts";
 
 export type Policy = (state: CompactionState) => CompactionPlan | undefined;
 

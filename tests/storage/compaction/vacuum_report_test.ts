@@ -1,9 +1,15 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Engine } from "../../../storage/engine.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { treeOptions } from "../../../storage/options.ts";
-import { applyEntry, directory, memoryDisk, openEngine, tinyOptions } from "../engine_fixture.ts";
-import type { MemoryDisk } from "../memory_disk.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
+import {
+  applyEntry,
+  directory,
+  memoryDisk,
+  openEngine,
+  tinyOptions,
+} from "../../support/storage/engine_fixture.ts";
+import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { countRule } from "../mvcc/rule_fixture.ts";
 
 /** Tables stay where a flush puts them. */

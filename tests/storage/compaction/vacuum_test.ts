@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import type { CompactionJob } from "../../../storage/compaction/compaction.ts";
-import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
-import type { CompactionPlan } from "../../../storage/compaction/picker.ts";
+import type { CompactionJob } from "../../../storage/merge/compaction.ts";
+import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
+import type { CompactionPlan } from "../../../storage/merge/picker.ts";
 import { ReclaimMemory } from "../../../storage/compaction/dead_estimate.ts";
 import {
   type SweepConfig,
@@ -10,11 +10,11 @@ import {
 } from "../../../storage/compaction/vacuum.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { DiskError, SystemClock } from "../../../storage/env/mod.ts";
-import { StorageError } from "../../../storage/errors.ts";
-import type { Horizons, RetentionRule } from "../../../storage/key_space.ts";
-import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
+import { StorageError } from "../../../storage/model/errors.ts";
+import type { Horizons, RetentionRule } from "../../../storage/model/key_space.ts";
+import type { TableMeta } from "../../../storage/sstable/table_footer.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
-import { levelCount, treeOptions } from "../../../storage/options.ts";
+import { levelCount, treeOptions } from "../../../storage/model/options.ts";
 import {
   applyEntry,
   EngineModel,
@@ -23,12 +23,17 @@ import {
   openEngine,
   settled,
   tinyOptions,
-} from "../engine_fixture.ts";
-import type { MemoryDisk } from "../memory_disk.ts";
+} from "../../support/storage/engine_fixture.ts";
+import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { countRule, timeRule } from "../mvcc/rule_fixture.ts";
-import { expiringOptions, expiringText, indexKey } from "../retention_model.ts";
-import { deathsOf, levelsAfter, stateOf, tableOf } from "../table_meta_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import { expiringOptions, expiringText, indexKey } from "../../support/storage/retention_model.ts";
+import {
+  deathsOf,
+  levelsAfter,
+  stateOf,
+  tableOf,
+} from "../../support/storage/table_meta_fixture.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** Nothing is merged but what is urgent or asked for. */
 const options = treeOptions({

@@ -1,8 +1,8 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { DiskError, type DiskFile, MeteredDisk } from "../../../storage/env/mod.ts";
-import { ManualClock } from "../../server/manual_clock.ts";
+import { ManualClock } from "../../support/server/manual_clock.ts";
 import { diskSuite } from "../../suites/disk_suite.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 /** A metered disk with the number of open files that the suite asks for. */
 class CountedDisk extends MeteredDisk {

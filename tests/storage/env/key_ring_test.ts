@@ -14,7 +14,7 @@ import {
   secureRandom,
   sumByKeyId,
 } from "../../../storage/env/mod.ts";
-import { forgedRing, keyOf, ringOf } from "../key_fixture.ts";
+import { forgedRing, keyOf, ringOf } from "../../support/storage/key_fixture.ts";
 
 const file = { name: "STATE", path: "d/STATE" };
 const content = latin1Bytes("a secret");

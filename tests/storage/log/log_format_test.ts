@@ -8,7 +8,7 @@ import {
   parseFrameHeader,
   sealFrame,
 } from "../../../storage/log/log_format.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const fileSizeBytes = 2 ** 40;
 

@@ -9,7 +9,7 @@ import {
   scanLog,
   StorageError,
 } from "../../../storage/log/mod.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const fileNumber = 7;
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { ByteWriter, DiskError } from "../../../storage/env/mod.ts";
 import { FrameReader, FrameWriter, logMarkNone, startFrame } from "../../../storage/log/mod.ts";
 import { FaultDisk, readAll } from "../../consensus/log_fixture.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 Deno.test("FrameWriter.append() writes frames in sequence, padded with zeros", () => {
   const disk = new MemoryDisk();

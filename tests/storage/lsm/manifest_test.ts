@@ -1,16 +1,16 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
-import { appliedNothing } from "../../../storage/applied_state.ts";
+import { appliedNothing } from "../../../storage/mvcc/applied_state.ts";
 import type { Disk } from "../../../storage/env/mod.ts";
-import { StorageError } from "../../../storage/errors.ts";
+import { StorageError } from "../../../storage/model/errors.ts";
 import { FrameWriter, logMarkNone } from "../../../storage/log/mod.ts";
 import { Manifest, readManifest } from "../../../storage/lsm/manifest.ts";
 import type { VersionEdit } from "../../../storage/lsm/version_edit.ts";
 import { FaultPlan } from "../../sim/disk_faults.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
-import { MemoryDisk } from "../memory_disk.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 
 const directory = "tree";
 

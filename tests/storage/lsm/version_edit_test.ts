@@ -2,8 +2,8 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { decodeEdit, EditFold, encodeEdit } from "../../../storage/lsm/version_edit.ts";
 import type { VersionEdit } from "../../../storage/lsm/version_edit.ts";
-import { levelCount } from "../../../storage/options.ts";
-import * as fc from "../../fast_check.ts";
+import { levelCount } from "../../../storage/model/options.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const number = fc.nat({ max: Number.MAX_SAFE_INTEGER });
 const key = fc.uint8Array({ maxLength: 20 }).map((bytes) => String.fromCharCode(...bytes));

@@ -1,9 +1,9 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { InvariantError } from "../../../storage/env/mod.ts";
-import { findTable } from "../../../storage/lsm/sstable_cursor.ts";
+import { findTable } from "../../../storage/reads/sstable_cursor.ts";
 import { VersionSet } from "../../../storage/lsm/version_set.ts";
-import { MemoryDisk } from "../memory_disk.ts";
-import { writeTables } from "./tables_fixture.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import { writeTables } from "../reads/tables_fixture.ts";
 
 const noEdit = { removed: [], added: [] };
 

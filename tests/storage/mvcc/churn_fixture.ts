@@ -5,11 +5,16 @@
  */
 import type { Engine } from "../../../storage/engine.ts";
 import { ByteWriter, latin1Decode } from "../../../storage/env/mod.ts";
-import type { VisibleRange } from "../../../storage/mvcc/visible_cursor.ts";
-import type { TreeOptions } from "../../../storage/options.ts";
-import type { EngineConfig } from "../../../storage/tree.ts";
-import { applyEntry, memoryDisk, openEngine, tinyOptions } from "../engine_fixture.ts";
-import { bring } from "../snapshot_fixture.ts";
+import type { VisibleRange } from "../../../storage/reads/visible_cursor.ts";
+import type { TreeOptions } from "../../../storage/model/options.ts";
+import type { EngineConfig } from "../../../storage/lsm/tree.ts";
+import {
+  applyEntry,
+  memoryDisk,
+  openEngine,
+  tinyOptions,
+} from "../../support/storage/engine_fixture.ts";
+import { bring } from "../../support/storage/snapshot_fixture.ts";
 
 const expiryFlag = 0x80;
 

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
-import { EntryKind } from "../../../storage/cursor.ts";
-import type { Horizons } from "../../../storage/key_space.ts";
+import { EntryKind } from "../../../storage/model/cursor.ts";
+import type { Horizons } from "../../../storage/model/key_space.ts";
 import { Collector } from "../../../storage/mvcc/collect.ts";
 import { countRule, retiredRule, timeRule } from "./rule_fixture.ts";
 

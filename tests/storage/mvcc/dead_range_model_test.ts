@@ -5,15 +5,15 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import { EntryKind, versionMax } from "../../../storage/cursor.ts";
+import { EntryKind, versionMax } from "../../../storage/model/cursor.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { latin1Bytes, type Random, SeededRandom } from "../../../storage/env/mod.ts";
 import { BlockCache, PendingReads } from "../../../storage/mod.ts";
-import type { VisibleCursor } from "../../../storage/mvcc/visible_cursor.ts";
-import { numbersTo, withShare } from "../../share.ts";
-import { keysUnder, withDrop } from "../drop_fixture.ts";
-import { applyEntry } from "../engine_fixture.ts";
+import type { VisibleCursor } from "../../../storage/reads/visible_cursor.ts";
+import { numbersTo, withShare } from "../../support/share.ts";
+import { keysUnder, withDrop } from "../../support/storage/drop_fixture.ts";
+import { applyEntry } from "../../support/storage/engine_fixture.ts";
 import { expiringAt, installKeys, openChurnEngine } from "./churn_fixture.ts";
 
 // Pairs of adjacent keys expose errors at the bounds of a range.

@@ -1,10 +1,10 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { EntryKind, versionMax } from "../../../storage/cursor.ts";
+import { EntryKind, versionMax } from "../../../storage/model/cursor.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import type { VisibleCursor, VisibleRange } from "../../../storage/mvcc/visible_cursor.ts";
-import { drop, entryOf, fill, keysUnder } from "../drop_fixture.ts";
-import { applyEntry } from "../engine_fixture.ts";
+import type { VisibleCursor, VisibleRange } from "../../../storage/reads/visible_cursor.ts";
+import { drop, entryOf, fill, keysUnder } from "../../support/storage/drop_fixture.ts";
+import { applyEntry } from "../../support/storage/engine_fixture.ts";
 import { expiringAt, installKeys, openChurnEngine, remove, scan } from "./churn_fixture.ts";
 
 const keys = keysUnder("kjob/", 600);

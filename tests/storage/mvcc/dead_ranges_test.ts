@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { type DeadRange, DeadRangeSet } from "../../../storage/mvcc/dead_ranges.ts";
-import { keysUnder } from "../drop_fixture.ts";
+import { keysUnder } from "../../support/storage/drop_fixture.ts";
 
 function range(start: string, end: string, rest: Partial<DeadRange> = {}): DeadRange {
   return { start, end, version: 1, expiryVersion: 1, keyCount: 100, ...rest };

@@ -1,12 +1,18 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import { emptyCatalog } from "../../../storage/catalog.ts";
+import { emptyCatalog } from "../../../storage/model/catalog.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { indexPrefix } from "../../../storage/key_space.ts";
+import { indexPrefix } from "../../../storage/model/key_space.ts";
 import { dropsInside, dropsOver, isPassed, standingDrops } from "../../../storage/mvcc/drops.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
-import { numbersTo } from "../../share.ts";
-import { drop, entryOf, fill, inOrder } from "../drop_fixture.ts";
-import { applyEntry, drain, memoryDisk, openEngine, textAt } from "../engine_fixture.ts";
+import { numbersTo } from "../../support/share.ts";
+import { drop, entryOf, fill, inOrder } from "../../support/storage/drop_fixture.ts";
+import {
+  applyEntry,
+  drain,
+  memoryDisk,
+  openEngine,
+  textAt,
+} from "../../support/storage/engine_fixture.ts";
 import { countRule, timeRule } from "./rule_fixture.ts";
 
 Deno.test("dropsOver() and dropsInside() find what a look at every drop finds", () => {

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { EntryKind } from "../../../storage/cursor.ts";
+import { EntryKind } from "../../../storage/model/cursor.ts";
 import { dueOf, expiringKeyOf, expiryOf } from "../../../storage/mvcc/expiry.ts";
 
 const flag = 0x40;

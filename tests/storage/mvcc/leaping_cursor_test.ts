@@ -1,8 +1,8 @@
 import { deepEqual, ok } from "node:assert/strict";
 import type { Engine } from "../../../storage/engine.ts";
-import { treeOptions } from "../../../storage/options.ts";
-import { drop, entryOf, fill, keysUnder } from "../drop_fixture.ts";
-import { memoryDisk, openEngine, tinyOptions } from "../engine_fixture.ts";
+import { treeOptions } from "../../../storage/model/options.ts";
+import { drop, entryOf, fill, keysUnder } from "../../support/storage/drop_fixture.ts";
+import { memoryDisk, openEngine, tinyOptions } from "../../support/storage/engine_fixture.ts";
 
 /** Returns the keys of a whole tree, and how many hundreds of others were passed. */
 function walk(engine: Engine, reverse: boolean): { keys: string[]; pauseCount: number } {

@@ -1,6 +1,6 @@
 import { deepEqual, doesNotThrow, equal, throws } from "node:assert/strict";
 import { InvariantError } from "../../../storage/env/mod.ts";
-import type { Horizons, RetentionRule } from "../../../storage/key_space.ts";
+import type { Horizons, RetentionRule } from "../../../storage/model/key_space.ts";
 import {
   checkHorizonsFollow,
   checkReadable,
@@ -16,7 +16,7 @@ import {
   withCounts,
 } from "../../../storage/mvcc/retention.ts";
 import { countRule, retiredRule, timeRule } from "./rule_fixture.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 const horizons: Horizons = {
   ...noHorizons,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { RetentionRule } from "../../../storage/key_space.ts";
+import type { RetentionRule } from "../../../storage/model/key_space.ts";
 
 /** Returns a rule that goes by time, at a horizon. */
 export function timeRule(prefix: string, version: number): RetentionRule {

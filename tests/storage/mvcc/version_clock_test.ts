@@ -1,7 +1,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { VersionClock, windowMicros } from "../../../storage/mvcc/version_clock.ts";
 import { type Clock, InvariantError, SystemClock } from "../../../storage/env/mod.ts";
-import * as fc from "../../fast_check.ts";
+import * as fc from "../../support/fast_check.ts";
 
 /** A clock with its wall time set by the test. */
 class HandClock extends SystemClock implements Clock {

@@ -6,10 +6,14 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { existsSync, readdirSync } from "node:fs";
 import { dirname } from "node:path";
-import { freePorts } from "../../../free_ports.ts";
-import { areProgramsRequired, startListening, untilPasses } from "../../../installed_programs.ts";
-import { findProgram, sh } from "../../../programs.ts";
-import { isLongRun } from "../../../share.ts";
+import { freePorts } from "../../../support/free_ports.ts";
+import {
+  areProgramsRequired,
+  startListening,
+  untilPasses,
+} from "../../../support/installed_programs.ts";
+import { findProgram, sh } from "../../../support/programs.ts";
+import { isLongRun } from "../../../support/share.ts";
 import { withNode } from "../harness.ts";
 
 /** Debian keeps the server's programs outside the `PATH`. */

@@ -1,6 +1,6 @@
 import { deepEqual, match } from "node:assert/strict";
 import { parseRows, readRows, type Row } from "../../../../server/cli/import/csv_rows.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 async function outcomeOf(chunks: AsyncIterable<Row[]>): Promise<unknown[]> {
   const outcome: unknown[] = [];

@@ -5,10 +5,10 @@
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { openEtcdServer } from "../../../../server/cli/import/etcd_server.ts";
-import { freePorts } from "../../../free_ports.ts";
-import { canUse, startListening, untilPasses } from "../../../installed_programs.ts";
-import { RunningProcess } from "../../../running_process.ts";
-import { isLongRun, numbersTo } from "../../../share.ts";
+import { freePorts } from "../../../support/free_ports.ts";
+import { canUse, startListening, untilPasses } from "../../../support/installed_programs.ts";
+import { RunningProcess } from "../../../support/running_process.ts";
+import { isLongRun, numbersTo } from "../../../support/share.ts";
 import { withNode } from "../harness.ts";
 import { expectOutcome, password, sourceContext, stored, writeTlsFiles } from "./live_sources.ts";
 

@@ -5,7 +5,7 @@
  */
 import { equal, match, ok } from "node:assert/strict";
 import type { SourceContext } from "../../../../server/cli/import/source.ts";
-import { certificates } from "../../../certificates.ts";
+import { certificates } from "../../../support/certificates.ts";
 import type { CliOutcome } from "../harness.ts";
 
 /** Every password in these tests contains `s3cret`. */

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { ImportPipeline, type PipelineOptions } from "../../../../server/cli/import/pipeline.ts";
 import { ImportReport } from "../../../../server/cli/import/report.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 Deno.test("ImportPipeline applies the last record of each key, across a failure and a resume", async () => {
   const numbers = (max: number) => fc.array(fc.nat(max), { minLength: 20, maxLength: 40 });

@@ -10,10 +10,10 @@ import {
   type RedisConnection,
 } from "../../../../server/cli/import/redis_connection.ts";
 import { openRedisServer } from "../../../../server/cli/import/redis_server.ts";
-import { certificates } from "../../../certificates.ts";
-import { freePorts } from "../../../free_ports.ts";
-import { canUse, startListening } from "../../../installed_programs.ts";
-import { isLongRun, numbersTo } from "../../../share.ts";
+import { certificates } from "../../../support/certificates.ts";
+import { freePorts } from "../../../support/free_ports.ts";
+import { canUse, startListening } from "../../../support/installed_programs.ts";
+import { isLongRun, numbersTo } from "../../../support/share.ts";
 import { withNode } from "../harness.ts";
 import { expectOutcome, password, sourceContext, stored, writeTlsFiles } from "./live_sources.ts";
 

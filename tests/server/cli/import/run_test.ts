@@ -2,7 +2,7 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { gzipSync } from "node:zlib";
 import { until } from "../../../bench/ankylo_node.ts";
-import { isLongRun } from "../../../share.ts";
+import { isLongRun } from "../../../support/share.ts";
 import { openKv } from "../../kv_connect/kv_client.ts";
 import { withNode } from "../harness.ts";
 

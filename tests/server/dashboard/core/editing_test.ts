@@ -5,7 +5,7 @@ import {
   indentJson,
   toEditor,
 } from "../../../../server/dashboard/core/editing.js";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 Deno.test("fromEditor() keeps the BOM and the ending of each line", () => {
   equal(fromEditor("a\nnew\nb\n", "\ufeffa\r\nb"), "\ufeffa\r\nnew\r\nb\r\n");

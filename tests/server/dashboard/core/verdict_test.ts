@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { problemCodes } from "../../../../server/routes/overview_problems.ts";
+import { problemCodes } from "../../../../server/routes/monitoring/overview_problems.ts";
 import {
   answerQuestions,
   judge,

@@ -6,8 +6,8 @@ import {
 } from "../../../../server/node/admin/admin_commands.ts";
 import { groupsOf } from "../../../../sharding/cluster/parts.ts";
 import { ClusterKeeper } from "../../../../server/node/admin/keeper.ts";
-import type { AdminCommand, AdminOutcome } from "../../../../sharding/cluster/member.ts";
-import { memberOfId, memberOfName } from "../../../../sharding/cluster/meta_state.ts";
+import type { AdminCommand, AdminOutcome } from "../../../../sharding/cluster/state/member.ts";
+import { memberOfId, memberOfName } from "../../../../sharding/cluster/state/meta_state.ts";
 import { FakeCluster, type FakeGroup } from "../../../sharding/cluster/admin_fixture.ts";
 import { member } from "../../../sharding/cluster/member_fixture.ts";
 import {

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError, PeerCallError } from "../../../../consensus/mod.ts";
 import { ClusterControl } from "../../../../server/node/admin/control.ts";
-import type { MembershipGrant } from "../../../../sharding/cluster/introduction.ts";
-import { memberOfId, type MetaCommand } from "../../../../sharding/cluster/meta_state.ts";
+import type { MembershipGrant } from "../../../../sharding/cluster/bootstrap/introduction.ts";
+import { memberOfId, type MetaCommand } from "../../../../sharding/cluster/state/meta_state.ts";
 import { packBody, unpackBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { FakeCluster } from "../../../sharding/cluster/admin_fixture.ts";
 import { introduction, member, nonceOf } from "../../../sharding/cluster/member_fixture.ts";

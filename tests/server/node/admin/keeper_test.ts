@@ -5,7 +5,7 @@ import {
   type PlanInput,
   planMembership,
 } from "../../../../server/node/admin/keeper.ts";
-import { memberOfId } from "../../../../sharding/cluster/meta_state.ts";
+import { memberOfId } from "../../../../sharding/cluster/state/meta_state.ts";
 import { openFilled, rot } from "../filled_members.ts";
 import { FakeCluster } from "../../../sharding/cluster/admin_fixture.ts";
 import { introduction, member, nonceOf } from "../../../sharding/cluster/member_fixture.ts";

@@ -13,8 +13,8 @@ import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
 import { decodeValue } from "../../../../sharding/shard/model/value.ts";
 import { ByteReader, ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
 import { changeSpace, lockSpace, versionMax } from "../../../../storage/mod.ts";
-import { DrivenReplica, SetClock } from "../../driven_replica.ts";
-import { buildEntry, identity, putText } from "../../entry_building.ts";
+import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
+import { buildEntry, identity, putText } from "../../../support/sharding/entry_building.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 

@@ -5,10 +5,10 @@ import type { AppliedChange } from "../../../../sharding/shard/commands/commit.t
 import { ChangeKind, decodeChangeRecord } from "../../../../sharding/shard/model/change_record.ts";
 import type { UpkeepCommand } from "../../../../sharding/shard/commands/command.ts";
 import type { Command, CommandResult } from "../../../../sharding/shard/api/database.ts";
-import { EntryKind } from "../../../../storage/cursor.ts";
+import { EntryKind } from "../../../../storage/model/cursor.ts";
 import { InvariantError, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
-import { AppliedStore, putLiving } from "../../applied_store.ts";
+import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
 import { survivesDamage } from "../codec_properties.ts";
 import { CommandModel } from "./command_model.ts";
 import { asLeader, entries } from "./entry_arbitraries.ts";
@@ -18,9 +18,9 @@ import {
   identity,
   putText,
   transaction,
-} from "../../entry_building.ts";
-import { ModelStore } from "../../model_store.ts";
-import * as fc from "../../../fast_check.ts";
+} from "../../../support/sharding/entry_building.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 Deno.test("Applier.apply() gives command i the version base + i and shows it to the next", () => {
   const store = new AppliedStore();

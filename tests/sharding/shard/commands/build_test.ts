@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { createIndex, putJson, transaction } from "../../entry_building.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
+import { createIndex, putJson, transaction } from "../../../support/sharding/entry_building.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 
 function unbuilt(): IndexedShard {
   const shard = new IndexedShard();

@@ -12,10 +12,16 @@ import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
 import { catalogOf } from "../../../../sharding/shard/model/catalog_journal.ts";
 import { ByteReader } from "../../../../storage/env/mod.ts";
 import { claimSpace, emptyCatalog, joinedChanges } from "../../../../storage/mod.ts";
-import { numbersTo } from "../../../share.ts";
-import { createIndex, identity } from "../../entry_building.ts";
+import { numbersTo } from "../../../support/share.ts";
+import { createIndex, identity } from "../../../support/sharding/entry_building.ts";
 import { RecordingStore } from "./recording_store.ts";
-import { createUnique, putUser, setUsers, told, UniqueShard } from "../../unique_users.ts";
+import {
+  createUnique,
+  putUser,
+  setUsers,
+  told,
+  UniqueShard,
+} from "../../../support/sharding/unique_users.ts";
 
 const long = "x".repeat(5_000);
 const cases = [

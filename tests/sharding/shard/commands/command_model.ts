@@ -15,7 +15,7 @@ import type {
   RequestIdentity,
   StoredValue,
 } from "../../../../sharding/shard/api/database.ts";
-import { draftValueSizeBytesMax } from "../../entry_building.ts";
+import { draftValueSizeBytesMax } from "../../../support/sharding/entry_building.ts";
 
 const tenMinutesMicros = 600_000_000;
 

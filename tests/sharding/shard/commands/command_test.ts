@@ -17,13 +17,13 @@ import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { treeRange, userKeyOf, withoutStamp } from "../../../../sharding/shard/model/key_codec.ts";
 import { encodeValue, type NewValue, valueWriter } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter, InvariantError, MalformedBytesError } from "../../../../storage/env/mod.ts";
-import { AppliedStore } from "../../applied_store.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import { anyKey, command, requestIdentity, someKey, upkeepCommand } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
 import { asLeader } from "./entry_arbitraries.ts";
-import { identity } from "../../entry_building.ts";
+import { identity } from "../../../support/sharding/entry_building.ts";
 import { RecordingStore } from "./recording_store.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const defaults = { valueSizeBytesMax: 1_000 };
 

@@ -8,7 +8,7 @@ import { Commit } from "../../../../sharding/shard/commands/commit.ts";
 import { expiryTreeKey } from "../../../../sharding/shard/model/expiry_index.ts";
 import { encodeHead } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter, finishSteps, InvariantError } from "../../../../storage/env/mod.ts";
-import { ModelStore } from "../../model_store.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 
 function envelope(expiry?: number): Uint8Array {
   const out = new ByteWriter(16);

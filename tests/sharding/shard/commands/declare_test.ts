@@ -3,10 +3,15 @@ import { Applier } from "../../../../sharding/shard/commands/apply.ts";
 import { refusalOf } from "../../../../sharding/shard/commands/command.ts";
 import { declaredCountMax, dropCountMax } from "../../../../sharding/shard/model/declarations.ts";
 import { emptyCatalog, noHorizons } from "../../../../storage/mod.ts";
-import { buildEntry, createIndex, putJson, transaction } from "../../entry_building.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
-import { ModelStore } from "../../model_store.ts";
-import { TestNode } from "../../test_node.ts";
+import {
+  buildEntry,
+  createIndex,
+  putJson,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
+import { TestNode } from "../../../support/sharding/test_node.ts";
 
 Deno.test("A declaration says if it has changed the catalog, and has a limit", () => {
   const shard = new IndexedShard();

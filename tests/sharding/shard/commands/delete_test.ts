@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { AppliedStore } from "../../applied_store.ts";
-import { putText, transaction } from "../../entry_building.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import { putText, transaction } from "../../../support/sharding/entry_building.ts";
 
 Deno.test("A delete writes nothing where the key has no value", () => {
   const store = new AppliedStore();

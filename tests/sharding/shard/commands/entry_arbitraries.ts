@@ -4,8 +4,8 @@
  * @module
  */
 import { command, requestIdentity, someKey, upkeepCommand } from "../arbitraries.ts";
-import type { DraftCommand } from "../../entry_building.ts";
-import * as fc from "../../../fast_check.ts";
+import type { DraftCommand } from "../../../support/sharding/entry_building.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 type Drafts = DraftCommand[];
 

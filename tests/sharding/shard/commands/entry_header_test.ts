@@ -6,7 +6,7 @@ import {
 } from "../../../../sharding/shard/commands/entry_header.ts";
 import { MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { survivesDamage } from "../codec_properties.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const header = fc.record({
   base: fc.maxSafeNat(),

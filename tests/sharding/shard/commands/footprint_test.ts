@@ -5,13 +5,18 @@ import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { firstKey, probe, probeInSlices } from "../../../../sharding/shard/commands/footprint.ts";
 import type { LinkSettings } from "../../../../sharding/shard/conflicts/settings.ts";
 import { emptyCatalog, EntryKind, linkSpaces } from "../../../../storage/mod.ts";
-import { AppliedStore } from "../../applied_store.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import { command, someKey } from "../arbitraries.ts";
-import { buildEntry, identity, putText, transaction } from "../../entry_building.ts";
-import { ModelStore } from "../../model_store.ts";
+import {
+  buildEntry,
+  identity,
+  putText,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 import { RecordingStore } from "./recording_store.ts";
 import { setLinks, settingsOf } from "../conflicts/fixture.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const value = { bytes: new Uint8Array(0), contentType: "a/b" };
 const cases: { name: string; command: Command; want: string[]; first: string }[] = [

@@ -9,8 +9,8 @@ import {
 } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { EntryKind } from "../../../../storage/mod.ts";
-import { AppliedStore } from "../../applied_store.ts";
-import { buildEntry, putText } from "../../entry_building.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";
 
 /** A write `a=text` or `a` for a delete, at a version. */
 function write(version: number, text: string, expiry?: number): ImportCommand["writes"][number] {

@@ -2,8 +2,8 @@ import { deepEqual, equal } from "node:assert/strict";
 import { refusalOf } from "../../../../sharding/shard/commands/command.ts";
 import { durationMicrosMax, isMet } from "../../../../sharding/shard/commands/kind.ts";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
-import { putLiving } from "../../applied_store.ts";
-import { putText, transaction } from "../../entry_building.ts";
+import { putLiving } from "../../../support/sharding/applied_store.ts";
+import { putText, transaction } from "../../../support/sharding/entry_building.ts";
 
 Deno.test("refusalOf() holds values to the limit, exactly", () => {
   equal(refusalOf(putText("a", "12345"), 5), undefined);

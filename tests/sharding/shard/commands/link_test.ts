@@ -7,10 +7,15 @@ import { readRecord } from "../../../../sharding/shard/conflicts/record.ts";
 import type { ConflictPolicy } from "../../../../sharding/shard/conflicts/settings.ts";
 import type { Write } from "../../../../sharding/shard/conflicts/write.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
-import { AppliedStore } from "../../applied_store.ts";
-import { buildEntry, createIndex, putJson, transaction } from "../../entry_building.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
-import { TestNode } from "../../test_node.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import {
+  buildEntry,
+  createIndex,
+  putJson,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
+import { TestNode } from "../../../support/sharding/test_node.ts";
 import { setLinks, settingsOf, textOf, writeOf } from "../conflicts/fixture.ts";
 
 const keys = ["k1", "k2", "k3", "k4", "k5", "k6"];

@@ -2,9 +2,9 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
-import { createIndex, putJson, transaction } from "../../entry_building.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
-import { createIndexes, loneNode } from "../../indexed_cluster.ts";
+import { createIndex, putJson, transaction } from "../../../support/sharding/entry_building.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
+import { createIndexes, loneNode } from "../../../support/sharding/indexed_cluster.ts";
 
 const fields = Array.from({ length: 64 }, (_, at) => `a,f${at}`);
 /** With the value below, each has 2 MiB of entries in 64 indexes. */

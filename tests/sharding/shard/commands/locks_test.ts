@@ -4,9 +4,9 @@ import type { Footprint } from "../../../../sharding/shard/commands/footprint.ts
 import { stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
 import { LockKind, Locks } from "../../../../sharding/shard/commands/locks.ts";
 import { StorageError } from "../../../../storage/mod.ts";
-import { ModelStore } from "../../model_store.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 import { isInRange } from "../watch/in_range.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const key = fc.constantFrom("a", "b", "c", "d");
 const keySet = fc.uniqueArray(key, { maxLength: 3 });

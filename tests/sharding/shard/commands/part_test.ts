@@ -15,10 +15,10 @@ import {
   writeEntryHeader,
 } from "../../../../sharding/shard/commands/entry_header.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
-import { AppliedStore } from "../../applied_store.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import { command } from "../arbitraries.ts";
-import { draftValueSizeBytesMax, putText } from "../../entry_building.ts";
-import * as fc from "../../../fast_check.ts";
+import { draftValueSizeBytesMax, putText } from "../../../support/sharding/entry_building.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 

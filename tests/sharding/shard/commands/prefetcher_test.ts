@@ -2,11 +2,17 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { isBeingBuilt } from "../../../../sharding/shard/model/declarations.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
-import { treeOptionsDefault } from "../../../../storage/options.ts";
-import { identity, transaction } from "../../entry_building.ts";
-import { SlowReads } from "../../slow_reads.ts";
-import { TestCluster } from "../../test_cluster.ts";
-import { createUnique, putUser, setUsers, told, user } from "../../unique_users.ts";
+import { treeOptionsDefault } from "../../../../storage/model/options.ts";
+import { identity, transaction } from "../../../support/sharding/entry_building.ts";
+import { SlowReads } from "../../../support/sharding/slow_reads.ts";
+import { TestCluster } from "../../../support/sharding/test_cluster.ts";
+import {
+  createUnique,
+  putUser,
+  setUsers,
+  told,
+  user,
+} from "../../../support/sharding/unique_users.ts";
 
 const names = Array.from({ length: 40 }, (_, at) => `n${at}`);
 const addAll = transaction({ mutations: names.map((key) => ({ op: "add", key, operand: 1 })) });

@@ -1,8 +1,8 @@
 import { deepEqual, equal } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { valueWriter } from "../../../../sharding/shard/model/value.ts";
-import { AppliedStore, putLiving } from "../../applied_store.ts";
-import { buildEntry, putText } from "../../entry_building.ts";
+import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
+import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";
 
 Deno.test("A put stores the value with its writer, and counts its time to live from its version", () => {
   const store = new AppliedStore();

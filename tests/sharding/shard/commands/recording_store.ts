@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ModelStore } from "../../model_store.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 
 /** Records reads in `seen` and writes in `set`, by tree key. */
 export class RecordingStore extends ModelStore {

@@ -6,8 +6,8 @@ import { withDeclaration } from "../../../../sharding/shard/model/declarations.t
 import { type FenceState, whyFenced } from "../../../../sharding/shard/commands/recovery_fence.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
-import { putText } from "../../entry_building.ts";
-import { createUnique, putUser, setUsers } from "../../unique_users.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
+import { createUnique, putUser, setUsers } from "../../../support/sharding/unique_users.ts";
 
 const catalog = withDeclaration(emptyCatalog, {
   action: "create_index",

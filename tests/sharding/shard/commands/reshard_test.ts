@@ -8,9 +8,9 @@ import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { EntryKind, noHorizons } from "../../../../storage/mod.ts";
-import { oracleOver, SetClock } from "../../driven_replica.ts";
-import { buildEntry, identity, putText } from "../../entry_building.ts";
-import { ModelEngine } from "../../model_engine.ts";
+import { oracleOver, SetClock } from "../../../support/sharding/driven_replica.ts";
+import { buildEntry, identity, putText } from "../../../support/sharding/entry_building.ts";
+import { ModelEngine } from "../../../support/sharding/model_engine.ts";
 
 /** A shard among several that leads. */
 class Shard {

@@ -4,10 +4,14 @@ import { footprint, freesRoom } from "../../../../sharding/shard/commands/comman
 import type { Resolve } from "../../../../sharding/shard/commands/resolve.ts";
 import { readRecord } from "../../../../sharding/shard/conflicts/record.ts";
 import { deleteBy } from "../../../../sharding/shard/conflicts/rule.ts";
-import { withNode } from "../../../server/real_node.ts";
-import { AppliedStore } from "../../applied_store.ts";
-import { ConflictingCluster, eastSettings, lateRank } from "../../conflicting_cluster.ts";
-import { putText } from "../../entry_building.ts";
+import { withNode } from "../../../support/server/real_node.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import {
+  ConflictingCluster,
+  eastSettings,
+  lateRank,
+} from "../../../support/sharding/conflicting_cluster.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
 
 const soon = () => ({ deadlineMs: performance.now() + 60_000 });
 

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { protocolSince } from "../../../../consensus/mod.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
-import { fewOf } from "../../../share.ts";
+import { fewOf } from "../../../support/share.ts";
 import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { run } from "../../resharding/resharded_cluster.ts";
 import { placedCluster } from "../../router/placed_cluster.ts";

@@ -7,7 +7,7 @@ import {
   ruleCountMax,
   rulePrefixSizeBytesMax,
 } from "../../../../sharding/shard/model/retention_rules.ts";
-import { AppliedStore } from "../../applied_store.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 
 Deno.test("A retention begins at the horizon there was, and tells whether one was taken back", () => {
   const store = new AppliedStore();

@@ -4,9 +4,14 @@ import {
   evaluateReads,
 } from "../../../../sharding/shard/commands/transaction.ts";
 import type { Command, CommandResult, Mutation } from "../../../../sharding/shard/api/database.ts";
-import { AppliedStore, putLiving } from "../../applied_store.ts";
-import { buildEntry, identity, putText, transaction } from "../../entry_building.ts";
-import { ModelStore } from "../../model_store.ts";
+import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
+import {
+  buildEntry,
+  identity,
+  putText,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 
 const text = (value: string) => ({
   bytes: new TextEncoder().encode(value),

@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { AppliedStore } from "../../applied_store.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 
 Deno.test("advance moves the horizons that it names and changes no key", () => {
   const store = new AppliedStore();

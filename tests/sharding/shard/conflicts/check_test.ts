@@ -8,7 +8,7 @@ import {
 import { contentTypeU64 } from "../../../../sharding/shard/model/kv_number.ts";
 import { checkWrite } from "../../../../sharding/shard/conflicts/check.ts";
 import { decodeWrite, type Write } from "../../../../sharding/shard/conflicts/write.ts";
-import { numbersTo, withShare } from "../../../share.ts";
+import { numbersTo, withShare } from "../../../support/share.ts";
 import { bytesOf, envelopeOf, meet, sites, writeOf } from "./fixture.ts";
 
 const wrong: Record<string, Partial<Write>> = {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Conflict } from "../../../../server/node/mod.ts";
 import type { Watch } from "../../../../sharding/shard/api/database.ts";
-import { ConflictingCluster, lateRank } from "../../conflicting_cluster.ts";
+import { ConflictingCluster, lateRank } from "../../../support/sharding/conflicting_cluster.ts";
 import {
   eventsThrough,
   placedCluster,

@@ -7,9 +7,9 @@ import { readRecord } from "../../../../sharding/shard/conflicts/record.ts";
 import { viewOf } from "../../../../sharding/shard/conflicts/view.ts";
 import { covers } from "../../../../sharding/shard/conflicts/write.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../../share.ts";
-import { AppliedStore } from "../../applied_store.ts";
-import { transaction } from "../../entry_building.ts";
+import { numbersTo, withShare } from "../../../support/share.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import { transaction } from "../../../support/sharding/entry_building.ts";
 import { envelopeOf, sent, setLinks, settingsOf } from "./fixture.ts";
 
 type Step = Transaction["mutations"][number];

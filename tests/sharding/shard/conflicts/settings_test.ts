@@ -5,7 +5,7 @@ import {
   policyOf,
   withNewPast,
 } from "../../../../sharding/shard/conflicts/settings.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 import { setLinks, settingsOf } from "./fixture.ts";
 
 Deno.test("linksOf() has the last settings, and a new past after a restore", () => {

@@ -8,7 +8,7 @@ import {
   v8OfJson,
 } from "../../../../sharding/shard/documents/v8_values.ts";
 import { finishSteps, latin1Bytes } from "../../../../storage/env/mod.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 /** Values as `JSON.parse` makes them. */
 const values = fc.jsonValue({ maxDepth: 4, stringUnit: "binary" })

@@ -7,14 +7,14 @@ import { stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
 import { Leader } from "../../../../sharding/shard/replica/leader.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../../share.ts";
+import { numbersTo, withShare } from "../../../support/share.ts";
 import { SimDisk } from "../../../sim/sim_disk.ts";
 import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
-import { createIndex, identity, transaction } from "../../entry_building.ts";
+import { createIndex, identity, transaction } from "../../../support/sharding/entry_building.ts";
 import { order, reshard, run, text } from "../../resharding/resharded_cluster.ts";
-import { drop, keysAt, loneCluster } from "../../partitioned_cluster.ts";
+import { drop, keysAt, loneCluster } from "../../../support/sharding/partitioned_cluster.ts";
 import { commit, place, placedCluster, restart, settled } from "../../router/placed_cluster.ts";
-import { dataDirectory } from "../../test_node.ts";
+import { dataDirectory } from "../../../support/sharding/test_node.ts";
 import {
   buildUnique,
   builtIndex,
@@ -25,8 +25,8 @@ import {
   setUsers,
   told,
   user,
-} from "../../unique_users.ts";
-import { loneNode } from "../../indexed_cluster.ts";
+} from "../../../support/sharding/unique_users.ts";
+import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
 
 const names = [..."abcdefgh"];
 

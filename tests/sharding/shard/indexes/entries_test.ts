@@ -7,7 +7,7 @@ import {
 } from "../../../../sharding/shard/indexes/entries.ts";
 import { compareValues, finite } from "../../../../sharding/shard/documents/fields.ts";
 import { type DeclaredIndex, indexedKeyOf } from "../../../../storage/mod.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const indexOf = (fields: string): DeclaredIndex => ({
   ...{ version: 0x0102, prefix: "k", fields, isUnique: false },

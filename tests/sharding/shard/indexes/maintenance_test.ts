@@ -1,9 +1,14 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { type Random, SeededRandom } from "../../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../../share.ts";
-import { createIndex, putJson, putText, transaction } from "../../entry_building.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
+import { numbersTo, withShare } from "../../../support/share.ts";
+import {
+  createIndex,
+  putJson,
+  putText,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 
 function withIndex(fields = "a"): IndexedShard {
   const shard = new IndexedShard();

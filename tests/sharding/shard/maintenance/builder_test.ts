@@ -5,11 +5,11 @@ import { Scheduler } from "../../../sim/scheduler.ts";
 import { MemberClock } from "../../../sim/cluster/member_clock.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";
-import { createIndex, putJson, transaction } from "../../entry_building.ts";
+import { createIndex, putJson, transaction } from "../../../support/sharding/entry_building.ts";
 import { setAll, text } from "../../resharding/resharded_cluster.ts";
 import { keysIn, placedCluster } from "../../router/placed_cluster.ts";
-import { createIndexes } from "../../indexed_cluster.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
+import { createIndexes } from "../../../support/sharding/indexed_cluster.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 
 /** A builder over a shard with twenty keys, in virtual time. */
 class Site {

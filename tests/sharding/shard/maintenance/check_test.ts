@@ -4,7 +4,7 @@ import { checkIndexes } from "../../../../sharding/shard/maintenance/check.ts";
 import { emptyTenure } from "../../../../sharding/shard/commands/tenure.ts";
 import { severalFlag } from "../../../../sharding/shard/indexes/entries.ts";
 import { type DeclaredIndex, EntryKind, indexPrefix } from "../../../../storage/mod.ts";
-import { DrivenReplica, SetClock } from "../../driven_replica.ts";
+import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { jsonEntry } from "../query/lanes.ts";
 
 const declaration = { action: "create_index", prefix: "c/", fields: "n", isUnique: false } as const;

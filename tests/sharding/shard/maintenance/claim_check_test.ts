@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import { checkIndexes } from "../../../../sharding/shard/maintenance/check.ts";
 import { spanOf, type SpanReader } from "../../../../sharding/shard/maintenance/claim_check.ts";
-import { createUnique, putUser, UniqueShard } from "../../unique_users.ts";
+import { createUnique, putUser, UniqueShard } from "../../../support/sharding/unique_users.ts";
 
 /** Returns a replica whose index was declared whole, though only `u/a` has taken its claim. */
 function spoiled(): UniqueShard {

@@ -5,12 +5,12 @@ import { catalogOf, shortened } from "../../../../sharding/shard/model/catalog_j
 import { SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
 import type { Catalog } from "../../../../storage/mod.ts";
 import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
-import { ExactClient } from "../../../server/exact_client.ts";
-import { MemoryDisk } from "../../../storage/memory_disk.ts";
-import { built, loneNode, putAll } from "../../indexed_cluster.ts";
+import { ExactClient } from "../../../support/server/exact_client.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+import { built, loneNode, putAll } from "../../../support/sharding/indexed_cluster.ts";
 import { reshard, run } from "../../resharding/resharded_cluster.ts";
 import { commit, placedCluster, restart } from "../../router/placed_cluster.ts";
-import { dataDirectory, TestNode } from "../../test_node.ts";
+import { dataDirectory, TestNode } from "../../../support/sharding/test_node.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 
 const name = { prefix: "u/", fields: "id" };

@@ -12,9 +12,9 @@ import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { Upkeep } from "../../../../sharding/shard/maintenance/upkeep.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { VersionClock } from "../../../../storage/mod.ts";
-import { ManualClock } from "../../../server/manual_clock.ts";
-import { buildEntry } from "../../entry_building.ts";
-import { ModelEngine } from "../../model_engine.ts";
+import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { buildEntry } from "../../../support/sharding/entry_building.ts";
+import { ModelEngine } from "../../../support/sharding/model_engine.ts";
 
 /** Time between two looks at the horizons. */
 export const upkeepMs = 5_000;

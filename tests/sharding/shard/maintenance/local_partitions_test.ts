@@ -2,7 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import type { Database } from "../../../../server/node/mod.ts";
 import { partitionsOf } from "../../../../sharding/shard/maintenance/local_partitions.ts";
 import { localPartitionOf, type Partitioning, partitionUnits } from "../../../../storage/mod.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 /** Walks the partitions of some keys under `e/`, and counts the keys that it gets. */
 async function walk(unit: Partitioning["unit"], rests: readonly string[]) {

@@ -2,9 +2,15 @@ import { deepEqual, equal } from "node:assert/strict";
 import type { Command } from "../../../../server/node/mod.ts";
 import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { run } from "../../resharding/resharded_cluster.ts";
-import { drop, inEachLayout, keysAt, loneCluster, putAll } from "../../partitioned_cluster.ts";
+import {
+  drop,
+  inEachLayout,
+  keysAt,
+  loneCluster,
+  putAll,
+} from "../../../support/sharding/partitioned_cluster.ts";
 import { commit, unplacedCluster } from "../../router/placed_cluster.ts";
-import { withShare } from "../../../share.ts";
+import { withShare } from "../../../support/share.ts";
 
 /** A little more than the time between two looks. */
 const lookMs = 5_500;

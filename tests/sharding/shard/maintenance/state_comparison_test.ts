@@ -9,8 +9,8 @@ import {
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { EntryKind } from "../../../../storage/mod.ts";
 import { channelOver, MemoryHub } from "../../../consensus/memory_transport.ts";
-import { DrivenReplica, SetClock } from "../../driven_replica.ts";
-import { putText } from "../../entry_building.ts";
+import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
 import { SetView } from "../rpc/call_fixture.ts";
 
 /** A member that compares, over a replica of its own. */

@@ -1,9 +1,9 @@
 import { deepEqual, equal, notDeepEqual, rejects } from "node:assert/strict";
 import { hashState } from "../../../../sharding/shard/maintenance/state_hash.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
-import { DrivenReplica, SetClock } from "../../driven_replica.ts";
+import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
 import { setLinks } from "../../../server/backup/linked_history.ts";
-import { putText } from "../../entry_building.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
 
 /** A clock by which every look at it takes a millisecond. */
 class SlowClock extends SystemClock {

@@ -1,8 +1,8 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { type Horizons, StorageError } from "../../../../storage/mod.ts";
-import { putLiving } from "../../applied_store.ts";
-import { putText } from "../../entry_building.ts";
+import { putLiving } from "../../../support/sharding/applied_store.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
 import { KeptReplica, upkeepMs } from "./kept_replica.ts";
 
 Deno.test("Upkeep has an entry pass the expiry of a key, and proposes nothing before", async () => {

@@ -9,7 +9,7 @@ import {
 import { InvariantError } from "../../../../storage/env/mod.ts";
 import { anyKey } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 interface Record {
   readonly treeKey: string;

@@ -9,7 +9,7 @@ import {
 } from "../../../../storage/env/mod.ts";
 import { rememberedResult } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 function encoded(result: CommandResult): Uint8Array {
   const out = new ByteWriter();

@@ -7,12 +7,12 @@ import {
   nextDue,
   parseExpiryKey,
 } from "../../../../sharding/shard/model/expiry_index.ts";
-import { EntryKind } from "../../../../storage/cursor.ts";
+import { EntryKind } from "../../../../storage/model/cursor.ts";
 import { MalformedBytesError } from "../../../../storage/env/mod.ts";
-import { AppliedStore, putLiving } from "../../applied_store.ts";
+import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
 import { anyKey } from "../arbitraries.ts";
-import { putText } from "../../entry_building.ts";
-import * as fc from "../../../fast_check.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 Deno.test("expiryTreeKey() is the tag, the due big-endian and the user key", () => {
   equal(expiryTreeKey(0x0102_0304_0506, "ab"), "e\x00\x00\x01\x02\x03\x04\x05\x06ab");

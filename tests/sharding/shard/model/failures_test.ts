@@ -11,7 +11,7 @@ import {
   toShardError,
 } from "../../../../sharding/shard/model/failures.ts";
 import { DiskError, MalformedBytesError, UnknownFormatError } from "../../../../storage/env/mod.ts";
-import { StorageError, type StorageErrorCode } from "../../../../storage/errors.ts";
+import { StorageError, type StorageErrorCode } from "../../../../storage/model/errors.ts";
 
 const consensus: [ConsensusErrorCode, string][] = [
   ["not_leader", "no_leader"],

@@ -14,7 +14,7 @@ import {
   MalformedBytesError,
 } from "../../../../storage/env/mod.ts";
 import { anyKey } from "../arbitraries.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const keys = [
   { name: "one byte", key: "\0" },

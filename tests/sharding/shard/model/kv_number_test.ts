@@ -6,7 +6,7 @@ import {
   contentTypeV8,
   type KvValue,
 } from "../../../../sharding/shard/model/kv_number.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 type Plain = number | bigint | string | { readonly u64: bigint };
 

@@ -2,10 +2,10 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { walkRange } from "../../../../sharding/shard/model/range_walk.ts";
 import type { ReadStore, StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
-import { Memtable } from "../../../../storage/lsm/memtable.ts";
+import { Memtable } from "../../../../storage/memtable/memtable.ts";
 import { EntryKind } from "../../../../storage/mod.ts";
-import { VisibleCursor } from "../../../../storage/mvcc/visible_cursor.ts";
-import { ModelStore } from "../../model_store.ts";
+import { VisibleCursor } from "../../../../storage/reads/visible_cursor.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 
 /** A clock on which every look takes as long as the test says. */
 class SteppingClock extends SystemClock {

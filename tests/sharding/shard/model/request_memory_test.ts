@@ -7,9 +7,14 @@ import {
   requestMemoryMicros,
   requestTreeKey,
 } from "../../../../sharding/shard/model/request_memory.ts";
-import { AppliedStore } from "../../applied_store.ts";
-import { buildEntry, identity, putText, transaction } from "../../entry_building.ts";
-import { ModelStore } from "../../model_store.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import {
+  buildEntry,
+  identity,
+  putText,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { ModelStore } from "../../../support/sharding/model_store.ts";
 
 const start = 1_000_000_000;
 

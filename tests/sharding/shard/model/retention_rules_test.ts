@@ -10,7 +10,7 @@ import type { RetentionTerm } from "../../../../sharding/shard/api/database.ts";
 import { horizonOf, type Horizons } from "../../../../storage/mod.ts";
 import { noHorizons } from "../../../../storage/mvcc/retention.ts";
 import { checkHorizonsFollow } from "../../../../storage/mvcc/retention.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const week: RetentionTerm = { kind: "duration", retentionMicros: 1_000 };
 const three: RetentionTerm = { kind: "versions", versionCount: 3 };

@@ -7,7 +7,7 @@ import {
   ShardMap,
 } from "../../../../sharding/shard/model/shard_map.ts";
 import { isInRange } from "../watch/in_range.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const tag: PartitionKeyRule = { kind: "tag" };
 

@@ -19,7 +19,7 @@ import {
 import { ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { livingValue } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 function encoded(contentType: string, bytes: Uint8Array): Uint8Array {
   const out = new ByteWriter();

@@ -9,9 +9,9 @@ import { keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import type { PathQuery } from "../../../../sharding/shard/query/path.ts";
 import type { StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
-import { Memtable } from "../../../../storage/lsm/memtable.ts";
+import { Memtable } from "../../../../storage/memtable/memtable.ts";
 import { type DeclaredIndex, EntryKind } from "../../../../storage/mod.ts";
-import { VisibleCursor } from "../../../../storage/mvcc/visible_cursor.ts";
+import { VisibleCursor } from "../../../../storage/reads/visible_cursor.ts";
 
 /** Reads a query such as `a=1 b>2 by -c,d`. */
 export function askedOf(text: string, range = prefixRange("c/")): PathQuery {

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
 import { type QueryStep, walkStep } from "../../../../sharding/shard/query/step.ts";
-import { createIndex, putJson } from "../../entry_building.ts";
-import { IndexedShard } from "../../indexed_shard.ts";
+import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
+import { IndexedShard } from "../../../support/sharding/indexed_shard.ts";
 import { jsonEntry, laneOver, stillClock } from "./lanes.ts";
 
 const step: QueryStep = {

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { LocalDatabase } from "../../../../sharding/shard/database_local.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
-import { MemoryDisk } from "../../../storage/memory_disk.ts";
-import { identity, putText } from "../../entry_building.ts";
-import { TestNode } from "../../test_node.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+import { identity, putText } from "../../../support/sharding/entry_building.ts";
+import { TestNode } from "../../../support/sharding/test_node.ts";
 
 const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
 /** Background scans may pin the blocks at either end of the user keys. */

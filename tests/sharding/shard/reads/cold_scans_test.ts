@@ -2,12 +2,12 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Watch, WatchEvent } from "../../../../sharding/shard/api/database.ts";
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
-import { ReadPolicy } from "../../../../storage/lsm/read_policy.ts";
+import { ReadPolicy } from "../../../../storage/cache/read_policy.ts";
 import { keysOf, LinkedData, links, offerOf } from "../../../server/links/linked_data.ts";
-import { MemoryDisk } from "../../../storage/memory_disk.ts";
-import { TableReads } from "../../../storage/table_reads.ts";
-import { createIndex, putJson } from "../../entry_building.ts";
-import { TestNode, tinyOptions } from "../../test_node.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+import { TableReads } from "../../../support/storage/table_reads.ts";
+import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
+import { TestNode, tinyOptions } from "../../../support/sharding/test_node.ts";
 
 const keys = keysOf("c/", 60);
 const range = { start: "c/", end: "c0" };

@@ -8,10 +8,10 @@ import { readHistory } from "../../../../sharding/shard/reads/history.ts";
 import { WriterTexts } from "../../../../sharding/shard/model/value.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { EntryKind } from "../../../../storage/mod.ts";
-import { AppliedStore, putLiving } from "../../applied_store.ts";
-import { buildEntry, putText } from "../../entry_building.ts";
-import { TestNode } from "../../test_node.ts";
-import * as fc from "../../../fast_check.ts";
+import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
+import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";
+import { TestNode } from "../../../support/sharding/test_node.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 /** A clock on which every look takes two milliseconds. */
 class SlowClock extends SystemClock {

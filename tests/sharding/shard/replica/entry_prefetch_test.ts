@@ -6,10 +6,16 @@ import { cutTransaction } from "../../../../sharding/shard/commands/part.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
 import { BlockCache, EntryKind, StorageError, VersionClock } from "../../../../storage/mod.ts";
-import { memoryDisk, openEngine, tinyOptions } from "../../../storage/engine_fixture.ts";
-import { SetClock } from "../../driven_replica.ts";
-import { buildEntry, createIndex, identity, putJson, transaction } from "../../entry_building.ts";
-import { SlowReads } from "../../slow_reads.ts";
+import { memoryDisk, openEngine, tinyOptions } from "../../../support/storage/engine_fixture.ts";
+import { SetClock } from "../../../support/sharding/driven_replica.ts";
+import {
+  buildEntry,
+  createIndex,
+  identity,
+  putJson,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
+import { SlowReads } from "../../../support/sharding/slow_reads.ts";
 import { setLinks, settingsOf } from "../conflicts/fixture.ts";
 
 type Draft = Parameters<typeof buildEntry>[1][number];

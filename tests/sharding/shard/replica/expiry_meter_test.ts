@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { openMembers, SimMember, simWorld } from "../../cluster/sim_members.ts";
-import { transaction } from "../../entry_building.ts";
+import { transaction } from "../../../support/sharding/entry_building.ts";
 
 async function putExpiring(
   member: SimMember,

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { Foresight } from "../../../../sharding/shard/replica/foresight.ts";
 import { ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
-import { putUser, UniqueShard } from "../../unique_users.ts";
+import { putUser, UniqueShard } from "../../../support/sharding/unique_users.ts";
 
 Deno.test("Foresight tells new claims, or reads their owners, and writes nothing", () => {
   const shard = UniqueShard.whole();

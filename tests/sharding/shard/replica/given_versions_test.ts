@@ -4,8 +4,8 @@ import {
   givenWindowMicros,
 } from "../../../../sharding/shard/replica/given_versions.ts";
 import { ReplicaVersions } from "../../../../sharding/shard/replica/replica_versions.ts";
-import { appliedNothing } from "../../../../storage/applied_state.ts";
-import { SetClock } from "../../driven_replica.ts";
+import { appliedNothing } from "../../../../storage/mvcc/applied_state.ts";
+import { SetClock } from "../../../support/sharding/driven_replica.ts";
 
 /** An oracle that a test answers for. */
 class SetOracle {

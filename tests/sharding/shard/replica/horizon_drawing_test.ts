@@ -3,9 +3,9 @@ import { HorizonDrawing } from "../../../../sharding/shard/replica/horizon_drawi
 import { VersionClock } from "../../../../storage/mod.ts";
 import type { DiskImage } from "../../../sim/disk_image.ts";
 import { foundersOf, SimMember, type SimWorld, simWorld } from "../../cluster/sim_members.ts";
-import { DrivenReplica, SetClock } from "../../driven_replica.ts";
-import { buildEntry, putText } from "../../entry_building.ts";
-import { fewOf } from "../../../share.ts";
+import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
+import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";
+import { fewOf } from "../../../support/share.ts";
 
 function driven(options: { readonly isFollower?: boolean } = {}): DrivenReplica {
   return new DrivenReplica(new SetClock(), undefined, options);

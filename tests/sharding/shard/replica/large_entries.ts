@@ -10,8 +10,14 @@ import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { ByteReader, ByteWriter, latin1Bytes, SystemClock } from "../../../../storage/env/mod.ts";
 import { type Engine, treeOptions, VersionClock, versionMax } from "../../../../storage/mod.ts";
-import { memoryDisk, openEngine } from "../../../storage/engine_fixture.ts";
-import { buildEntry, createIndex, identity, putJson, transaction } from "../../entry_building.ts";
+import { memoryDisk, openEngine } from "../../../support/storage/engine_fixture.ts";
+import {
+  buildEntry,
+  createIndex,
+  identity,
+  putJson,
+  transaction,
+} from "../../../support/sharding/entry_building.ts";
 
 /** Keys that each large command writes. */
 export const keyCount = 40;

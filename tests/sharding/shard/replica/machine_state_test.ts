@@ -6,7 +6,7 @@ import {
 } from "../../../../sharding/shard/replica/machine_state.ts";
 import { MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { survivesDamage } from "../codec_properties.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const nothingMore = { abandoned: undefined, following: undefined };
 const machineState = fc.record({

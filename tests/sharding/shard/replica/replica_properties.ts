@@ -14,9 +14,9 @@ import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { prefixRange, treeRange } from "../../../../sharding/shard/model/key_codec.ts";
 import type { RuleHorizon } from "../../../../sharding/shard/model/retention_rules.ts";
 import { horizonOver } from "../../../../storage/mod.ts";
-import { DrivenReplica, SetClock } from "../../driven_replica.ts";
-import { putText } from "../../entry_building.ts";
-import * as fc from "../../../fast_check.ts";
+import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const holder = { kind: "read", owner: "test" } as const;
 const put = putText("a", "1");

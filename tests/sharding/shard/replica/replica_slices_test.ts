@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { finishSteps } from "../../../../storage/env/mod.ts";
 import { versionMax } from "../../../../storage/mod.ts";
-import { drain } from "../../../storage/engine_fixture.ts";
+import { drain } from "../../../support/storage/engine_fixture.ts";
 import { digestOf, keyCount, largeEntries, openFollower } from "./large_entries.ts";
 
 type Follower = Awaited<ReturnType<typeof openFollower>>;

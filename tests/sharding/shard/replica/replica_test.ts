@@ -13,17 +13,17 @@ import { decodeValue } from "../../../../sharding/shard/model/value.ts";
 import { InvariantError } from "../../../../storage/env/mod.ts";
 import { StorageError } from "../../../../storage/mod.ts";
 import { windowMicros } from "../../../../storage/mvcc/version_clock.ts";
-import { putLiving } from "../../applied_store.ts";
+import { putLiving } from "../../../support/sharding/applied_store.ts";
 import { command, someKey } from "../arbitraries.ts";
-import { DrivenReplica, oracleOver, SetClock } from "../../driven_replica.ts";
-import { putText } from "../../entry_building.ts";
-import { ModelEngine } from "../../model_engine.ts";
+import { DrivenReplica, oracleOver, SetClock } from "../../../support/sharding/driven_replica.ts";
+import { putText } from "../../../support/sharding/entry_building.ts";
+import { ModelEngine } from "../../../support/sharding/model_engine.ts";
 import {
   closedStaysClosed,
   horizonsPassNoHold,
   watermarkKeepsPromises,
 } from "./replica_properties.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const put = putText("a", "1");
 const holder = { kind: "read", owner: "test" } as const;

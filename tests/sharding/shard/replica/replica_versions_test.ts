@@ -2,11 +2,11 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { ReplicaVersions } from "../../../../sharding/shard/replica/replica_versions.ts";
 import { VersionClock } from "../../../../storage/mod.ts";
-import { appliedNothing } from "../../../../storage/applied_state.ts";
-import { SetClock } from "../../driven_replica.ts";
-import { buildEntry, putText } from "../../entry_building.ts";
-import { ModelEngine } from "../../model_engine.ts";
-import * as fc from "../../../fast_check.ts";
+import { appliedNothing } from "../../../../storage/mvcc/applied_state.ts";
+import { SetClock } from "../../../support/sharding/driven_replica.ts";
+import { buildEntry, putText } from "../../../support/sharding/entry_building.ts";
+import { ModelEngine } from "../../../support/sharding/model_engine.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 function fixture() {
   const clock = new SetClock();

@@ -14,13 +14,13 @@ import {
   emptyCatalog,
   type Engine,
 } from "../../../../storage/mod.ts";
-import { treeOptions } from "../../../../storage/options.ts";
+import { treeOptions } from "../../../../storage/model/options.ts";
 import {
   applyEntry,
   memoryDisk,
   openEngine,
   tinyOptions,
-} from "../../../storage/engine_fixture.ts";
+} from "../../../support/storage/engine_fixture.ts";
 
 /** Returns a value as it stands in a tree. */
 export function envelopeOf(json: unknown, expiry?: number): Uint8Array {

@@ -4,7 +4,12 @@ import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { CatchUp, type CatchUpPiece } from "../../../../sharding/shard/watch/catch_up.ts";
 import { DiskError } from "../../../../storage/env/mod.ts";
-import { type Draft, eventText, settle, WatchFixture } from "../../watch_fixture.ts";
+import {
+  type Draft,
+  eventText,
+  settle,
+  WatchFixture,
+} from "../../../support/sharding/watch_fixture.ts";
 
 interface Given {
   readonly after: number;

@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { ChangeKind } from "../../../../sharding/shard/model/change_record.ts";
 import { ChangeEvents } from "../../../../sharding/shard/watch/event.ts";
 import { InvariantError } from "../../../../storage/env/mod.ts";
-import { WatchFixture } from "../../watch_fixture.ts";
+import { WatchFixture } from "../../../support/sharding/watch_fixture.ts";
 
 function filled(): WatchFixture {
   const fixture = new WatchFixture();

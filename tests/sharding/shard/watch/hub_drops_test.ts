@@ -2,9 +2,14 @@ import { deepEqual } from "node:assert/strict";
 import type { KeyRange, Watch } from "../../../../server/node/mod.ts";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
-import { createIndex } from "../../entry_building.ts";
+import { createIndex } from "../../../support/sharding/entry_building.ts";
 import { reshard } from "../../resharding/resharded_cluster.ts";
-import { drop, inEachLayout, loneCluster, putAll } from "../../partitioned_cluster.ts";
+import {
+  drop,
+  inEachLayout,
+  loneCluster,
+  putAll,
+} from "../../../support/sharding/partitioned_cluster.ts";
 import { commit, eventsThrough, keysIn, watchAt } from "../../router/placed_cluster.ts";
 
 async function told(cluster: ArchivedCluster, watch: Watch, version: number): Promise<string[]> {

@@ -6,8 +6,14 @@ import { WatchHub } from "../../../../sharding/shard/watch/hub.ts";
 import { watchOptions, watchOptionsDefault } from "../../../../sharding/shard/watch/queue.ts";
 import { DiskError, InvariantError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
-import { ManualClock } from "../../../server/manual_clock.ts";
-import { type Draft, eventText, settle, told, WatchFixture } from "../../watch_fixture.ts";
+import { ManualClock } from "../../../support/server/manual_clock.ts";
+import {
+  type Draft,
+  eventText,
+  settle,
+  told,
+  WatchFixture,
+} from "../../../support/sharding/watch_fixture.ts";
 import { nodeCriteria } from "./watch_over_node.ts";
 import { everyWatchHearsItsHistory } from "./watch_property.ts";
 

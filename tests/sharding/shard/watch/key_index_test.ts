@@ -3,7 +3,7 @@ import type { KeyRange } from "../../../../sharding/shard/api/database.ts";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { type Watchers, WatchIndex } from "../../../../sharding/shard/watch/key_index.ts";
 import { isInRange } from "./in_range.ts";
-import * as fc from "../../../fast_check.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const key = fc.string({
   unit: fc.constantFrom("a", "b", "\0", "\xff"),

@@ -1,8 +1,8 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { StalenessMonitor } from "../../../../sharding/shard/watch/staleness_monitor.ts";
-import { fetchOf } from "../../../server/cluster_client.ts";
+import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { message, textKey } from "../../../server/kv_connect/kv_client.ts";
-import { fewOf } from "../../../share.ts";
+import { fewOf } from "../../../support/share.ts";
 import { Scheduler } from "../../../sim/scheduler.ts";
 import { SimClock } from "../../../sim/sim_clock.ts";
 import {

@@ -5,8 +5,8 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { Watch, WatchEvent } from "../../../../server/node/mod.ts";
-import { TestNode, tinyOptions } from "../../test_node.ts";
-import { eventText } from "../../watch_fixture.ts";
+import { TestNode, tinyOptions } from "../../../support/sharding/test_node.ts";
+import { eventText } from "../../../support/sharding/watch_fixture.ts";
 
 const everything = { range: {}, withPrevious: false, owner: "test" };
 

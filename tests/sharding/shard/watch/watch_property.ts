@@ -6,8 +6,8 @@
 import { deepEqual, equal } from "node:assert/strict";
 import type { KeyRange, Watch, WatchBatch } from "../../../../sharding/shard/api/database.ts";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
-import { eventText, settle, WatchFixture } from "../../watch_fixture.ts";
-import * as fc from "../../../fast_check.ts";
+import { eventText, settle, WatchFixture } from "../../../support/sharding/watch_fixture.ts";
+import * as fc from "../../../support/fast_check.ts";
 
 const ranges: readonly KeyRange[] = [
   {},

@@ -4,7 +4,7 @@
  * @module
  */
 import type { NodeId } from "../../../../consensus/mod.ts";
-import { metaGroupId } from "../../../../sharding/cluster/data_folder.ts";
+import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { drawJob } from "../resharding_operator.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { machineOf } from "../../../../sharding/cluster/machines.ts";
+import { machineOf } from "../../../../sharding/cluster/state/machines.ts";
 import type { AdminCommand } from "../../../../server/node/mod.ts";
 import { text } from "../cluster_clients.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";

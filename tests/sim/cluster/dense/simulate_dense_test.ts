@@ -1,4 +1,4 @@
-import { isLongRun, numbersTo, withShare } from "../../../share.ts";
+import { isLongRun, numbersTo, withShare } from "../../../support/share.ts";
 import { type DenseKindName, denseKinds } from "./dense_kinds.ts";
 import { simulateDense } from "./simulate_dense.ts";
 

@@ -12,7 +12,7 @@ import {
   groupDirectory,
   logDirectory,
   metaGroupId,
-} from "../../../../sharding/cluster/data_folder.ts";
+} from "../../../../sharding/cluster/directory/data_folder.ts";
 import { rotLog } from "../../rot.ts";
 import { dataDirectory } from "../../single_node.ts";
 import type { SimMember } from "../sim_member.ts";

@@ -1,0 +1,109 @@
+/**
+ * `ankylo audit verify`: checks the trail in a folder, or has a node check its own.
+ *
+ * It takes no lock, so it works beside a node that runs.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { auditDirectory, type AuditSeal, readIdentity, readSeals } from "../../node/mod.ts";
+import { SystemClock } from "../../../storage/env/mod.ts";
+import { type AuditReport, reaches, verifyTrail } from "../../access/audit_seals.ts";
+import { parseDurationMs } from "../../wire/times.ts";
+import { CliError } from "../support/cli_error.ts";
+import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { runJob } from "../support/job_follower.ts";
+import { printJson, printPairs } from "../support/output.ts";
+import {
+  clientOf,
+  diskOf,
+  duration,
+  type KeyOptions,
+  type ServerVerbOptions,
+  withExamples,
+  withKeys,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface VerifyOptions extends ServerVerbOptions, KeyOptions {
+  readonly dataDir?: string;
+  readonly reach?: string;
+}
+
+export function addAudit(program: Command, io: CliIo): void {
+  const verify = program
+    .command("audit")
+    .description("verify the audit log")
+    .helpCommand(false)
+    .command("verify")
+    .description(
+      "verify the audit log against its seals. Also checks the seals stored in the " +
+        "cluster, and reports the first line that does not match",
+    )
+    .option("--data-dir <dir>", "data directory (or ANKYLO_DATA_DIR; default ./data without --url)")
+    .option(
+      "--reach <duration>",
+      "fail unless the log covers at least this much recent time",
+      duration,
+    );
+  withExamples(withServer(withKeys(verify)), [
+    "audit verify --data-dir ./data --reach 30d",
+    "audit verify --data-dir ./copy-of-node1 --url http://10.0.0.2:4512",
+    "audit verify --url http://127.0.0.1:4512",
+  ]).action(async (options: VerifyOptions) => {
+    const job = { path: "/v1/admin/audit/verify", name: "check" };
+    const report = options.url !== undefined && options.dataDir === undefined
+      ? await runJob(io, clientOf(io, options), job) as unknown as AuditReport
+      : await verifyFolder(io, options);
+    await (options.output === "json" ? printJson(io, report) : printReport(io, report));
+    if (report.problem === null) return checkReach(report, options);
+    const { file, line, reason } = report.problem;
+    const place = file === "" ? "no audit file found" : `mismatch at line ${line} of ${file}`;
+    throw new CliError("damage_found", `Audit log verification failed: ${place}: ${reason}`);
+  });
+}
+
+function checkReach(report: AuditReport, { reach }: VerifyOptions): void {
+  if (reach === undefined || reaches(report, Date.now() - (parseDurationMs(reach) ?? 0))) return;
+  const reason = `it begins with ${beginningText(report)}`;
+  throw new CliError("damage_found", `The audit log does not cover the last ${reach}: ${reason}`);
+}
+
+function beginningText({ beginning }: AuditReport): string {
+  if (beginning === null) return "no line";
+  const gone = beginning.line === 1 ? "" : "; earlier lines were removed";
+  return `line ${beginning.line}, written at ${beginning.time}${gone}`;
+}
+
+async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditReport> {
+  const disk = diskOf(io, options);
+  const folder = givenPath(io, options.dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? "./data");
+  const identity = readIdentity(disk, folder);
+  if (identity === undefined) {
+    throw new CliError("file_not_found", `${folder} is not an Ankylo data directory`);
+  }
+  const { clusterId, nodeId, nodeName } = identity;
+  const kept = options.url === undefined
+    ? { clusterId, seals: readSeals(disk, folder) }
+    : await clientOf(io, options).json("/v1/admin/audit");
+  if (kept.clusterId !== clusterId) {
+    throw new CliError("refused", `Cannot compare ${folder}: it belongs to another cluster`);
+  }
+  const place = { disk, directory: auditDirectory(folder), nodeId, nodeName };
+  return await verifyTrail(place, { seals: kept.seals as AuditSeal[], clock: new SystemClock() });
+}
+
+function printReport(io: CliIo, report: AuditReport): Promise<void> {
+  const { fileCount, sealedCount, unsealedCount, vouchedLine, formerTrails } = report;
+  return printPairs(io, [
+    ["files", String(fileCount)],
+    ["begins with", beginningText(report)],
+    ["sealed lines", String(sealedCount)],
+    ["unsealed lines at the end", String(unsealedCount)],
+    ["cluster seal", vouchedLine === null ? "none" : `matches at line ${vouchedLine}`],
+    ...formerTrails.map(({ nodeId, lineCount }): [string, string] => [
+      "not in this directory",
+      `${lineCount} lines from member ${nodeId}, which previously had this name`,
+    ]),
+  ]);
+}

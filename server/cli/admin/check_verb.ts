@@ -1,0 +1,145 @@
+/**
+ * `ankylo check`: reads every byte of a closed data folder or of a running node.
+ *
+ * Prints each damaged file, or with `--indexes` the keys that differ from an index. Then the exit code is 1.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { checkDataFolder, checkFolderIndexes } from "../../node/mod.ts";
+import { SystemClock } from "../../../storage/env/mod.ts";
+import { indexCheckObject } from "../../routes/admin/indexes.ts";
+import { checkedDirectory } from "../support/caller_paths.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey } from "../support/entry_text.ts";
+import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
+import { runJob } from "../support/job_follower.ts";
+import { flatten, printJson, printPairs, printTable, Progress } from "../support/output.ts";
+import {
+  clientOf,
+  diskOf,
+  type KeyOptions,
+  type ServerVerbOptions,
+  withExamples,
+  withKeys,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface CheckOptions extends ServerVerbOptions, KeyOptions {
+  readonly dataDir?: string;
+  readonly indexes?: boolean;
+}
+
+interface IndexReport {
+  readonly shardCount: number;
+  readonly faultCount: number;
+  readonly faults: readonly {
+    readonly kind: string;
+    readonly key?: string;
+    readonly keyBase64?: string;
+    readonly index: IndexName | null;
+  }[];
+}
+
+interface Report {
+  readonly isSound: boolean;
+  readonly problems: readonly { readonly file: string; readonly message: string }[];
+}
+
+export function addCheck(program: Command, io: CliIo): void {
+  const command = program
+    .command("check")
+    .description(
+      "check a running node or an offline data directory for corruption. Reads all " +
+        "data, and exits with 1 if it finds a problem",
+    )
+    .option("--data-dir <dir>", "data directory of a stopped node (default ./data without --url)")
+    .option("--indexes", "check the indexes for missing and stale entries instead");
+  withExamples(withServer(withKeys(command)), [
+    "check --data-dir ./data",
+    "check --url http://127.0.0.1:4512",
+    "check --indexes --url http://127.0.0.1:4512",
+  ]);
+  command.action(async (options: CheckOptions) => {
+    if (options.dataDir !== undefined && options.url !== undefined) {
+      throw usageError("--data-dir and --url are mutually exclusive");
+    }
+    if (options.indexes === true) return await checkIndexes(io, options);
+    const report = options.url === undefined
+      ? await checkOffline(io, options)
+      : await checkLive(io, options);
+    await printReport(io, report, options);
+  });
+}
+
+async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
+  const progress = new Progress(io, { unit: "bytes", total: 0 });
+  try {
+    return await checkDataFolder({
+      disk: diskOf(io, options),
+      clock: new SystemClock(),
+      dataDirectory: checkedDirectory(io, options.dataDir),
+      onProgress: ({ checkedBytes, totalBytes }) => progress.update(checkedBytes, totalBytes),
+    });
+  } finally {
+    progress.stop();
+  }
+}
+
+async function checkLive(io: CliIo, options: CheckOptions): Promise<Report> {
+  const work = { path: "/v1/admin/check", name: "check" };
+  return await runJob(io, clientOf(io, options), work) as unknown as Report;
+}
+
+async function printReport(io: CliIo, report: Report, options: CheckOptions): Promise<void> {
+  const { problems, ...counts } = report;
+  if (options.output === "json") await printJson(io, report);
+  else {
+    await printPairs(io, flatten(counts));
+    if (problems.length > 0) {
+      await printTable(
+        io,
+        ["file", "problem"],
+        problems.map((found) => [found.file, found.message]),
+      );
+    }
+  }
+  if (report.isSound && problems.length === 0) return;
+  throw new CliError(
+    "damage_found",
+    `Integrity check failed: ${problems.length} problems were found`,
+  );
+}
+
+async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
+  const { url } = options;
+  const report = (url === undefined
+    ? indexCheckObject(
+      await checkFolderIndexes({
+        disk: diskOf(io, options),
+        clock: new SystemClock(),
+        dataDirectory: checkedDirectory(io, options.dataDir),
+      }),
+    )
+    : await runJob(io, clientOf(io, options), {
+      path: `${indexesRoute}/check`,
+      name: "check",
+    })) as IndexReport;
+  const { faults, ...counts } = report;
+  if (counts.shardCount === 0) {
+    throw new CliError("refused", "Cannot check the indexes: this node holds no shard");
+  }
+  if (options.output === "json") await printJson(io, report);
+  else await printPairs(io, flatten(counts));
+  if (counts.faultCount === 0) return;
+  const rows = faults.map(({ kind, key, keyBase64, index }) => [
+    shownKey({ key, keyBase64 }),
+    index === null ? "none" : `${keysShown(index)} ${index.fields}`,
+    kind,
+  ]);
+  if (options.output !== "json") await printTable(io, ["key", "index", "fault"], rows);
+  const message = `Index check failed: ${counts.faultCount} inconsistencies were found; drop and ` +
+    "recreate the affected indexes";
+  throw new CliError("damage_found", message);
+}

@@ -1,0 +1,245 @@
+/**
+ * `ankylo conflicts`: lists writes that have lost to those of linked clusters, decides about them, and sets policies.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { conflictCountMax } from "../../wire/limits.ts";
+import { usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey, shownValue } from "../support/entry_text.ts";
+import {
+  keyBytes,
+  type KeyFormOptions,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  queryOf,
+} from "../support/key_argument.ts";
+import { printJson, printTable, writerText } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  duration,
+  rangeClientOf,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface ConflictOptions extends ServerVerbOptions, KeyFormOptions {
+  readonly limit?: number;
+  readonly ifMatch?: string;
+  readonly prefix?: string;
+  readonly keep?: string;
+  readonly force?: boolean;
+}
+
+interface Side {
+  readonly op: string;
+  readonly value?: unknown;
+  readonly valueBase64?: string;
+  readonly cluster: string;
+  readonly time: string;
+}
+
+interface Page {
+  readonly conflicts: readonly {
+    readonly id: string;
+    readonly key?: string;
+    readonly keyBase64?: string;
+    readonly shown: Side;
+    readonly lost: Side;
+  }[];
+  readonly cursor: string | null;
+}
+
+type Policy = Prefixed & { readonly policy: string; readonly home?: string; readonly keep: string };
+
+const route = "/v1/conflicts";
+const limitDefault = 100;
+/** Conflicts that are dismissed at once. */
+const dismissedCountMax = 64;
+const ifMatchHelp = "apply only if the key's current versionstamp matches";
+
+export function addConflicts(program: Command, io: CliIo): void {
+  const command = program
+    .command("conflicts")
+    .description("list and resolve write conflicts between linked clusters")
+    .helpCommand(false);
+  withExamples(command, ["conflicts shop/", "conflicts take ID", "conflicts policy shop/ merge"]);
+  const list = command
+    .command("list", { isDefault: true })
+    .description("list conflicts with their winning (shown) and losing (lost) writes")
+    .argument("[prefix]", "only keys with this prefix")
+    .option("--key-base64", prefixBase64Help)
+    .option("-l, --limit <n>", "maximum number of conflicts", wholeNumber(1), limitDefault);
+  withExamples(withServer(list), ["conflicts", "conflicts shop/ --output json"]);
+  list.action((prefix: string | undefined, options: ConflictOptions) =>
+    runList(io, { ...options, prefix })
+  );
+
+  const take = command
+    .command("take")
+    .description("resolve a conflict in favor of the losing write")
+    .argument("<id>", "conflict ID, as shown by `conflicts list`")
+    .option("--if-match <versionstamp>", ifMatchHelp);
+  withExamples(withServer(take), ["conflicts take ID"]);
+  take.action((id: string, options: ConflictOptions) =>
+    runDecide(io, { id, take: "lost" }, options)
+  );
+
+  const dismiss = command
+    .command("dismiss")
+    .description("resolve a conflict by keeping the current value")
+    .argument("[id]", "conflict ID, as shown by `conflicts list`")
+    .option("--prefix <prefix>", "dismiss all conflicts under this prefix")
+    .option("--key-base64", prefixBase64Help)
+    .option("--if-match <versionstamp>", ifMatchHelp);
+  withExamples(withServer(dismiss), ["conflicts dismiss ID", "conflicts dismiss --prefix cache/"]);
+  dismiss.action((id: string | undefined, options: ConflictOptions) => {
+    const { prefix, ifMatch } = options;
+    if (id !== undefined && prefix === undefined) {
+      return runDecide(io, { id, take: "shown" }, options);
+    }
+    if (prefix !== undefined && (id ?? ifMatch) === undefined) return runDismissAll(io, options);
+    throw usageError("Specify either a conflict ID, or --prefix without --if-match");
+  });
+
+  const policy = command
+    .command("policy")
+    .description(
+      "show or set conflict resolution policies. A policy applies to all linked clusters",
+    )
+    .argument("[prefix]", "key prefix; the longest matching prefix applies")
+    .argument(
+      "[policy]",
+      "last (last write wins), merge (merge JSON by field), both (keep the losing " +
+        "write until resolved), home=CLUSTER (only that cluster accepts writes), or none to " +
+        "remove the policy",
+    )
+    .option("--key-base64", prefixBase64Help)
+    .option("--keep <duration>", "how long to retain losing writes (default 30d)", duration)
+    .option("--force", "reassign a prefix whose home cluster is permanently lost");
+  withExamples(withServer(policy), [
+    "conflicts policy",
+    "conflicts policy customer/ merge --keep 90d",
+    "conflicts policy stock/ home=west",
+  ]);
+  policy.action((prefix: string | undefined, wish: string | undefined, options: ConflictOptions) =>
+    runPolicy(io, wish, { ...options, prefix })
+  );
+}
+
+function prefixOf({ prefix = "", keyBase64 }: ConflictOptions): Uint8Array | undefined {
+  return prefix === "" ? undefined : keyBytes(prefix, keyBase64 === true);
+}
+
+async function pageOf(
+  client: ServerCalls,
+  options: ConflictOptions,
+  { limit, cursor }: { readonly limit: number; readonly cursor: string | undefined },
+): Promise<Page> {
+  const query = queryOf({ prefix: prefixOf(options), limit: String(limit), cursor });
+  const page = await client.json(route + query) as unknown as Page;
+  if (options.keyFormat !== "tuple") return page;
+  // This byte continues the last part of a tuple; see `tupleEnd`.
+  const at = prefixOf(options)?.length ?? 0;
+  return {
+    ...page,
+    conflicts: page.conflicts.filter(({ keyBase64 = "" }) => atob(keyBase64)[at] !== "\xff"),
+  };
+}
+
+async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
+  const client = rangeClientOf(io, options);
+  const { limit: total = limitDefault } = options;
+  const conflicts: Page["conflicts"][number][] = [];
+  let cursor: string | null | undefined;
+  while (cursor !== null && conflicts.length < total) {
+    const limit = Math.min(total - conflicts.length, conflictCountMax);
+    const page: Page = await pageOf(client, options, { limit, cursor });
+    conflicts.push(...page.conflicts);
+    cursor = page.cursor;
+  }
+  if (options.output === "json") return await printJson(io, { conflicts, cursor });
+  if (conflicts.length === 0) return await io.write("no conflicts\n");
+  const cellsOf = (side: Side) => {
+    const value = side.op === "set"
+      ? shownValue(side)
+      : `(${`${side.op} ${shownValue(side)}`.trim()})`;
+    return [value, writerText(side), side.time];
+  };
+  await printTable(
+    io,
+    ["key", "side", "value", "by", "time", "id"],
+    conflicts.flatMap(({ id, key, keyBase64, shown, lost }) => [
+      [shownKey({ key, keyBase64 }), "shown", ...cellsOf(shown), ""],
+      ["", "lost", ...cellsOf(lost), id],
+    ]),
+  );
+  if (cursor !== null) io.writeError("more results are available: raise --limit\n");
+}
+
+async function runDecide(
+  io: CliIo,
+  { id, take }: { readonly id: string; readonly take: "lost" | "shown" },
+  options: ConflictOptions,
+): Promise<void> {
+  const answer = await clientOf(io, options).json(`${route}/${encodeURIComponent(id)}`, {
+    method: "POST",
+    headers: options.ifMatch === undefined ? {} : { "if-match": `"${options.ifMatch}"` },
+    json: { take },
+  });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(take === "lost" ? `taken: ${answer.versionstamp}\n` : "dismissed\n");
+}
+
+async function runDismissAll(io: CliIo, options: ConflictOptions): Promise<void> {
+  const client = clientOf(io, options).retryOverload(io);
+  // Somebody else may have decided meanwhile.
+  const request = { method: "POST", json: { take: "shown" }, accepted: [404] };
+  let dismissed = 0;
+  let cursor: string | null | undefined;
+  while (cursor !== null) {
+    const page: Page = await pageOf(client, options, { limit: dismissedCountMax, cursor });
+    const answers = await Promise.allSettled(
+      page.conflicts.map(({ id }) => client.json(`${route}/${id}`, request)),
+    );
+    for (const answer of answers) {
+      if (answer.status === "rejected") throw answer.reason;
+      if (answer.value.code === undefined) dismissed++;
+    }
+    cursor = page.cursor;
+  }
+  if (options.output === "json") return await printJson(io, { dismissed });
+  await io.write(`dismissed ${dismissed}\n`);
+}
+
+async function runPolicy(
+  io: CliIo,
+  wish: string | undefined,
+  options: ConflictOptions,
+): Promise<void> {
+  const { keep, force, output } = options;
+  const [, kind, home] = /^(last|merge|both|none)$|^home=(.+)$/.exec(wish ?? "") ?? [];
+  if ((kind ?? home) === undefined && (wish ?? keep ?? force) !== undefined) {
+    throw usageError("Invalid policy: expected last, merge, both, home=CLUSTER or none");
+  }
+  const path = `/v1/admin/conflicts${
+    queryOf({ prefix: prefixOf(options), force: force ? "true" : undefined })
+  }`;
+  const change = kind === "none"
+    ? { method: "DELETE" }
+    : { method: "PUT", json: { policy: kind ?? "home", home, keep } };
+  const answer = await clientOf(io, options).json(path, wish === undefined ? {} : change);
+  if (output === "json") return await printJson(io, answer);
+  if (wish !== undefined) return await io.write(kind === "none" ? "removed\n" : "set\n");
+  const rows = (answer.policies as readonly Policy[]).map((one) => [
+    prefixShown(one) || "all keys",
+    one.home === undefined ? one.policy : `home=${one.home}`,
+    one.policy === "both" ? "until resolved" : one.keep,
+  ]);
+  await printTable(io, ["keys", "policy", "losing writes kept"], rows);
+}

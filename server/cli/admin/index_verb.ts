@@ -1,0 +1,152 @@
+/**
+ * `ankylo index`: creates, lists and drops indexes.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey } from "../support/entry_text.ts";
+import { runJob } from "../support/job_follower.ts";
+import {
+  keyBytes,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  queryOf,
+} from "../support/key_argument.ts";
+import { grouped, printJson, printTable, sizeText } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface IndexOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly unique?: boolean;
+  readonly wait?: boolean;
+}
+
+/** The name of an index, as answers have it. */
+export interface IndexName extends Prefixed {
+  readonly fields: string;
+}
+
+interface Index extends IndexName {
+  readonly unique: boolean;
+  readonly state: string;
+  readonly holders: readonly { readonly key?: string; readonly keyBase64?: string }[] | null;
+  readonly progress: { readonly doneBytes: number; readonly totalBytes: number } | null;
+  readonly upgrade?: Pick<Index, "state" | "holders">;
+  readonly entries: number;
+  readonly sizeBytes: number;
+  readonly usedAt: string | null;
+}
+
+/** The route of indexes. */
+export const indexesRoute = "/v1/admin/indexes";
+
+export function addIndex(program: Command, io: CliIo): void {
+  const command = program
+    .command("index")
+    .description("create, list and drop secondary indexes")
+    .helpCommand(false);
+  withExamples(command, [
+    "index create city/ country lat",
+    "index",
+    "index drop city/ country lat",
+  ]);
+  const list = command
+    .command("list", { isDefault: true })
+    .description("list indexes with their state, size and last use");
+  withExamples(withServer(list), ["index list", "index list --output json"]);
+  list.action((options: IndexOptions) => runList(io, options));
+
+  const create = command
+    .command("create")
+    .description("create an index and wait for the build. The build continues after Ctrl-C")
+    .argument("<prefix>", "key prefix; '' for all keys")
+    .argument(
+      "<fields...>",
+      "1 to 4 fields: equality fields first, then the range or sort field",
+    )
+    .option("--unique", "reject duplicate values; requires a single field")
+    .option("--no-wait", "do not wait for the build")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(create), [
+    "index create city/ country lat",
+    "index create user/ email --unique",
+  ]);
+  create.action((prefix: string, fields: string[], options: IndexOptions) =>
+    runCreate(io, pathOf(prefix, fields, options), options)
+  );
+
+  const drop = command
+    .command("drop")
+    .description("drop an index or cancel its build. No keys are deleted")
+    .argument("<prefix>", "prefix of the index")
+    .argument("<fields...>", "indexed fields, in order")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(drop), ["index drop city/ country lat"]);
+  drop.action(async (prefix: string, fields: string[], options: IndexOptions) => {
+    const path = pathOf(prefix, fields, options);
+    const answer = await clientOf(io, options).json(path, { method: "DELETE" });
+    if (options.output === "json") return await printJson(io, answer);
+    await io.write(answer.deleted === false ? "there was no such index\n" : "dropped\n");
+  });
+}
+
+/** Names the keys of an index for people. */
+export function keysShown(index: IndexName): string {
+  return index.prefix === "" ? "all keys" : prefixShown(index);
+}
+
+function pathOf(prefix: string, fields: readonly string[], options: IndexOptions): string {
+  const bytes = keyBytes(prefix, options.keyBase64 === true);
+  return indexesRoute + queryOf({ prefix: bytes, fields: fields.join(",") });
+}
+
+async function runCreate(io: CliIo, path: string, options: IndexOptions): Promise<void> {
+  const client = clientOf(io, options);
+  const request = { method: "PUT", body: { unique: options.unique === true } } as const;
+  const answer = await runJob(io, client, {
+    ...request,
+    path,
+    name: "build",
+    isLeft: !options.wait,
+  });
+  if (options.output === "json") return await printJson(io, answer);
+  if (answer.state === "running") {
+    return await io.write("build started; `ankylo index` shows its progress\n");
+  }
+  const { entries, sizeBytes } = answer as unknown as Index;
+  await io.write(`ready: about ${grouped(entries)} entries, ${sizeText(sizeBytes)}\n`);
+}
+
+async function runList(io: CliIo, options: IndexOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(indexesRoute);
+  if (options.output === "json") return await printJson(io, answer);
+  const indexes = answer.indexes as readonly Index[];
+  if (indexes.length === 0) return await io.write("no indexes\n");
+  await printTable(
+    io,
+    ["keys", "fields", "state", "entries", "size", "last use"],
+    indexes.map((index) => [
+      keysShown(index),
+      index.unique ? `${index.fields} (unique)` : index.fields,
+      stateOf(index) +
+      (index.upgrade ? ` (upgrade ${stateOf({ ...index, ...index.upgrade })})` : ""),
+      grouped(index.entries),
+      sizeText(index.sizeBytes),
+      index.usedAt ?? "unknown",
+    ]),
+  );
+}
+
+function stateOf({ state, progress, holders }: Index): string {
+  const keys = holders?.map(({ key, keyBase64 }) => shownKey({ key, keyBase64 }));
+  if (keys !== undefined) return `${state}: ${keys.join(" = ")}`;
+  if (!progress?.totalBytes) return state;
+  return `${state} ${Math.floor(100 * progress.doneBytes / progress.totalBytes)} %`;
+}

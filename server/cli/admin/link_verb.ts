@@ -1,0 +1,241 @@
+/**
+ * `ankylo link`: links clusters that all take writes, shows how far they are, and compares them.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { parseTokens } from "../../config/credentials.ts";
+import { decodeTextFile } from "../../config/text_file.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import { type CliIo, readInput } from "../support/cli_io.ts";
+import { shownKey } from "../support/entry_text.ts";
+import { runJob } from "../support/job_follower.ts";
+import { type Prefixed, prefixShown } from "../support/key_argument.ts";
+import { ageText, grouped, printJson, printTable, sizeText, visible } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  size,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface LinkOptions extends ServerVerbOptions {
+  readonly as?: string;
+  readonly prefix?: readonly string[];
+  readonly keyBase64?: boolean;
+  readonly direction?: string;
+  readonly peerUrl?: string;
+  readonly peerTokenFile?: string;
+  readonly ca?: string;
+  readonly rate?: number;
+}
+
+interface Link {
+  readonly name: string;
+  readonly url: string | null;
+  readonly prefixes: readonly Prefixed[];
+  readonly direction: string;
+  readonly bytesPerSecond: number;
+  readonly state: string;
+  readonly reason: string | null;
+  readonly detail: string | null;
+  readonly since: string;
+  readonly lagMs: number;
+  readonly waitingKeys: number;
+  readonly waitingBytes: number;
+  readonly copies: readonly { readonly direction: string; readonly progress: number }[];
+  readonly clockAheadMs: number | null;
+  readonly conflicts: number;
+}
+
+interface Comparison {
+  readonly keyCount: number;
+  readonly differingCount: number;
+  readonly differing: readonly { readonly key?: string; readonly keyBase64?: string }[];
+}
+
+const route = "/v1/admin/links";
+const nameHelp = "name of the remote cluster";
+const urlHelp = "URL of the remote cluster, or a comma-separated list of its nodes' URLs";
+
+export function addLink(program: Command, io: CliIo): void {
+  const command = program
+    .command("link")
+    .description("manage asynchronous active-active replication between clusters")
+    .helpCommand(false);
+  withExamples(command, ["link add west https://west:4512 --as east", "link list"]);
+  const verb = (name: string, description: string, examples = [`link ${name} west`]) =>
+    withExamples(withServer(command.command(name).description(description)), examples);
+  const withTerms = (part: Command) =>
+    part
+      .option("--peer-token-file <file>", "file containing an access token for the remote cluster")
+      .option("--ca <file>", "CA certificate (PEM) used to verify the remote cluster")
+      .option(
+        "--rate <size>",
+        "bandwidth limit in bytes per second for each direction; 0 for no limit",
+        size,
+      );
+
+  const add = verb(
+    "add",
+    "start replicating with another cluster. Existing keys on both sides are merged",
+    [
+      "link add west https://west:4512 --as east --peer-token-file west.token",
+      "link add west https://w1:4512,https://w2:4512 --prefix shop/ --direction out",
+    ],
+  )
+    .argument("<name>", nameHelp)
+    .argument("<url>", urlHelp)
+    .option("--as <name>", "name of the local cluster; required for its first link")
+    .option(
+      "--prefix <prefix>",
+      "replicate only keys with this prefix; may be repeated",
+      (prefix: string, before: readonly string[] = []) => [...before, prefix],
+    )
+    .option("--key-base64", "the prefixes are base64-encoded")
+    .addOption(
+      new Option(
+        "--direction <direction>",
+        "in only receives changes, out only sends them (default both)",
+      )
+        .choices(["both", "in", "out"]),
+    );
+  withTerms(add).action((name: string, peerUrl: string, options: LinkOptions) =>
+    runPut(io, name, { ...options, peerUrl })
+  );
+
+  verb("list", "list links with their state and replication lag", [
+    "link list",
+    "link list --output json",
+  ])
+    .action((options: LinkOptions) => runList(io, options));
+
+  const set = verb("set", "change the URL, token, CA certificate or bandwidth limit of a link", [
+    "link set west --rate 0",
+  ])
+    .argument("<link>", nameHelp)
+    .option("--peer-url <url>", urlHelp);
+  withTerms(set).action(async (name: string, options: LinkOptions) => {
+    const { peerUrl, peerTokenFile, ca, rate } = options;
+    if ((peerUrl ?? peerTokenFile ?? ca ?? rate) === undefined) {
+      throw usageError("Nothing to change: specify --peer-url, --peer-token-file, --ca or --rate");
+    }
+    const links = (await clientOf(io, options).json(route)).links as readonly Link[];
+    if (links.some((link) => link.name === name)) return await runPut(io, name, options);
+    throw new CliError("not_found", `Cannot change ${name}: there is no such link`);
+  });
+
+  const orders = [
+    ["pause", "pause replication in both directions", "paused"],
+    ["resume", "resume a link that was paused manually or by a restore", "resumed"],
+    ["remove", "remove a link. Both clusters keep their data", "removed"],
+  ];
+  for (const [order, description, done] of orders) {
+    verb(order, description).argument("<link>", nameHelp)
+      .action(async (name: string, options: LinkOptions) => {
+        const client = clientOf(io, options);
+        const answer = order === "remove"
+          ? await client.json(pathOf(name), { method: "DELETE" })
+          : await client.json(`${pathOf(name)}/${order}`, { method: "POST" });
+        await (options.output === "json" ? printJson(io, answer) : io.write(`${done}\n`));
+      });
+  }
+
+  verb("check", "compare the data of both clusters online. Exits with 1 if any keys differ")
+    .argument("<link>", nameHelp)
+    .action((name: string, options: LinkOptions) => runCheck(io, name, options));
+}
+
+function pathOf(name: string): string {
+  return `${route}/${encodeURIComponent(name)}`;
+}
+
+async function runPut(io: CliIo, name: string, options: LinkOptions): Promise<void> {
+  const { peerUrl: url, as, prefix, direction, rate: bytesPerSecond, peerTokenFile } = options;
+  const read = async (path: string) => decodeTextFile(await readInput(io, path));
+  const json = {
+    url,
+    as,
+    prefixes: options.keyBase64 ? prefix?.map((prefixBase64) => ({ prefixBase64 })) : prefix,
+    direction,
+    bytesPerSecond,
+    token: peerTokenFile && tokenIn(await read(peerTokenFile), peerTokenFile),
+    ca: options.ca && await read(options.ca),
+  };
+  const answer = await clientOf(io, options).json(pathOf(name), { method: "PUT", json });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(stateLine(answer as unknown as Link));
+}
+
+/** Returns the first token of a file in the form of `--access-token-file`. */
+function tokenIn(text: string, path: string): string {
+  try {
+    return parseTokens(text, path)[0].token;
+  } catch {
+    throw usageError(`Invalid --peer-token-file ${path}: expected TOKEN or NAME:TOKEN`);
+  }
+}
+
+function stateLine({ name, state, reason, detail }: Link): string {
+  const why = `${reason === null ? "" : ` (${reason})`}${detail === null ? "" : `: ${detail}`}`;
+  return `${visible(`${name} is ${state}${why}`)}\n`;
+}
+
+async function runList(io: CliIo, options: LinkOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(route);
+  if (options.output === "json") return await printJson(io, answer);
+  const links = answer.links as readonly Link[];
+  if (links.length === 0) return await io.write("no links\n");
+  await io.write(`this cluster is ${visible(String(answer.name))}\n`);
+  await printTable(
+    io,
+    [
+      "link",
+      "state",
+      "duration",
+      "lag",
+      "backlog",
+      "clock offset",
+      "conflicts",
+      "direction",
+      "keys",
+      "URL",
+    ],
+    links.map(({ clockAheadMs: aheadMs, bytesPerSecond, ...link }) => [
+      link.name,
+      link.copies.reduce(
+        (text, { direction, progress }) => `${text}, ${direction} ${Math.floor(progress * 100)} %`,
+        link.state,
+      ),
+      ageText(Math.max(0, Date.now() - Date.parse(link.since))),
+      ageText(link.lagMs),
+      link.waitingKeys === 0
+        ? ""
+        : `${grouped(link.waitingKeys)} keys, ${sizeText(link.waitingBytes)}`,
+      aheadMs === null ? "" : `${aheadMs < 0 ? "-" : "+"}${ageText(Math.abs(aheadMs))}`,
+      grouped(link.conflicts),
+      link.direction + (bytesPerSecond === 0 ? "" : `, ${sizeText(bytesPerSecond)}/s`),
+      link.prefixes.map((prefix) => prefixShown(prefix) || "all").join(" "),
+      link.url ?? "inbound connection",
+    ]),
+  );
+  for (const link of links) {
+    if ((link.reason ?? link.detail) !== null) await io.write(stateLine(link));
+  }
+}
+
+async function runCheck(io: CliIo, name: string, options: LinkOptions): Promise<void> {
+  const request = { path: `${pathOf(name)}/check`, name: "check" };
+  const found = await runJob(io, clientOf(io, options), request);
+  const { keyCount, differingCount, differing } = found as unknown as Comparison;
+  if (options.output === "json") await printJson(io, found);
+  else if (differingCount === 0) await io.write(`${grouped(keyCount)} keys, no differences\n`);
+  else {
+    const keys = differing.map(({ key, keyBase64 }) => visible(shownKey({ key, keyBase64 })));
+    await io.write(keys.map((key) => `${key}\n`).join(""));
+  }
+  if (differingCount === 0) return;
+  const counts = `${grouped(differingCount)} of ${grouped(keyCount)}`;
+  throw new CliError("keys_differ", `Keys that differ in ${name}: ${counts}`);
+}

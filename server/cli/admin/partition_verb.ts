@@ -1,0 +1,196 @@
+/**
+ * `ankylo partition`: cuts a prefix into local partitions, lists them, and drops one.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { localPartitionNamed, type Partitioning, partitionUnits } from "../../node/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { partitionCountMax } from "../../wire/limits.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { confirmDeletion } from "../keys/delete_verb.ts";
+import {
+  keyBytes,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  prefixText,
+  queryOf,
+} from "../support/key_argument.ts";
+import { printJson, printTable, visible } from "../support/output.ts";
+import { countRange } from "../support/range_reads.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface PartitionOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly by?: string;
+  readonly keep?: string;
+  readonly yes?: boolean;
+}
+
+interface Partition {
+  readonly name?: string;
+  readonly nameBase64?: string;
+  readonly keptUntil?: string;
+}
+
+interface Rule extends Prefixed {
+  readonly by: Partitioning["unit"];
+  readonly keep: string | null;
+  readonly partitions: Partition[];
+  more: boolean;
+}
+
+const route = "/v1/admin/partitions";
+
+export function addPartition(program: Command, io: CliIo): void {
+  const command = program
+    .command("partition")
+    .description("partition a prefix by time or key segment, and drop partitions")
+    .helpCommand(false);
+  withExamples(command, [
+    "partition set events/ --by day --keep 30d",
+    "partition list",
+    "partition drop events/ 2026-11-01",
+  ]);
+
+  const list = command
+    .command("list")
+    .description("list partitioning rules and non-empty partitions")
+    .argument("[prefix]", "show only the rule for this prefix")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(list), ["partition list", "partition list events/ --output json"]);
+  list.action((prefix: string | undefined, options: PartitionOptions) =>
+    runList(io, prefix, options)
+  );
+
+  const set = command
+    .command("set")
+    .description("set the partitioning rule for a prefix")
+    .argument(
+      "<prefix>",
+      "key prefix; in each key it is followed by a date, or by a segment and a slash",
+    )
+    .addOption(
+      new Option("--by <unit>", "partitioning unit").choices(partitionUnits)
+        .makeOptionMandatory(),
+    )
+    .option(
+      "--keep <duration>",
+      "drop each partition this long after its period ends (default: never)",
+    )
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(set), [
+    "partition set events/ --by day --keep 30d",
+    "partition set tenant/ --by segment",
+  ]);
+  set.action(async (prefix: string, options: PartitionOptions) => {
+    const request = { method: "PUT", json: { by: options.by, keep: options.keep } };
+    const answer = await clientOf(io, options).json(rulePath(prefix, options), request);
+    await (options.output === "json" ? printJson(io, answer) : io.write("set\n"));
+  });
+
+  const drop = command
+    .command("drop")
+    .description("delete all keys in a partition atomically")
+    .argument("<prefix>", "prefix of the rule")
+    .argument("<name>", "partition name: a date such as 2026-11-01, or a segment")
+    .option("--key-base64", "the prefix and name are base64-encoded")
+    .option("-y, --yes", "skip the confirmation prompt");
+  withExamples(withServer(drop), [
+    "partition drop events/ 2026-11-01",
+    "partition drop tenant/ acme --yes",
+  ]);
+  drop.action((prefix: string, name: string, options: PartitionOptions) =>
+    runDrop(io, { prefix, name }, options)
+  );
+
+  const remove = command
+    .command("remove")
+    .description("remove a partitioning rule without deleting its keys")
+    .argument("<prefix>", "prefix of the rule")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(remove), ["partition remove events/"]);
+  remove.action(async (prefix: string, options: PartitionOptions) => {
+    const answer = await clientOf(io, options).json(rulePath(prefix, options), {
+      method: "DELETE",
+    });
+    if (options.output === "json") return await printJson(io, answer);
+    await io.write(answer.deleted === true ? "removed\n" : "there was no such rule\n");
+  });
+}
+
+function rulePath(prefix: string, options: PartitionOptions): string {
+  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+}
+
+async function rulesOf(client: ServerCalls, query: Parameters<typeof queryOf>[0]): Promise<Rule[]> {
+  return (await client.json(route + queryOf(query))).rules as Rule[];
+}
+
+async function runList(
+  io: CliIo,
+  given: string | undefined,
+  options: PartitionOptions,
+): Promise<void> {
+  const client = clientOf(io, options);
+  const only = given === undefined ? undefined : keyBytes(given, options.keyBase64 === true);
+  const rules = await rulesOf(client, { prefix: only });
+  for (const rule of rules) {
+    const prefix = bytesOf(rule.prefix, rule.prefixBase64);
+    while (rule.more) {
+      const last = rule.partitions.at(-1);
+      const after = bytesOf(last?.name, last?.nameBase64);
+      const page = (await rulesOf(client, { prefix, after, limit: `${partitionCountMax}` })).at(0);
+      rule.partitions.push(...page?.partitions ?? []);
+      rule.more = page?.more === true;
+    }
+  }
+  if (options.output === "json") return await printJson(io, { rules });
+  const rows = rules.flatMap((rule) => {
+    const lead = [prefixShown(rule), rule.by, rule.keep ?? "forever"];
+    const partitions = rule.partitions.length === 0 ? [{ name: "" }] : rule.partitions;
+    return partitions.map(({ name, nameBase64, keptUntil = "" }: Partition) => [
+      ...lead,
+      name ?? `base64:${nameBase64}`,
+      keptUntil,
+    ]);
+  });
+  await printTable(io, ["prefix", "by", "keep", "partition", "kept until"], rows);
+}
+
+async function runDrop(
+  io: CliIo,
+  given: { readonly prefix: string; readonly name: string },
+  options: PartitionOptions,
+): Promise<void> {
+  const client = clientOf(io, options);
+  const isBase64 = options.keyBase64 === true;
+  if (options.yes !== true) {
+    const [prefix, name] = [given.prefix, given.name].map((text) => prefixText(text, isBase64));
+    const rule = (await rulesOf(client, { prefix: latin1Bytes(prefix), limit: "0" })).at(0);
+    // The server says what is wrong with a name.
+    const partition = rule && localPartitionNamed({ prefix, unit: rule.by }, name);
+    if (partition !== undefined) {
+      const { count } = await countRange(io, client, { prefix: latin1Bytes(partition.prefix) });
+      if (count > 0) confirmDeletion(io, count);
+    }
+  }
+  const answer = await client.json(rulePath(given.prefix, options), {
+    method: "POST",
+    headers: { "idempotency-key": crypto.randomUUID() },
+    json: { [isBase64 ? "dropBase64" : "drop"]: given.name },
+  });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(`dropped ${visible(prefixShown(answer))} at ${answer.versionstamp}\n`);
+}
+
+function bytesOf(text: string | undefined, base64: string | undefined): Uint8Array {
+  return keyBytes(text ?? base64 ?? "", text === undefined);
+}

@@ -1,0 +1,91 @@
+/**
+ * `ankylo quota`: shows and changes the bounds for what prefixes take on disk.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../support/cli_io.ts";
+import {
+  keyBytes,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  queryOf,
+} from "../support/key_argument.ts";
+import { printJson, printTable, sizeText } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  size,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface QuotaOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+}
+
+interface Quota extends Prefixed {
+  readonly bytes: number;
+  readonly used: number;
+  readonly exceeded: boolean;
+}
+
+const route = "/v1/admin/quotas";
+
+export function addQuota(program: Command, io: CliIo): void {
+  const command = program
+    .command("quota")
+    .description("manage disk quotas for key prefixes")
+    .helpCommand(false);
+  withExamples(command, ["quota", "quota set shop/ 10GiB", "quota remove shop/"]);
+  const list = command
+    .command("list", { isDefault: true })
+    .description("list quotas and their usage");
+  withExamples(withServer(list), ["quota list"]);
+  list.action(async (options: QuotaOptions) => {
+    const answer = await clientOf(io, options).json(route);
+    if (options.output === "json") return await printJson(io, answer);
+    await printQuotas(io, answer.quotas as readonly Quota[]);
+  });
+
+  const set = command
+    .command("set")
+    .description("set a quota. Writes under the prefix are rejected while it is exceeded")
+    .argument("<prefix>", "key prefix; '' for all keys")
+    .argument("<size>", "size limit, such as 10GiB; includes old versions", size)
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(set), ["quota set shop/ 10GiB"]);
+  set.action(async (prefix: string, bytes: number, options: QuotaOptions) => {
+    const call = { method: "PUT", json: { bytes } } as const;
+    const answer = await clientOf(io, options).json(pathOf(prefix, options), call);
+    if (options.output === "json") return await printJson(io, answer);
+    await printQuotas(io, [answer as unknown as Quota]);
+  });
+
+  const remove = command
+    .command("remove")
+    .description("remove the quota of a prefix")
+    .argument("<prefix>", "prefix of the quota")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(remove), ["quota remove shop/"]);
+  remove.action(async (prefix: string, options: QuotaOptions) => {
+    const answer = await clientOf(io, options).json(pathOf(prefix, options), { method: "DELETE" });
+    if (options.output === "json") return await printJson(io, answer);
+    await io.write(answer.deleted === false ? "there was no such quota\n" : "removed\n");
+  });
+}
+
+function pathOf(prefix: string, options: QuotaOptions): string {
+  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+}
+
+function printQuotas(io: CliIo, quotas: readonly Quota[]): Promise<void> {
+  const rows = quotas.map((quota) => [
+    quota.prefix === "" ? "all keys" : prefixShown(quota),
+    sizeText(quota.bytes),
+    sizeText(quota.used),
+    quota.exceeded ? "rejected" : "accepted",
+  ]);
+  return printTable(io, ["keys", "quota", "used", "writes"], rows);
+}

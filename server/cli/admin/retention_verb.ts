@@ -1,0 +1,121 @@
+/**
+ * `ankylo retention`: shows and changes how long old versions are kept, by prefix.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { durationHint, parseDurationMs } from "../../wire/durations.ts";
+import { usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import {
+  keyBytes,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  queryOf,
+} from "../support/key_argument.ts";
+import { printJson, printTable } from "../support/output.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface RetentionOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+}
+
+interface Rule extends Prefixed {
+  readonly retention?: string;
+  readonly versions?: number;
+  readonly oldest?: string;
+  readonly oldestTime?: string;
+}
+
+const route = "/v1/admin/retention";
+
+export function addRetention(program: Command, io: CliIo): void {
+  const command = program
+    .command("retention")
+    .description("manage how long old versions are retained")
+    .helpCommand(false);
+  withExamples(command, ["retention", "retention set audit/ 30d", "retention remove audit/"]);
+  const list = command
+    .command("list", { isDefault: true })
+    .description("show the default retention period and per-prefix rules");
+  withExamples(withServer(list), ["retention", "retention list --output json"]);
+  list.action((options: RetentionOptions) => runList(io, options));
+
+  const set = command
+    .command("set")
+    .description("set the retention rule for a prefix")
+    .argument("<prefix>", "key prefix; the longest matching prefix applies")
+    .argument("<retention>", "a duration such as 1m, or versions=N for the newest N of each key")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(set), ["retention set audit/ 30d", "retention set counter/ versions=5"]);
+  set.action((prefix: string, term: string, options: RetentionOptions) =>
+    runSet(io, { prefix, term }, options)
+  );
+
+  const remove = command
+    .command("remove")
+    .description("remove the rule of a prefix")
+    .argument("<prefix>", "prefix of the rule")
+    .option("--key-base64", prefixBase64Help);
+  withExamples(withServer(remove), ["retention remove audit/"]);
+  remove.action((prefix: string, options: RetentionOptions) => runRemove(io, prefix, options));
+}
+
+function rulePath(prefix: string, options: RetentionOptions): string {
+  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+}
+
+async function runList(io: CliIo, options: RetentionOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(route);
+  if (options.output === "json") return await printJson(io, answer);
+  const { rules = [], ...node } = answer as Rule & { rules?: readonly Rule[] };
+  await printTable(
+    io,
+    ["keys", "kept", "oldest", "oldest time"],
+    [
+      ...rules.map((rule) => rowOf(prefixShown(rule), rule)),
+      rowOf(rules.length === 0 ? "all keys" : "all other keys", node),
+    ],
+  );
+}
+
+function rowOf(keys: string, { retention, versions, oldest, oldestTime }: Rule): string[] {
+  const kept = versions === undefined ? retention ?? "" : `${versions} versions`;
+  return [keys, kept, oldest ?? "", oldestTime ?? ""];
+}
+
+async function runSet(
+  io: CliIo,
+  given: { readonly prefix: string; readonly term: string },
+  options: RetentionOptions,
+): Promise<void> {
+  const answer = await clientOf(io, options).json(rulePath(given.prefix, options), {
+    method: "PUT",
+    json: termOf(given.term),
+  });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write("set\n");
+}
+
+/** Returns the request body of a term. @throws {CliError} for a wrong term. */
+function termOf(term: string): { retention: string } | { versions: number } {
+  const count = /^versions=([1-9]\d{0,8})$/.exec(term)?.[1];
+  if (count !== undefined) return { versions: Number(count) };
+  if (parseDurationMs(term) !== undefined) return { retention: duration(term) };
+  throw usageError(
+    `Invalid retention ${term}: expected a duration such as 1m, or versions=5${durationHint(term)}`,
+  );
+}
+
+async function runRemove(io: CliIo, prefix: string, options: RetentionOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(rulePath(prefix, options), { method: "DELETE" });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(answer.deleted === false ? "there was no such rule\n" : "removed\n");
+}

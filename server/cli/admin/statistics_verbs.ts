@@ -1,0 +1,101 @@
+/**
+ * `ankylo analyze` and `ankylo stats`: draw the samples that the planner uses, and show what they tell.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../support/cli_io.ts";
+import { runJob } from "../support/job_follower.ts";
+import { keyBytes, prefixBase64Help, queryOf } from "../support/key_argument.ts";
+import { counted, grouped, printJson, printTable, shorten, sizeText } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface PrefixOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+}
+
+interface StatisticsAnswer {
+  readonly entries: number;
+  readonly bytes: number;
+  readonly sampled: number;
+  readonly age: string;
+  readonly changed: number;
+  readonly fields: readonly {
+    readonly field: string;
+    readonly types: readonly string[];
+    readonly present: number;
+    readonly distinct: number;
+    readonly indexed: boolean;
+    readonly common: readonly { readonly value: unknown; readonly share: number }[];
+    readonly quantiles: readonly unknown[];
+  }[];
+}
+
+export function addStatisticsVerbs(program: Command, io: CliIo): void {
+  const verb = (command: Command, description: string) => {
+    const name = command.name();
+    command.description(description)
+      .argument("[prefix]", "only keys with this prefix")
+      .option("--key-base64", prefixBase64Help);
+    withExamples(withServer(command), [name, `${name} city/`]);
+    return command;
+  };
+  verb(program.command("analyze"), "refresh the query planner's statistics on all nodes")
+    .action((prefix = "", options: PrefixOptions) => runAnalyze(io, prefix, options));
+  verb(program.command("stats"), "show key counts and the distribution of field values")
+    .action((prefix = "", options: PrefixOptions) => runStats(io, prefix, options));
+}
+
+async function runAnalyze(io: CliIo, prefix: string, options: PrefixOptions): Promise<void> {
+  const body = options.keyBase64 === true ? { prefixBase64: prefix } : { prefix };
+  const job = { path: "/v1/admin/analyze", name: "analysis", body };
+  const result = await runJob(io, clientOf(io, options), job);
+  if (options.output === "json") return await printJson(io, result);
+  const nodes = result.nodes as readonly { name: string; shards: number; sampled: number }[];
+  await printTable(
+    io,
+    ["node", "shards", "entries sampled"],
+    nodes.map(({ name, shards, sampled }) => [name, String(shards), grouped(sampled)]),
+  );
+}
+
+async function runStats(io: CliIo, prefix: string, options: PrefixOptions): Promise<void> {
+  const query = queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+  const answer = await clientOf(io, options).json(`/v1/admin/statistics${query}`);
+  if (options.output === "json") return await printJson(io, answer);
+  const { entries, bytes, sampled, age, changed, fields } = answer as unknown as StatisticsAnswer;
+  const about = sampled < entries ? "about " : "";
+  await io.write(
+    `${about}${counted(entries, "entry", "entries")}, ${sizeText(bytes)}; ` +
+      `${grouped(sampled)} sampled ${age} ago, ${percent(changed)} changed since\n`,
+  );
+  if (fields.length === 0) return;
+  await printTable(
+    io,
+    ["field", "types", "present", "distinct", "most common", "smallest", "median", "largest"],
+    fields.map(({ field, types, present, distinct, indexed, common, quantiles }) => [
+      shorten(field, 32),
+      types.join(", "),
+      percent(present),
+      `${indexed || about === "" ? "" : "~"}${grouped(distinct)}`,
+      common.slice(0, 2).map(({ value, share }) => `${cell(value)} ${percent(share)}`).join(", "),
+      ...[0, 5, 10].map((tenth) => cell(quantiles.at(tenth))),
+    ]),
+  );
+}
+
+/** Shows a value as a condition takes it: text in quotes. */
+function cell(value: unknown): string {
+  return value === undefined
+    ? ""
+    : shorten(JSON.stringify(value), typeof value === "string" ? 16 : 24);
+}
+
+function percent(share: number): string {
+  return `${Number((100 * share).toFixed(1))} %`;
+}

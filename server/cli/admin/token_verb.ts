@@ -1,0 +1,170 @@
+/**
+ * `ankylo token`: makes, lists, rotates and revokes access tokens, and tells whose token one has.
+ *
+ * A secret is the only thing on stdout, so that a script can take it.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { CliError, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { keyBytes, type Prefixed, prefixShown } from "../support/key_argument.ts";
+import { printJson, printTable } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  ttl,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+const route = "/v1/admin/tokens";
+const levels = {
+  read: "read access",
+  write: "read and write access",
+  admin: "read, write and token management access",
+} as const;
+
+type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, string[]>> & {
+  readonly ttl?: string;
+  readonly requestsPerSecond?: number;
+  readonly keyBase64?: boolean;
+};
+
+interface Token {
+  readonly id: string;
+  readonly name: string;
+  readonly rights: readonly (Prefixed & { readonly can: string })[];
+  readonly expiresAt: string | null;
+  readonly requestsPerSecond: number | null;
+  readonly createdBy?: string;
+  readonly lastUsedAt?: string | null;
+}
+
+export function addToken(program: Command, io: CliIo): void {
+  const command = program
+    .command("token")
+    .description("create, list, rotate and revoke access tokens")
+    .helpCommand(false);
+  withExamples(command, ["token", "token create shop --write shop/", "token revoke shop"]);
+  const verb = (name: string, description: string, ...examples: string[]) => {
+    const added = command.command(name, { isDefault: name === "list" }).description(description);
+    return withExamples(withServer(added), examples);
+  };
+  verb("list", "list the API-issued tokens that your token can manage", "token list")
+    .action(async (options: ServerVerbOptions) => {
+      const answer = await clientOf(io, options).json(route);
+      if (options.output === "json") return await printJson(io, answer);
+      await printTokens(io, answer.tokens as readonly Token[]);
+    });
+  verb("whoami", "show your token's identity and permissions", "token whoami")
+    .action(async (options: ServerVerbOptions) => {
+      const answer: unknown = await clientOf(io, options).json("/v1/token");
+      await (options.output === "json"
+        ? printJson(io, answer)
+        : printTokens(io, [answer as Token]));
+    });
+
+  const example = "token create shop --write shop/ --read prices/ --ttl 30d";
+  const create = verb(
+    "create",
+    "create a token and print its secret. The secret cannot be shown again",
+    example,
+  )
+    .argument("<name>", "name of the token");
+  for (const [level, may] of Object.entries(levels)) {
+    const help = `grant ${may} under this prefix; "" for all keys; may be repeated`;
+    create.option(`--${level} <prefix>`, help, (one, all: string[] = []) => [...all, one]);
+  }
+  create
+    .option("--ttl <duration>", "time until it expires, from 1m to 3650d (default: never)", ttl)
+    .option("--requests-per-second <count>", "rate limit, enforced per node", wholeNumber(1))
+    .option("--key-base64", "the prefixes are base64-encoded")
+    .action((name: string, options: CreateOptions) => runCreate(io, name, options));
+
+  verb(
+    "rotate",
+    "replace a token's secret and print the new one",
+    "token rotate shop --keep-old 1h",
+  )
+    .argument("<token-name>", "name or id of the token")
+    .option(
+      "--keep-old <duration>",
+      "how long the old secret remains valid, up to 7d",
+      duration,
+      "0s",
+    )
+    .action(async (named: string, options: ServerVerbOptions & { readonly keepOld: string }) => {
+      const client = clientOf(io, options);
+      const request = { method: "POST", json: { keepOld: options.keepOld } };
+      const answer = await client.json(`${await pathOf(client, named)}/rotate`, request);
+      await printSecret(io, answer, options);
+    });
+  verb("revoke", "revoke a token and close its open streams", "token revoke shop --made")
+    .argument("<token-name>", "name or id of the token")
+    .option("--made", "also revoke the tokens that it created, recursively")
+    .action(async (named: string, options: ServerVerbOptions & { readonly made?: boolean }) => {
+      const client = clientOf(io, options);
+      const query = options.made === true ? "?made=true" : "";
+      const answer = await client.json(await pathOf(client, named) + query, { method: "DELETE" });
+      if (options.output === "json") return await printJson(io, answer);
+      await io.write(`revoked ${(answer.revoked as readonly string[]).join(", ")}\n`);
+    });
+}
+
+async function runCreate(io: CliIo, name: string, options: CreateOptions): Promise<void> {
+  const rights = (["read", "write", "admin"] as const).flatMap((can) =>
+    (options[can] ?? []).map((prefix) =>
+      options.keyBase64 === true
+        ? { prefixBase64: keyBytes(prefix, true).toBase64(), can }
+        : { prefix, can }
+    )
+  );
+  if (rights.length === 0) {
+    throw usageError("A token needs at least one permission: specify --read, --write or --admin");
+  }
+  const json = { name, rights, ttl: options.ttl, requestsPerSecond: options.requestsPerSecond };
+  await printSecret(io, await clientOf(io, options).json(route, { method: "POST", json }), options);
+}
+
+/** Returns the path of a token. An id counts before a name, which its maker has chosen. */
+async function pathOf(client: ServerCalls, named: string): Promise<string> {
+  const tokens = (await client.json(route)).tokens as readonly Token[];
+  // Whoever has found a token that leaked has all of it at hand.
+  const asked = /^ank_([0-9a-f]+)_[0-9a-f]{64}$/.exec(named)?.[1] ?? named;
+  const token = tokens.find(({ id }) => id === asked) ?? tokens.find(({ name }) => name === asked);
+  if (token !== undefined) return `${route}/${token.id}`;
+  throw new CliError("not_found", `Cannot find the token ${asked}: see ankylo token list`);
+}
+
+async function printSecret(
+  io: CliIo,
+  answer: Readonly<Record<string, unknown>>,
+  { output }: ServerVerbOptions,
+): Promise<void> {
+  if (output === "json") return await printJson(io, answer);
+  await io.write(`${answer.token}\n`);
+  const end = answer.expiresAt === null ? "never expires" : `expires at ${answer.expiresAt}`;
+  io.writeError(`token ${answer.id} ${end}; its secret will not be shown again\n`);
+}
+
+async function printTokens(io: CliIo, tokens: readonly Token[]): Promise<void> {
+  const names = new Map(tokens.map(({ id, name }) => [id, name]));
+  const minute = (time: string | null | undefined) => time ? `${time.slice(0, 16)}Z` : undefined;
+  await printTable(
+    io,
+    ["id", "name", "permissions", "expires", "requests/s", "created by", "last used"],
+    tokens.map(({ id, name, rights, createdBy = "", ...rest }) => [
+      id,
+      name,
+      rights.map((right) => `${right.can} ${prefixShown(right) || "all keys"}`).join(", "),
+      minute(rest.expiresAt) ?? "never",
+      String(rest.requestsPerSecond ?? ""),
+      names.get(createdBy) ?? createdBy,
+      minute(rest.lastUsedAt) ?? "",
+    ]),
+  );
+}

@@ -1,0 +1,66 @@
+/**
+ * Translates a time that a person names into a version of an archive, and explains the result.
+ *
+ * @module
+ */
+import {
+  distinctVersions,
+  type ObjectStore,
+  type SurveyedPast,
+  translateTime,
+} from "../../node/mod.ts";
+import { parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
+import { localTimeText, withLocalTimes } from "../support/moment_argument.ts";
+
+/** A time in one timeline. */
+export interface PlacedTime {
+  readonly version: number;
+  /** Set if the cluster's clock makes the version differ from the time, or leaves it in doubt. */
+  readonly clockNote?: string;
+}
+
+/** Smaller translations are not worth a note. */
+const notedMicrosMin = 1_000;
+
+/**
+ * Returns the version of a time or a versionstamp. Of several meanings it takes the earliest, which cannot include a
+ * write that the user wants to undo.
+ *
+ * @param asked The text, and its value as `readMoment` returns it.
+ * @throws {ArchiveError}
+ */
+export async function placeTime(
+  store: ObjectStore,
+  past: SurveyedPast,
+  asked: { readonly text: string; readonly version: number },
+): Promise<PlacedTime> {
+  const text = asked.text.trim();
+  const time = asked.version;
+  if (parseVersionstamp(text) !== undefined || withLocalTimes(text) !== text) {
+    return { version: time };
+  }
+  const { versions, corrected, hasSteps } = await translateTime(store, past, time);
+  if (!hasSteps) return { version: time };
+  const [version = corrected, ...others] = versions;
+  const isMoved = Math.abs(version - time) >= notedMicrosMin;
+  const isSingle = distinctVersions([...versions, corrected]).length === 1;
+  if (!isMoved && isSingle) return { version };
+  // Commands print commit times in these forms, to be pasted.
+  const isCommitTime = time % 1_000 !== 0 && [localTimeText(time), timeText(time)].includes(text);
+  if (isCommitTime && past.reach.some(({ from, to }) => from <= time && time <= to)) {
+    const wall = isMoved ? `; as a time of day it is ${choice(version)}` : "";
+    const clockNote = `the cluster's clock was changed: ${text} is taken as a commit time${wall}`;
+    return { version: time, clockNote };
+  }
+  const clockNote = others.length > 0
+    ? `warning: the cluster's clock was changed, so ${
+      localTimeText(time)
+    } is ambiguous. Using the ` +
+      `earliest meaning, ${choice(version)}; it may also be ${others.map(choice).join(" or ")}`
+    : `the cluster's clock was changed: ${localTimeText(time)} is ${choice(version)}`;
+  return { version, clockNote };
+}
+
+function choice(version: number): string {
+  return `versionstamp ${versionstampText(version)} (commit time ${localTimeText(version)})`;
+}

@@ -1,0 +1,155 @@
+/**
+ * Options of verbs that read an archive: from a URL without any server, or through the node that works for it.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { isAbsolute, resolve } from "node:path";
+import { archiveUrl } from "../../config/archive_url.ts";
+import { type ObjectStore, withSelectedLogs } from "../../node/mod.ts";
+import { noKeyId } from "../../../storage/env/mod.ts";
+import { type OpenedStore, openStore } from "../../archive/open_store.ts";
+import { usageError } from "../support/cli_error.ts";
+import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { queryOf } from "../support/key_argument.ts";
+import { ageText, shellOptions, shellWord } from "../support/output.ts";
+import {
+  clientOf,
+  keyFileOf,
+  type KeyOptions,
+  type ServerVerbOptions,
+  withKeys,
+  withServer,
+} from "../support/verb_options.ts";
+
+/** Options of a verb for the archive that the cluster has. */
+export interface TargetOptions extends ServerVerbOptions {
+  readonly target?: string;
+}
+
+/** Options of a verb that works without a server too. */
+export interface ArchiveOptions extends TargetOptions, KeyOptions {
+  readonly from?: string;
+  readonly keyFile?: string;
+}
+
+/** Adds `--target` and the options of a server. */
+export function withTarget(command: Command): Command {
+  return withServer(
+    command.option("--target <url>", "archive to use if the cluster has several"),
+  );
+}
+
+/** Adds `--from`, the files with keys, and those of {@linkcode withTarget}. */
+export function withArchive(command: Command): Command {
+  return withTarget(
+    withKeys(command)
+      .option(
+        "--from <url>",
+        "read this archive directly, without a server: a path, file:///PATH or s3://BUCKET/PREFIX",
+      )
+      .option(
+        "--key-file <file>",
+        "archive encryption key file, or none for an unencrypted archive (or " +
+          "ANKYLO_ARCHIVE_KEY_FILE)",
+      ),
+  );
+}
+
+/**
+ * Opens the archive of `--from`. Without it, that of the cluster, from this machine.
+ *
+ * @returns Also `own`, the past of that cluster.
+ * @throws {CliError | ArchiveError}
+ */
+export async function openArchive(
+  io: CliIo,
+  options: ArchiveOptions,
+): Promise<OpenedStore & { readonly own?: string }> {
+  const keyFile = options.keyFile ?? io.environment("ANKYLO_ARCHIVE_KEY_FILE");
+  const archive = options.from === undefined ? await archiveOf(io, options) : undefined;
+  const opened = openStore(archive?.url ?? archive?.target ?? options.from ?? "", {
+    // The cluster's URL is complete: without an endpoint it means AWS, whatever this shell says.
+    environment: (name) =>
+      archive?.url && name.startsWith("AWS_ENDPOINT_URL") ? undefined : io.environment(name),
+    directory: givenPath(io, "."),
+    keyFile: keyFile === undefined || keyFile === noKeyId ? keyFile : givenPath(io, keyFile),
+    encryptionKeyFile: keyFileOf(io, options),
+  });
+  if (
+    archive === undefined && options.target !== undefined &&
+    targetOf(options.target) !== opened.target
+  ) {
+    throw usageError("--from and --target refer to different archives");
+  }
+  return { ...opened, own: archive?.past };
+}
+
+/** Returns the key files among the options, for a command that is printed. */
+export function keyFileOptions({ keyFile, encryptionKeyFile }: ArchiveOptions): string {
+  return shellOptions({ "key-file": keyFile, "encryption-key-file": encryptionKeyFile });
+}
+
+/** Opens an archive as a restore reads it: with `--from`, that includes pending logs. */
+export async function openForReading(
+  io: CliIo,
+  options: ArchiveOptions,
+): Promise<Omit<OpenedStore, "store"> & { readonly store: ObjectStore; readonly own?: string }> {
+  const opened = await openArchive(io, options);
+  return opened.own === undefined
+    ? { ...opened, store: await withSelectedLogs(opened.store) }
+    : opened;
+}
+
+/** Returns the path of a route with the archive that is meant. */
+export function archivePath(
+  path: string,
+  { target }: TargetOptions,
+  query: Readonly<Record<string, string | undefined>> = {},
+): string {
+  return path + queryOf({ ...query, target: target && targetOf(target) });
+}
+
+/** Returns the name under which a cluster knows an archive: a bucket's URL without parameters. */
+function targetOf(url: string): string {
+  if (url.startsWith("s3:")) return url.split("?")[0];
+  return isAbsolute(url) ? `file://${resolve(url)}` : archiveUrl(url);
+}
+
+/** The archive of a running cluster. */
+interface ClusterArchive {
+  readonly target: string;
+  readonly url?: string | null;
+  readonly past: string;
+  readonly waiting: string | null;
+  readonly rpoMs: number | null;
+}
+
+/** Time in which a backlog of the log may still come into the archive. */
+const patience = { "ankylo-timeout": "30s" };
+/** A shorter lag is that of the answer itself. */
+const lagMsMin = 2_000;
+
+/**
+ * Returns the cluster's archive, once it has everything until now, or says what it lacks.
+ *
+ * @throws {CliError}
+ */
+export async function archiveOf(io: CliIo, options: TargetOptions): Promise<ClusterArchive> {
+  const path = "/v1/admin/archive?up_to_now=true";
+  const answer = await clientOf(io, options).json(path, { headers: patience });
+  const archives = answer.archives as readonly ClusterArchive[];
+  const names = archives.map(({ target }) => shellWord(target)).join(" or ");
+  const { target: wanted = archives.length === 1 ? archives[0].target : undefined } = options;
+  const archive = archives.find(({ target }) => target === targetOf(wanted ?? ""));
+  if (archive === undefined) {
+    const advice = names === "" ? "the cluster has none; use --from" : `use --target with ${names}`;
+    throw usageError(`Cannot choose an archive: ${advice}`);
+  }
+  const { target, waiting, rpoMs } = archive;
+  if (waiting !== null) io.writeError(`${target} is missing the latest writes: ${waiting}\n`);
+  else if (rpoMs !== null && rpoMs >= lagMsMin) {
+    io.writeError(`${target} is ${ageText(rpoMs)} behind: log archiving is still catching up\n`);
+  }
+  return archive;
+}

@@ -1,0 +1,167 @@
+/**
+ * `ankylo archive`: how far the log is archived, and whether the way into the archive works.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import {
+  type ArchiveOptions,
+  archivePath,
+  type TargetOptions,
+  withArchive,
+} from "./archive_options.ts";
+import { addArchiveFind } from "./archive_find_verb.ts";
+import { runTask } from "./backup_verb.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { momentText } from "../support/moment_text.ts";
+import { ageText, printJson, printPairs, sizeText } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+const route = "/v1/admin/archive";
+
+/** An archive as `/v1/admin/archive` shows it. */
+interface ArchiveRow {
+  readonly target: string;
+  readonly node: string | null;
+  readonly phase: string;
+  readonly waiting: string | null;
+  readonly protected: boolean;
+  readonly rpoMs: number | null;
+  readonly archivedTo: string;
+  readonly backlogBytes: number | null;
+  readonly gaps: readonly { readonly from: string; readonly to: string; readonly reason: string }[];
+  readonly job: {
+    readonly type: string;
+    readonly doneBytes: number;
+    readonly totalBytes: number;
+    readonly startedAt: string;
+  } | null;
+  readonly lastFull: string | null;
+  readonly lastBackup: string | null;
+  readonly lastDrill: {
+    readonly time: string;
+    readonly passed: boolean;
+    readonly rtoMs: number | null;
+    readonly reason: string | null;
+  } | null;
+}
+
+export function addArchive(program: Command, io: CliIo): void {
+  const command = program
+    .command("archive")
+    .description("show archive status, search archived writes, test connectivity")
+    .helpCommand(false);
+  withExamples(command, ["archive", "archive check", "archive check --from s3://shop/backup"]);
+
+  const status = command
+    .command("status", { isDefault: true })
+    .description("show archive lag, recent backups and the data at risk if the cluster were lost");
+  withExamples(withServer(status), ["archive status", "archive status --output json"]);
+  status.action((options: ServerVerbOptions) => runStatus(io, options));
+
+  addArchiveFind(command, io);
+
+  const check = command
+    .command("check")
+    .description(
+      "test access to the archive. Writes, lists, reads and deletes a test object " +
+        "and, without --from, waits for the log to be archived",
+    );
+  withExamples(withArchive(check), ["archive check", "archive check --from s3://shop/backup"]);
+  check.action((options: ArchiveOptions) => runCheck(io, options));
+
+  const forget = command
+    .command("forget")
+    .description(
+      "stop retaining log for an archive that is no longer configured. The archive's " +
+        "contents are not deleted",
+    )
+    .argument("<url>", "archive URL, as shown by `archive status`");
+  withExamples(withServer(forget), ["archive forget file:///backup"]);
+  forget.action(async (target: string, options: ServerVerbOptions) => {
+    const path = archivePath(route, { ...options, target });
+    const answer = await clientOf(io, options).json(path, { method: "DELETE" });
+    if (options.output === "json") return await printJson(io, answer);
+    await io.write("forgotten\n");
+  });
+}
+
+async function runStatus(io: CliIo, options: TargetOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(route);
+  if (options.output === "json") return await printJson(io, answer);
+  const archives = answer.archives as readonly ArchiveRow[];
+  if (archives.length === 0) {
+    return await io.write("no archive is configured: start the data nodes with --archive URL\n");
+  }
+  for (const archive of archives) {
+    await printPairs(io, pairsOf(archive, Date.now()));
+    // As long as the error of a store: no cell of a table.
+    if (archive.waiting !== null) await io.write(`waiting: ${archive.waiting}\n`);
+  }
+}
+
+/** Returns an archive as named values for people. What matters most comes first. */
+export function pairsOf(archive: ArchiveRow, nowMs: number): [string, string][] {
+  const { job, lastDrill } = archive;
+  const loss = lossText(archive);
+  const none = loss === "not known yet" ? loss : "never";
+  const shown = (time: string | null) => time === null ? none : momentText(time);
+  const pairs: [string, string][] = [
+    ["archive", archive.target],
+    ["data at risk (RPO)", loss],
+  ];
+  if (job !== null) {
+    const share = job.totalBytes === 0
+      ? ""
+      : `, ${sizeText(job.doneBytes)} of ${sizeText(job.totalBytes)}`;
+    pairs.push(["running job", `${job.type}${share}${leftText(job, nowMs)}`]);
+  }
+  pairs.push(
+    ["log archived up to", shown(archive.archivedTo)],
+    ["log backlog", archive.backlogBytes === null ? "" : sizeText(archive.backlogBytes)],
+    ["last full backup", shown(archive.lastFull)],
+    ["last backup", shown(archive.lastBackup)],
+  );
+  if (lastDrill !== null) {
+    const result = lastDrill.passed
+      ? `passed, restored in ${ageText(lastDrill.rtoMs ?? 0)}`
+      : `failed: ${lastDrill.reason}`;
+    pairs.push(["last drill", `${shown(lastDrill.time)}, ${result}`]);
+  }
+  for (const { from, to, reason } of archive.gaps) {
+    pairs.push(["gap", `${shown(from)} to ${shown(to)}: ${reason}`]);
+  }
+  pairs.push(["archiving node", archive.node ?? ""]);
+  return pairs;
+}
+
+function lossText({ protected: isProtected, rpoMs, phase }: ArchiveRow): string {
+  const isStarting = !isProtected && ["watching", "comparing"].includes(phase);
+  if (isStarting || phase === "silent") return "not known yet";
+  if (!isProtected || rpoMs === null) return "everything: not protected yet";
+  return rpoMs === 0 ? "nothing" : `the last ${ageText(rpoMs)}`;
+}
+
+/** Returns the time that a job still needs if it goes on as until now. */
+function leftText(job: NonNullable<ArchiveRow["job"]>, nowMs: number): string {
+  const { doneBytes, totalBytes, startedAt } = job;
+  if (doneBytes === 0 || totalBytes <= doneBytes) return "";
+  const leftMs = (nowMs - Date.parse(startedAt)) * (totalBytes / doneBytes - 1);
+  return leftMs < 0 ? "" : `, ${ageText(leftMs)} left`;
+}
+
+async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
+  const found = await runTask(io, "check", {}, options);
+  if (options.output === "json") return await printJson(io, found);
+  const { tookMs, archivedMs, remarks } = found;
+  await io.write(`an object was written, listed, read and deleted in ${ageText(Number(tookMs))}\n`);
+  if (typeof archivedMs === "number") {
+    await io.write(`the log was archived after ${ageText(archivedMs)}\n`);
+  }
+  for (const remark of remarks as readonly string[]) await io.write(`note: ${remark}\n`);
+}

@@ -1,0 +1,371 @@
+/**
+ * `ankylo backup`: makes backups, shows what can be restored, and looks after the archive.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { openScratch } from "../../node/mod.ts";
+import { SystemClock } from "../../../storage/env/mod.ts";
+import { readQuery } from "../../wire/fields.ts";
+import { parseTime, parseVersionstamp, timeText } from "../../wire/times.ts";
+import { type ArchiveTask, runArchiveTask, taskQuery } from "../../archive/archive_tasks.ts";
+import {
+  type BackupsView,
+  type BackupView,
+  type PastView,
+  readBackups,
+} from "../../archive/backups_view.ts";
+import { timelineUrl } from "../../archive/open_store.ts";
+import {
+  archiveOf,
+  type ArchiveOptions,
+  archivePath,
+  keyFileOptions,
+  openArchive,
+  openForReading,
+  type TargetOptions,
+  withArchive,
+  withTarget,
+} from "./archive_options.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { queryOf } from "../support/key_argument.ts";
+import { runJob } from "../support/job_follower.ts";
+import { localTimeText, readMoment } from "../support/moment_argument.ts";
+import { momentText, reachText, zoneText } from "../support/moment_text.ts";
+import {
+  ageText,
+  flatten,
+  grouped,
+  type OutputForm,
+  printJson,
+  printPairs,
+  printTable,
+  Progress,
+  shellWord,
+  sizeText,
+} from "../support/output.ts";
+import { clientOf, diskOf, duration, wholeNumber, withExamples } from "../support/verb_options.ts";
+
+const route = "/v1/admin/backups";
+const timeHelp = '14:05, "yesterday 14:05", "2026-12-03 14:05" or a versionstamp';
+
+const kinds = {
+  full: "back up a consistent snapshot of all data",
+  incremental: "back up the changes since the last backup",
+  differential: "back up the changes since the last full backup",
+  drill: "restore into a temporary directory and compare the result with the cluster",
+} as const;
+
+export function addBackup(program: Command, io: CliIo): void {
+  const command = program
+    .command("backup")
+    .description("create, list, verify and expire backups")
+    .helpCommand(false);
+  withExamples(command, [
+    "backup",
+    "backup full",
+    "backup list --from file:///backup",
+    'backup keep year-2026 --at "2026-12-31 23:00"',
+  ]);
+  addReading(command, io);
+  for (const [type, description] of Object.entries(kinds)) {
+    const making = command.command(type).description(description);
+    withExamples(withTarget(making), [`backup ${type}`]);
+    making.action((options: TargetOptions) => runMaking(io, type, options));
+  }
+  addUpkeep(command, io);
+}
+
+function addReading(command: Command, io: CliIo): void {
+  const list = command
+    .command("list", { isDefault: true })
+    .description("list backups and the recovery window");
+  withExamples(withArchive(list), ["backup", "backup list --from s3://shop/backup --output json"]);
+  list.action(async (options: ArchiveOptions) => {
+    const view = await backupsOf(io, options);
+    if (options.output === "json") return await printJson(io, view);
+    await printBackups(io, view, options);
+  });
+
+  const info = command
+    .command("info")
+    .description("show the details of a backup")
+    .argument("<name>", "backup name, or a unique suffix of it");
+  withExamples(withArchive(info), ["backup info 7c1d"]);
+  info.action(async (name: string, options: ArchiveOptions) => {
+    const backup = findBackup(await backupsOf(io, options), name);
+    if (options.output === "json") return await printJson(io, backup);
+    await printPairs(io, flatten(backup));
+  });
+}
+
+function addUpkeep(command: Command, io: CliIo): void {
+  const verify = command
+    .command("verify")
+    .description("read the entire archive and report corrupt or missing objects");
+  withExamples(withArchive(verify), ["backup verify", "backup verify --from file:///backup"]);
+  verify.action(async (options: ArchiveOptions) => {
+    const found = await runTask(io, "verify", {}, options);
+    await print(io, found, options, verifyText);
+    const flaws = [found.problems, found.gaps].flat();
+    if (flaws.length > 0 || found.lastGood === null) {
+      throw new CliError("object_damaged", "Archive verification failed: see the report above");
+    }
+  });
+
+  const expire = command
+    .command("expire")
+    .description("delete backups and log segments older than the retention period")
+    .option("--keep <duration>", "retention period (default: the server's --backup-keep)", duration)
+    .option(
+      "--keep-full <n>",
+      "minimum number of full backups to keep, regardless of age",
+      wholeNumber(1, 1_000),
+    )
+    .option("--drop-past <name>", "delete this entire timeline instead, as named by `backup list`")
+    .option("--dry-run", "show what would be deleted, without deleting it");
+  withExamples(withArchive(expire), ["backup expire --dry-run", "backup expire --keep 90d"]);
+  expire.action(async (options: ArchiveOptions & ExpireOptions) => {
+    const { keep, keepFull, dropPast, dryRun } = options;
+    const given = {
+      keep,
+      keep_full: keepFull === undefined ? undefined : String(keepFull),
+      drop_past: dropPast,
+      dry_run: dryRun === true ? "true" : undefined,
+    };
+    await print(io, await runTask(io, "expire", given, options), options, expireText);
+  });
+
+  const keep = command
+    .command("keep")
+    .description("save a point in time as a backup that never expires")
+    .argument("<name>", "name of the kept backup")
+    .option("--at <time>", `point in time: ${timeHelp} (default: latest)`);
+  withExamples(withArchive(keep), ['backup keep year-2026 --at "2026-12-31 23:00"']);
+  keep.action(async (name: string, options: ArchiveOptions & { readonly at?: string }) => {
+    const at = options.at === undefined ? undefined : readTime(options.at);
+    const kept = await runTask(io, "keep", { name, at }, options);
+    await print(io, kept, options, keptText);
+  });
+}
+
+/** Returns a versionstamp or a time as the API takes it. @throws {CliError} */
+function readTime(text: string): string | undefined {
+  const moment = readMoment(text, Date.now());
+  if (moment.kind === "version") {
+    const time = timeText(moment.version);
+    if (parseVersionstamp(text.trim()) !== undefined) return text.trim();
+    // With "Z", the server also considers that it is a commit time that a command has printed.
+    const isPrinted = [time, localTimeText(moment.version)].includes(text.trim());
+    return isPrinted ? time : time.replace("Z", "+00:00");
+  }
+  if (moment.kind === "latest") return undefined;
+  throw usageError(`Invalid point in time ${text}: use ${timeHelp}`);
+}
+
+interface ExpireOptions {
+  readonly keep?: string;
+  readonly keepFull?: number;
+  readonly dropPast?: string;
+  readonly dryRun?: boolean;
+}
+
+async function runMaking(io: CliIo, type: string, options: TargetOptions): Promise<void> {
+  const path = archivePath(route, options, { type });
+  const made = await runJob(io, clientOf(io, options), { path, name: "backup" });
+  await print(io, made, options, type === "drill" ? drillText : madeText);
+  for (const warning of (made.warnings ?? []) as readonly string[]) io.writeError(`${warning}\n`);
+  if (made.isPassed === false) {
+    throw new CliError("drill_failed", `Cannot restore from the archive: ${made.reason}`);
+  }
+}
+
+type Result = Readonly<Record<string, unknown>>;
+
+async function print(
+  io: CliIo,
+  result: Result,
+  { output }: { readonly output: OutputForm },
+  textOf: (result: Result) => string,
+): Promise<void> {
+  if (output === "json") await printJson(io, result);
+  else await io.write(`${textOf(result)}\n`);
+}
+
+const shownTime = (time: unknown) => momentText(String(time));
+
+function madeText({ type, time, sizeBytes, tookMs, reason }: Result): string {
+  const size = sizeText(Number(sizeBytes));
+  // A newer backup becomes a full one where that is less to read, or where the log has a gap.
+  const why = typeof reason === "string" ? `\n(${reason})` : "";
+  return `${type} backup of ${shownTime(time)}: ${size} in ${ageText(Number(tookMs))}${why}`;
+}
+
+function drillText({ isPassed, time, rpoMs, rtoMs, keyCount }: Result): string {
+  const result = isPassed === true ? "restored and matches the cluster" : "failed";
+  return `${shownTime(time)} ${result}: ${grouped(Number(keyCount))} keys in ` +
+    `${ageText(Number(rtoMs))}; archive lag ${ageText(Number(rpoMs))}`;
+}
+
+function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }: Result): string {
+  const found = problems as readonly {
+    readonly name: string;
+    readonly reason: string;
+    readonly isCovered: boolean;
+  }[];
+  const keys = keyIds as readonly string[];
+  return [
+    `${grouped(Number(pieceCount))} segments read, ${sizeText(Number(readBytes))}: ` +
+    (found.length === 0 ? "all are intact" : `${found.length} objects failed verification`),
+    ...found.map(({ name, reason, isCovered }) =>
+      `  ${name}: ${reason}${isCovered ? "; recoverable from other objects" : ""}`
+    ),
+    // A piece that is gone is in no listing: only its gap tells of it.
+    ...(gaps as PastView["gaps"]).map(({ from, to }) =>
+      `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored`
+    ),
+    lastGood === null ? "nothing can be restored" : `latest recovery point: ${shownTime(lastGood)}`,
+    ...(keys.length === 0 ? [] : [`keys in use: ${keys.join(", ")}`]),
+  ].join("\n");
+}
+
+function expireText({ isDryRun, deletedCount, deletedBytes, start, reason }: Result): string {
+  const count = Number(deletedCount);
+  const verb = isDryRun === true ? "would delete" : "deleted";
+  const what = count === 0
+    ? "nothing"
+    : `${grouped(count)} objects, ${sizeText(Number(deletedBytes))}`;
+  const why = typeof reason === "string" ? `: ${reason}` : "";
+  const rest = typeof start === "string"
+    ? `; everything since ${shownTime(start)} is retained`
+    : "";
+  return `${verb} ${what}${why}${rest}`;
+}
+
+function keptText({ name, time, sizeBytes }: Result): string {
+  return `kept ${name}: ${shownTime(time)}, ${sizeText(Number(sizeBytes))}`;
+}
+
+/** Works on an archive: here if its URL is given, else as a job of the node that works for it. */
+export async function runTask(
+  io: CliIo,
+  type: ArchiveTask,
+  given: Readonly<Record<string, string | undefined>>,
+  options: ArchiveOptions,
+): Promise<Record<string, unknown>> {
+  if (options.from === undefined) {
+    const path = archivePath(route, options, { type, ...given });
+    return await runJob(io, clientOf(io, options), { path, name: type });
+  }
+  const { store, past } = await openArchive(io, options);
+  const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
+  const progress = new Progress(io, { unit: "bytes", total: 0 });
+  try {
+    const fields = readQuery(taskQuery, queryOf({ past, ...given }).slice(1));
+    return await runArchiveTask(type, {
+      store,
+      clock: new SystemClock(),
+      scratch: () => openScratch({ disk: diskOf(io, options), directory: scratchDirectory }),
+      onProgress: ({ doneBytes, totalBytes }) => progress.update(doneBytes, totalBytes),
+    }, fields) as Record<string, unknown>;
+  } finally {
+    progress.stop();
+    await Deno.remove(scratchDirectory, { recursive: true });
+  }
+}
+
+/** Reads what the archive has: from its URL, or by the node that works for it. */
+async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsView> {
+  if (options.from !== undefined) {
+    const view = await readBackups(await openForReading(io, options));
+    if (view.past !== "") return view;
+    throw new CliError("not_found", `No archive found at ${view.target}`);
+  }
+  const { target } = await archiveOf(io, options);
+  const answer = await clientOf(io, options).json(archivePath(route, { ...options, target }));
+  return answer as unknown as BackupsView;
+}
+
+/** Returns the backup whose name is given, whole or by its end. @throws {CliError} `not_found`. */
+function findBackup({ older, ...newest }: BackupsView, name: string): BackupView {
+  const all = [newest, ...older].flatMap(({ backups }) => backups);
+  const found = all.filter((backup) => backup.name.endsWith(name));
+  if (found.length === 1) return found[0];
+  const why = found.length === 0 ? "no such backup" : `${found.length} backups have this suffix`;
+  throw new CliError("not_found", `Cannot show the backup ${name}: ${why}`);
+}
+
+/** Prints what can be restored, then the backups of each past as a tree. */
+async function printBackups(
+  io: CliIo,
+  { target, url = target, older, ...newest }: BackupsView,
+  options: ArchiveOptions,
+): Promise<void> {
+  const nowMs = Date.now();
+  await io.write(`${target}   times are ${zoneText(nowMs)}\n`);
+  await printPast(io, newest, nowMs);
+  for (const past of older) {
+    await io.write(`\nother timeline in this archive (${past.past})\n`);
+    await printPast(io, past, nowMs);
+  }
+  const restorable = [newest, ...older].filter(({ to }) => to !== null);
+  if (restorable.length > 0) await io.write("\n");
+  for (const { past, to } of restorable) {
+    const from = older.length === 0 ? options.from ?? url : timelineUrl(url, `${past}/`);
+    const moment = `--to "${localTimeText(parseTime(to ?? "") ?? 0)}"`;
+    const keys = keyFileOptions(options);
+    await io.write(`ankylo restore --from ${shellWord(from)}${keys} ${moment} --data-dir DIR\n`);
+  }
+}
+
+async function printPast(io: CliIo, past: PastView, nowMs: number): Promise<void> {
+  await io.write(`recovery window: ${reachText(past, nowMs)}\n`);
+  if (past.backups.length > 0) {
+    await printTable(
+      io,
+      ["backup", "type", "size", "took", "state", "name"],
+      treeOf(past.backups).map(([branch, backup]) => [
+        branch + momentText(backup.time),
+        backup.type,
+        sizeText(backup.sizeBytes),
+        backup.tookMs === null ? "" : ageText(backup.tookMs),
+        stateText(backup),
+        backup.name.split("-").at(-1) ?? "",
+      ]),
+    );
+  }
+  const named = [
+    ...past.points.map(({ name, time }) => `restore point ${name}: ${momentText(time)}`),
+    ...past.kept.map(({ name, time, sizeBytes }) =>
+      `kept ${name}: ${momentText(time)}, ${sizeText(sizeBytes)}`
+    ),
+  ];
+  if (named.length > 0) await io.write(`${named.join("\n")}\n`);
+  if (past.backups.some(({ flaw, restorable }) => flaw !== null && !restorable)) {
+    await io.write(
+      "run `ankylo backup full` to start a new chain, and `ankylo backup verify` to " +
+        "check the archive\n",
+    );
+  }
+}
+
+/** Returns the backups with the branches of a tree: below each full one those that need it. */
+function treeOf(backups: readonly BackupView[]): [string, BackupView][] {
+  const trunks = backups.filter(({ type }) => type === "full");
+  const trunkOf = ({ from }: BackupView) => trunks.findLast(({ time }) => time <= (from ?? ""));
+  const others = backups.filter(({ type }) => type !== "full");
+  const branches = (trunk: BackupView | undefined): [string, BackupView][] => {
+    const found = others.filter((other) => trunkOf(other) === trunk);
+    return found.map((backup, place) => [place < found.length - 1 ? "├ " : "└ ", backup]);
+  };
+  return [
+    ...branches(undefined),
+    ...trunks.flatMap((trunk): [string, BackupView][] => [["", trunk], ...branches(trunk)]),
+  ];
+}
+
+function stateText({ flaw, restorable, verified }: BackupView): string {
+  if (flaw === null) return verified ? "verified" : "not verified yet";
+  return restorable ? `${flaw}; recoverable from other objects` : flaw;
+}

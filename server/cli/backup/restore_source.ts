@@ -1,0 +1,56 @@
+/**
+ * Resolves what a restore reads: the recovery target, and the pending log that leads to it, if any.
+ *
+ * @module
+ */
+import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../node/mod.ts";
+import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { localTimeText, readMoment } from "../support/moment_argument.ts";
+
+/** A resolved recovery target. */
+export interface RestoreSource {
+  /** The archive, with the pending log in place. */
+  readonly store: ObjectStore;
+  readonly moment: FoundMoment;
+  /** Set if the target lies in a pending log. */
+  readonly pendingLog: string | undefined;
+}
+
+/** Resolves `--to`. @throws {CliError} `not_covered`, also if `latest` is ambiguous. @throws {ArchiveError} */
+export async function findRestoreSource(
+  io: Pick<CliIo, "writeError">,
+  archive: OpenArchive,
+  options: { readonly to: string; readonly pendingLog?: string },
+): Promise<RestoreSource> {
+  // A running cluster means its own history, and a pending log may be that of its clone.
+  const choice = options.pendingLog ?? (archive.own === undefined ? undefined : "none");
+  const { past } = archive;
+  const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
+  for (const { name, start, end } of ambiguous) {
+    io.writeError(
+      `a cluster that may be a clone archived from ${localTimeText(start)} to ` +
+        `${localTimeText(end)}: --pending-log ${name}\n`,
+    );
+  }
+  const store = selected.reduce(withPendingLog, archive.store);
+  const only = options.pendingLog === undefined ? past : selected.at(0)?.past ?? past;
+  const moment = await findMoment({ ...archive, store, past: only }, options.to);
+  if (moment.clockNote !== undefined) io.writeError(`${moment.clockNote}\n`);
+  if (
+    readMoment(options.to, Date.now()).kind === "latest" &&
+    ambiguous.some(({ end }) => end > moment.version)
+  ) {
+    const message = "Ambiguous recovery target: choose a --pending-log from above, or " +
+      `--pending-log none to stop at ${localTimeText(moment.version)}`;
+    throw new CliError("not_covered", message);
+  }
+  const log = selected.find(({ past, base }) =>
+    `${past}/` === moment.past.folder && base < moment.version
+  );
+  if (log !== undefined) {
+    io.writeError(`includes the pending log of the restart at ${localTimeText(log.start)}\n`);
+  }
+  return { store, moment, pendingLog: log?.name };
+}

@@ -1,0 +1,242 @@
+/**
+ * `ankylo restore`: brings a past state back out of an archive.
+ *
+ * ```
+ * --data-dir DIR                 everything, or one prefix, into a new folder   (server/backup/restored_folder.ts)
+ * --prefix P, --key K            one prefix or key into the running cluster     (restore_prefix.ts)
+ * neither                        everything into an empty running cluster       (restore_into_cluster.ts)
+ * ```
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import {
+  type ArchivedConfiguration,
+  ArchiveError,
+  pausedText,
+  readConfiguration,
+  restoreFolder,
+} from "../../node/mod.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
+import { seedFromHost } from "../../assemble.ts";
+import { choicesText, type FoundMoment, type OpenArchive, unrelatedTo } from "./archive_moment.ts";
+import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { prefixText } from "../support/key_argument.ts";
+import { localTimeText, momentHelp, withLocalTimes } from "../support/moment_argument.ts";
+import {
+  ageText,
+  grouped,
+  printJson,
+  Progress,
+  shellOptions,
+  sizeText,
+} from "../support/output.ts";
+import { printNotRestored, restoreIntoCluster } from "./restore_into_cluster.ts";
+import { showPlan } from "./restore_plan.ts";
+import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
+import { findRestoreSource } from "./restore_source.ts";
+import { diskOf, wholeNumber, withExamples } from "../support/verb_options.ts";
+
+interface RestoreOptions extends ArchiveOptions, PrefixOptions {
+  readonly to: string;
+  readonly key?: string;
+  readonly dataDir?: string;
+  readonly shards?: number;
+  readonly dryRun?: boolean;
+  readonly withTokens?: boolean;
+  readonly pendingLog?: string;
+}
+
+/** Distance of versions from the clock here, from which on a time may mean something else than is meant. */
+const aheadMsMax = 60_000;
+
+export function addRestore(program: Command, io: CliIo): void {
+  const command = program
+    .command("restore")
+    .description(
+      "restore data to a point in time from an archive. Restores into a new " +
+        "directory with --data-dir, into a live cluster with --prefix or --key, and otherwise " +
+        "into an empty running cluster",
+    )
+    .requiredOption("--to <time>", `recovery target (inclusive): ${momentHelp}`, once("--to"))
+    .option(
+      "--data-dir <dir>",
+      "restore into this new data directory, which `serve` opens as a new cluster",
+    )
+    .option(
+      "--shards <n>",
+      "number of shards in the new directory (default: as in the backup)",
+      wholeNumber(1, 1_024),
+    )
+    .option("-p, --prefix <prefix>", "only keys with this prefix", once("--prefix"))
+    .option("-k, --key <key>", "only this key", once("--key"))
+    .option("--key-base64", "the key or prefixes are base64-encoded")
+    .option("--into-prefix <prefix>", "live restore: write the keys under this prefix instead")
+    .option("--diff", "live restore: show the differences without changing anything")
+    .option(
+      "--delete-new",
+      "live restore: also delete keys that did not exist at the recovery target",
+    )
+    .option("--with-tokens", "also restore API tokens, except those that were revoked since")
+    .option(
+      "--pending-log <name>",
+      "the pending log to read if clones wrote several, or none",
+      once("--pending-log"),
+    )
+    .option("--renew-ttl", "give expiring keys the TTL they had left at the recovery target")
+    .option(
+      "--dry-run",
+      "show the size, estimated duration and number of expired keys without restoring",
+    )
+    .option("-y, --yes", "skip the confirmation prompt");
+  withExamples(withArchive(command), [
+    "restore --from file:///backup --to 14:05 --data-dir ./restored",
+    "restore --from s3://bucket/shop --to latest --data-dir ./restored --shards 4",
+    'restore --to "yesterday 18:00" --prefix city/FR/ --diff',
+    'restore --to "yesterday 18:00" --prefix city/FR/',
+    "restore --to 14:05 --key user/1",
+    "restore --from s3://bucket/shop --to latest --url http://new-cluster:4512",
+  ]);
+  command.action((options: RestoreOptions) => runRestore(io, options));
+}
+
+/** Returns the parser of an option that must not be given with two different values. */
+function once(name: string): (value: string, previous: string | undefined) => string {
+  return (value, previous) => {
+    if (previous === undefined || previous === value) return value;
+    throw usageError(`Cannot restore: ${name} is given twice`);
+  };
+}
+
+async function runRestore(io: CliIo, options: RestoreOptions): Promise<void> {
+  const { key, prefix, intoPrefix } = options;
+  if (key === "") throw usageError("Cannot restore: --key is empty");
+  if (key !== undefined && (prefix ?? intoPrefix) !== undefined) {
+    throw usageError("Cannot restore: --key cannot be combined with --prefix or --into-prefix");
+  }
+  try {
+    await restore(io, { ...options, prefix: key ?? prefix, isExactKey: key !== undefined });
+  } catch (error) {
+    if (!(error instanceof ArchiveError)) throw error;
+    throw new CliError(error.code, withLocalTimes(error.message), { cause: error });
+  }
+}
+
+async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
+  const { dataDir, prefix } = options;
+  refuseOthers(options);
+  const opened = await openArchive(io, options);
+  const { store, moment, pendingLog } = await findRestoreSource(io, opened, options);
+  const archive = { ...opened, store };
+  const { version, past } = moment;
+  io.writeError(
+    `recovery target ${localTimeText(version)}, from ${past.folder || archive.target}\n`,
+  );
+  const unrelated = await unrelatedTo(archive, past);
+  if (unrelated.length > 0) {
+    io.writeError(
+      `this timeline is not known to continue earlier ones: ${choicesText(archive, unrelated)}\n`,
+    );
+  }
+  if (version === past.reach.at(-1)?.to && past.logEnd > version) {
+    io.writeError(
+      `the cluster ran until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
+        "later writes are not restored\n",
+    );
+  }
+  const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
+  if (aheadMs > aheadMsMax && moment.clockNote === undefined) {
+    const note = `the archive's latest timestamp is ${ageText(aheadMs)} ahead of the local clock`;
+    io.writeError(`${note}: --to refers to the archive's timestamps\n`);
+  }
+  if (options.dryRun === true) return await showPlan(io, options, { archive, moment });
+  if (dataDir !== undefined) {
+    const configuration = await readConfiguration({
+      store: opened.store,
+      folder: past.folder,
+      pendingLog,
+      to: version,
+      nowMicros: Date.now() * 1_000,
+      withoutTokens: options.withTokens === true ? undefined : "--with-tokens was not given",
+    });
+    return await restoreInto(io, { ...options, dataDir, configuration }, { archive, moment });
+  }
+  if (prefix !== undefined) {
+    return await restorePrefix(io, { ...options, prefix }, { archive, moment });
+  }
+  // A path counts on this machine, and parameters of a bucket on the nodes too.
+  const from = options.from?.startsWith("s3:") === true ? options.from : archive.url;
+  await restoreIntoCluster(io, { pendingLog, ...options, from, past: past.folder, to: version });
+}
+
+/** Refuses options that have no meaning for what is restored. */
+function refuseOthers(
+  { dataDir, prefix, intoPrefix, diff, deleteNew, shards, withTokens }: RestoreOptions,
+): void {
+  const isForCluster = intoPrefix !== undefined || diff === true || deleteNew === true;
+  if (isForCluster && (dataDir !== undefined || prefix === undefined)) {
+    throw usageError(
+      "--into-prefix, --diff and --delete-new require --prefix or --key, and cannot " +
+        "be combined with --data-dir",
+    );
+  }
+  if (withTokens === true && dataDir === undefined && prefix !== undefined) {
+    throw usageError("--with-tokens requires a new data directory or an empty cluster");
+  }
+  if (shards !== undefined && dataDir === undefined) {
+    throw usageError("--shards requires --data-dir");
+  }
+}
+
+async function restoreInto(
+  io: CliIo,
+  options: RestoreOptions & {
+    readonly dataDir: string;
+    readonly configuration: ArchivedConfiguration;
+  },
+  { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
+): Promise<void> {
+  const startMs = performance.now();
+  const progress = new Progress(io, { unit: "bytes", total: 1 });
+  try {
+    const report = await restoreFolder({
+      store: archive.store,
+      folder: moment.past.folder,
+      to: moment.version,
+      prefix: prefixText(options.prefix, options.keyBase64),
+      isExactKey: options.isExactKey,
+      layout: { shardCount: options.shards },
+      renewsTtl: options.renewTtl,
+      configuration: options.configuration,
+      disk: diskOf(io, options),
+      clock: new SystemClock(),
+      random: new SeededRandom(seedFromHost()),
+      logger: silentLogger,
+      dataDirectory: givenPath(io, options.dataDir),
+      nodeName: "node1",
+      onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
+    });
+    progress.stop();
+    for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
+    for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
+    for (const warning of report.warnings) io.writeError(`${warning}\n`);
+    const { notRestored, tokens } = options.configuration;
+    printNotRestored(io, notRestored);
+    if (tokens.length > 0) {
+      io.writeError(
+        "API tokens are restored, so every request needs a token: add --access-token-file for your own\n",
+      );
+    }
+    const tookMs = Math.round(performance.now() - startMs);
+    if (options.output === "json") return await printJson(io, { ...report, notRestored, tookMs });
+    const flags = { "data-dir": options.dataDir, "encryption-key-file": options.encryptionKeyFile };
+    await io.write(
+      `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +
+        `ankylo serve${shellOptions(flags)}\n`,
+    );
+  } finally {
+    progress.stop();
+  }
+}

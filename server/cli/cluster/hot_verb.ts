@@ -1,0 +1,66 @@
+/**
+ * `ankylo hot`: the keys and prefixes that clients ask for most.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../support/cli_io.ts";
+import { grouped, printJson, printTable } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface HotOptions extends ServerVerbOptions {
+  readonly limit: number;
+}
+
+interface HotAnswer {
+  readonly keys: readonly {
+    readonly key?: string;
+    readonly keyBase64?: string;
+    readonly shard: number;
+    readonly perSecond: number;
+  }[];
+  readonly prefixes: readonly {
+    readonly prefix?: string;
+    readonly prefixBase64?: string;
+    readonly perSecond: number;
+  }[];
+}
+
+export function addHot(program: Command, io: CliIo): void {
+  const command = program
+    .command("hot")
+    .description("show the most frequently accessed keys and prefixes")
+    .option("--limit <n>", "maximum number of keys and of prefixes", wholeNumber(1, 100), 10);
+  withExamples(withServer(command), ["hot", "hot --limit 50"]);
+  command.action((options: HotOptions) => runHot(io, options));
+}
+
+async function runHot(io: CliIo, options: HotOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(`/v1/hot?limit=${options.limit}`);
+  if (options.output === "json") return await printJson(io, answer);
+  const { keys, prefixes } = answer as unknown as HotAnswer;
+  if (keys.length + prefixes.length === 0) return await io.write("no hot keys or prefixes\n");
+  await printTable(
+    io,
+    ["key", "shard", "requests/s"],
+    keys.map(({ key, keyBase64, shard, perSecond }) => [
+      key ?? `base64 ${keyBase64}`,
+      String(shard),
+      grouped(perSecond),
+    ]),
+  );
+  await printTable(
+    io,
+    ["prefix", "requests/s"],
+    prefixes.map(({ prefix, prefixBase64, perSecond }) => [
+      prefix ?? `base64 ${prefixBase64}`,
+      grouped(perSecond),
+    ]),
+  );
+}

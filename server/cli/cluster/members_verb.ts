@@ -1,0 +1,418 @@
+/**
+ * `ankylo members`, `ankylo events` and the verbs that change the members and their leaders.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { durationText } from "../../wire/times.ts";
+import { usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { untilEmptied } from "./move_verb.ts";
+import { printJson, printPairs, printTable, sizeText } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import { shardsOf } from "./split_verb.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  size,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface EventsOptions extends ServerVerbOptions {
+  readonly limit: number;
+  readonly follow?: boolean;
+}
+
+/** A member, as `/v1/cluster` shows it. */
+export interface MemberRow {
+  readonly name: string;
+  readonly nodeId: number;
+  readonly role: string;
+  readonly state: string;
+  readonly zone: string;
+  readonly alive: boolean;
+  readonly draining: boolean;
+  readonly lagEntries: number | null;
+  /** Both are missing in the answer of an older version. */
+  readonly shardCount?: number;
+  readonly comingCount?: number;
+  readonly peerAddress: string;
+  readonly url: string;
+  /** Both are null if the member does not respond, and absent in the response of a release before 0.2.0. */
+  readonly version?: string | null;
+  readonly protocol?: number | null;
+  /** Its data threads, if it has several. */
+  readonly threads?: readonly MemberRow[];
+}
+
+interface EventRow {
+  readonly sequence: number;
+  readonly time: string;
+  readonly kind: string;
+  readonly node: string;
+  readonly groupName: string;
+  readonly term: number;
+  readonly reason: string;
+}
+
+/** An order to the cluster. */
+interface Order {
+  /** The member that is to give up its shards. */
+  readonly emptied?: string;
+  readonly verb: string;
+  readonly body: object;
+  /** Given if the order changes leaders: tells if a member may lead after it. */
+  mayLead?(member: MemberRow, answer: OrderAnswer): boolean;
+}
+
+interface OrderAnswer {
+  readonly nodeId?: number | null;
+  readonly changing?: boolean;
+}
+
+const leaderMsMax = 3_000;
+const leaderLookMs = 100;
+const followMs = 500;
+const followedCountMax = 1_000;
+
+export function addMembers(program: Command, io: CliIo): void {
+  const members = program.command("members").description("list the members of the cluster");
+  withExamples(withServer(members), ["members", "members --output json"]);
+  members.action((options: ServerVerbOptions) => runMembers(io, options));
+
+  const events = program
+    .command("events")
+    .description("show cluster events such as elections and membership changes")
+    .option("--limit <n>", "number of recent events to show", wholeNumber(1, 1_000), 50)
+    .option("-f, --follow", "print new events as they occur");
+  withExamples(withServer(events), ["events", "events --follow"]);
+  events.action((options: EventsOptions) => runEvents(io, options));
+}
+
+async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> {
+  const cluster = await clientOf(io, options).json("/v1/cluster");
+  if (options.output === "json") return await printJson(io, cluster);
+  const { members, metaLeader, shardLeaders, removed, replicas } = cluster as unknown as {
+    members: readonly MemberRow[];
+    removed?: string | null;
+    shardLeaders: readonly (string | null)[];
+    metaLeader: string | null;
+    replicas?: number | null;
+  };
+  const isPlaced = typeof replicas === "number";
+  const isFurther = ({ name }: MemberRow) => !members.some((member) => member.name === name);
+  await printTable(
+    io,
+    [
+      "name",
+      "id",
+      "role",
+      "state",
+      ...isPlaced ? ["shards"] : [],
+      "leads",
+      "alive",
+      "lag",
+      "zone",
+      "version",
+      "protocol",
+      "peers",
+      "API",
+    ],
+    members.flatMap(threadsOf).map((member) => [
+      isFurther(member) ? `└ ${member.name}` : member.name,
+      String(member.nodeId),
+      isFurther(member) ? "thread" : member.role,
+      member.draining ? `${member.state}, draining` : member.state,
+      ...isPlaced ? [heldShards(member)] : [],
+      [ledShards([member], shardLeaders), member.name === metaLeader ? "meta" : ""]
+        .filter((text) => text !== "").join(", "),
+      member.alive ? "yes" : "no",
+      member.lagEntries === null ? "" : String(member.lagEntries),
+      member.zone,
+      member.version ?? "",
+      String(member.protocol ?? ""),
+      member.peerAddress,
+      isFurther(member) ? "" : member.url,
+    ]),
+  );
+  // The table is outdated: the cluster goes on without this node.
+  if (typeof removed === "string") await io.write(`${removed}: connect to another node\n`);
+}
+
+/** Returns the data threads of a member; itself if it has one. */
+export function threadsOf(member: MemberRow): readonly MemberRow[] {
+  return member.threads ?? [member];
+}
+
+/** Returns the number of shards that a member holds, such as `3` or `1, 2 coming`. */
+export function heldShards(
+  { shardCount, comingCount = 0 }: Pick<MemberRow, "shardCount" | "comingCount">,
+): string {
+  return `${shardCount ?? ""}${comingCount > 0 ? `, ${comingCount} incoming` : ""}`;
+}
+
+/** Returns `data` for the only shard, and `2 of 4 shards` for some of several. */
+export function ledShards(
+  threads: readonly MemberRow[],
+  leaders: readonly (string | null)[],
+): string {
+  const count = leaders.filter((leader) => threads.some(({ name }) => name === leader)).length;
+  if (count === 0) return "";
+  return leaders.length === 1 ? "data" : `${count} of ${leaders.length} shards`;
+}
+
+async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
+  const client = clientOf(io, options);
+  const events = await readEvents(client, `?limit=${options.limit}`);
+  if (options.follow !== true) {
+    if (options.output === "json") return await printJson(io, { events });
+    return await printTable(
+      io,
+      ["time", "event", "node", "group", "term", "reason"],
+      events.map(rowOf),
+    );
+  }
+  let last = 0;
+  const print = async (some: readonly EventRow[]) => {
+    for (const event of some) {
+      last = event.sequence;
+      if (options.output === "json") await printJson(io, event);
+      else await io.write(`${rowOf(event).filter((text) => text !== "").join("  ")}\n`);
+    }
+  };
+  await print(events);
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, followMs));
+    await print(await readEvents(client, `?limit=${followedCountMax}&after=${last}`));
+  }
+}
+
+async function readEvents(client: ServerCalls, query: string): Promise<readonly EventRow[]> {
+  const answer = await client.json(`/v1/events${query}`);
+  return (answer as unknown as { events: readonly EventRow[] }).events;
+}
+
+function rowOf({ time, kind, node, groupName, term, reason }: EventRow): string[] {
+  return [time, kind, node, groupName, term === 0 ? "" : String(term), reason];
+}
+
+interface AddOptions extends ServerVerbOptions {
+  readonly role: string;
+  readonly zone?: string;
+}
+
+export function addMembershipVerbs(program: Command, io: CliIo): void {
+  const add = program
+    .command("add")
+    .description("register a new member before starting it with --join")
+    .argument("<name=host:port>", "name and peer address of the node")
+    .addOption(
+      new Option("--role <role>", "role of the node").choices([
+        "data",
+        "learner",
+        "witness",
+        "router",
+      ]).default("data"),
+    )
+    .option(
+      "--zone <label>",
+      "failure domain, such as a rack or availability zone; replicas are spread across zones",
+    );
+  withExamples(withServer(add), [
+    "add node4=10.0.0.4:4513",
+    "add far=10.1.0.1:4513 --role learner",
+  ]);
+  add.action((place: string, options: AddOptions) => {
+    const [name, peerAddress] = place.split("=");
+    if (peerAddress === undefined) {
+      throw usageError(`Invalid member ${place}: expected NAME=HOST:PORT`);
+    }
+    const { role, zone } = options;
+    return run(io, options, { verb: "add", body: { name, peerAddress, role, zone } });
+  });
+
+  const remove = program
+    .command("remove")
+    .description("remove a member. It can rejoin only as a new member")
+    .argument("<member>", "name of the member")
+    .option("--force", "remove it even if the remaining live members have no quorum");
+  withExamples(withServer(remove), ["remove node3"]);
+  remove.action((name: string, options: ServerVerbOptions & { force?: boolean }) =>
+    run(io, options, {
+      verb: "remove",
+      body: { name, force: options.force === true },
+      mayLead: (member) => member.name !== name,
+    })
+  );
+
+  const promote = program
+    .command("promote")
+    .description("promote a learner to a voting member")
+    .argument("<member>", "name of the member");
+  withExamples(withServer(promote), ["promote node4"]);
+  promote.action((name: string, options: ServerVerbOptions) =>
+    run(io, options, { verb: "promote", body: { name } })
+  );
+  addLeadershipVerbs(program, io);
+  const settings = program
+    .command("cluster-settings")
+    .description("show or change cluster-wide settings")
+    .option(
+      "--auto-replace-after <duration>",
+      "replace a data node with a learner or the other nodes after it is down this " +
+        "long; 0s disables",
+      duration,
+    )
+    .option("--split-size <size>", "split a shard automatically at this size; 0 disables", size)
+    .option(
+      "--split-writes <n>",
+      "split a shard automatically at this many writes per second; 0 disables",
+      wholeNumber(0, Number.MAX_SAFE_INTEGER),
+    );
+  withExamples(withServer(settings), [
+    "cluster-settings",
+    "cluster-settings --auto-replace-after 5m",
+    "cluster-settings --split-size 2GiB --split-writes 20000",
+  ]);
+  settings.action((options: SettingsOptions) => {
+    const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites } = options;
+    const body = { autoReplaceAfter, splitSizeBytes, splitWritesPerSecond: splitWrites };
+    if (Object.values(body).every((value) => value === undefined)) return showSettings(io, options);
+    return run(io, options, { verb: "settings", body });
+  });
+}
+
+interface SettingsOptions extends ServerVerbOptions {
+  readonly autoReplaceAfter?: string;
+  readonly splitSize?: number;
+  readonly splitWrites?: number;
+}
+
+async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void> {
+  const cluster = await clientOf(io, options).json("/v1/cluster");
+  const settings = cluster.settings as Readonly<Record<string, number>>;
+  if (options.output === "json") return await printJson(io, settings);
+  const shown = (value: number, text: (value: number) => string) =>
+    value > 0 ? text(value) : "never";
+  await printPairs(io, [
+    ["--auto-replace-after", shown(settings.autoReplaceAfterMs, durationText)],
+    ["--split-size", shown(settings.splitSizeBytes, sizeText)],
+    ["--split-writes", shown(settings.splitWritesPerSecond, String)],
+  ]);
+}
+
+function addLeadershipVerbs(program: Command, io: CliIo): void {
+  const transfer = program
+    .command("transfer")
+    .description("transfer leadership gracefully, without failing requests")
+    .option("--to <member>", "new leader (default: the most up-to-date member)");
+  withExamples(withServer(transfer), ["transfer", "transfer --to node2"]);
+  transfer.action((options: ServerVerbOptions & { to?: string }) =>
+    run(io, options, {
+      verb: "transfer",
+      body: { to: options.to },
+      mayLead: ({ nodeId }, answer) => nodeId === answer.nodeId,
+    })
+  );
+
+  const failover = program
+    .command("failover")
+    .description(
+      "force a member to take over leadership. The current leader does not have to respond",
+    )
+    .requiredOption("--to <member>", "new leader");
+  withExamples(withServer(failover), ["failover --to node2"]);
+  failover.action((options: ServerVerbOptions & { to: string }) =>
+    run(io, options, {
+      verb: "failover",
+      body: { to: options.to },
+      mayLead: ({ name }) => name === options.to,
+    })
+  );
+
+  const drain = program
+    .command("drain")
+    .description("move leadership off a member so that it can stop without downtime")
+    .argument("<member>", "name of the member")
+    .option("--shards", "also move its shard replicas to other nodes, to prepare for removal")
+    .option("--undo", "allow the member to lead and receive shards again");
+  withExamples(withServer(drain), ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
+  drain.action((name: string, options: ServerVerbOptions & { shards?: boolean; undo?: boolean }) =>
+    run(io, options, {
+      verb: options.undo === true ? "undrain" : "drain",
+      body: { name, ...options.shards && !options.undo && { shards: true } },
+      mayLead: (member) => options.undo === true || member.name !== name,
+      emptied: options.shards && !options.undo ? name : undefined,
+    })
+  );
+}
+
+async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise<void> {
+  const client = clientOf(io, options);
+  const answer: OrderAnswer = await client.json(`/v1/admin/cluster/${order.verb}`, {
+    method: "POST",
+    json: order.body,
+  }).catch(async (error) => {
+    if (order.verb !== "transfer" || error.cause?.reason !== "already_there") throw error;
+    // The requested state holds, so repeating a transfer succeeds.
+    const { to } = order.body as { to?: string };
+    const machines = (await client.json("/v1/cluster")).members as readonly MemberRow[];
+    const leader = [...machines, ...machines.flatMap(threadsOf)].find(({ name }) => name === to);
+    if (leader === undefined) throw error;
+    return { done: true, nodeId: leader.nodeId };
+  });
+  if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
+  if (options.output === "json") return await printJson(io, answer);
+  const leader = await leaderAfter(client, order, answer);
+  const advice = answer.changing === true
+    ? "; keep the node running until `ankylo members` shows the change"
+    : "";
+  await io.write(`done${leader}${advice}\n`);
+}
+
+/** Returns the part of the output that names the leaders. Waits while a leadership is on its way. */
+async function leaderAfter(
+  client: ServerCalls,
+  { mayLead, verb }: Order,
+  answer: OrderAnswer,
+): Promise<string> {
+  if (mayLead === undefined) return "";
+  const isTarget = verb === "transfer" || verb === "failover";
+  let names: string[] = [];
+  for (let waitedMs = 0; waitedMs < leaderMsMax; waitedMs += leaderLookMs) {
+    const cluster = await client.json("/v1/cluster").catch(() => undefined);
+    // The order was carried out, so no failure to look counts. A removed node knows no leader.
+    if (cluster === undefined || typeof cluster.removed === "string") return "";
+    const machines = cluster.members as readonly MemberRow[];
+    const members = machines.flatMap(threadsOf);
+    // An order may name a thread, or its machine.
+    const isAllowed = (member: MemberRow) => {
+      const machine = machines.find((one) => threadsOf(one).includes(member)) ?? member;
+      const verdicts = [member, machine].map((one) => mayLead(one, answer));
+      return isTarget ? verdicts.includes(true) : !verdicts.includes(false);
+    };
+    const shardLeaders = cluster.shardLeaders as readonly (string | null)[];
+    // A router knows only the leader of the meta group.
+    const known = shardLeaders.length > 0 ? shardLeaders : [cluster.metaLeader];
+    const leaders = members.filter(({ name }) => known.includes(name));
+    names = leaders.map(({ name }) => name);
+    const isWanted = (name: string | null) =>
+      members.some((member) => member.name === name && isAllowed(member));
+    // A placed shard is only led by one of its nodes.
+    const isOver = typeof cluster.replicas === "number"
+      ? (await shardsOf(client).catch(() => [])).every(({ leader, replicas }) =>
+        isWanted(leader) || !replicas.some(({ node }) => isWanted(node))
+      )
+      : !known.includes(null) && leaders.every(isAllowed);
+    if (isOver) return `; ${leadText(names)}`;
+    await new Promise((resolve) => setTimeout(resolve, leaderLookMs));
+  }
+  return names.length === 0 ? "" : `; ${leadText(names, "still ")}`;
+}
+
+function leadText(names: readonly string[], still = ""): string {
+  return `${names.join(", ")} ${still}${names.length === 1 ? "leads" : "lead"}`;
+}

@@ -1,0 +1,133 @@
+/**
+ * `ankylo recover-quorum`: turns one surviving data folder into a new cluster, after the majority was lost.
+ *
+ * Without `--yes` it only shows the contents of the folder, and what would be lost.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import {
+  groupTitle,
+  previewRecovery,
+  recoverQuorum,
+  type RecoverReport,
+  type RecoveryPreview,
+} from "../../node/mod.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
+import { seedFromHost } from "../../assemble.ts";
+import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type OutputForm, printJson, printPairs, printTable } from "../support/output.ts";
+import {
+  diskOf,
+  type KeyOptions,
+  withExamples,
+  withKeys,
+  withOutput,
+} from "../support/verb_options.ts";
+
+interface RecoverOptions extends KeyOptions {
+  readonly dataDir: string;
+  readonly yes?: boolean;
+  readonly force?: boolean;
+  readonly output: OutputForm;
+}
+
+export function addRecoverQuorum(program: Command, io: CliIo): void {
+  const command = program
+    .command("recover-quorum")
+    .description(
+      "rebuild a cluster from one surviving node after quorum is lost. Acknowledged " +
+        "writes that the node had not received are lost",
+    )
+    .requiredOption(
+      "--data-dir <dir>",
+      "data directory of the surviving node, which must be stopped",
+    )
+    .option("--yes", "perform the recovery; without this flag the command is a dry run")
+    .option("--force", "proceed even if the node was receiving new shards, which may be lost");
+  withOutput(withKeys(command));
+  withExamples(command, [
+    "recover-quorum --data-dir ./data-cluster/node1",
+    "recover-quorum --data-dir ./data-cluster/node1 --yes",
+  ]);
+  command.action((options: RecoverOptions) => runRecover(io, options));
+}
+
+async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
+  const request = {
+    disk: diskOf(io, options),
+    clock: new SystemClock(),
+    random: new SeededRandom(seedFromHost()),
+    logger: silentLogger,
+    dataDirectory: givenPath(io, options.dataDir),
+    isConfirmed: options.yes === true,
+    isForced: options.force === true,
+  };
+  const report = await recoverQuorum(request);
+  // Damaged tables must not keep the last copy from being recovered.
+  const { shards, repairs } = await previewRecovery(request).catch((error): RecoveryPreview => {
+    io.writeError(`warning: cannot determine the last write of each shard: ${error}\n`);
+    return { shards: [], repairs: [] };
+  });
+  const groups = report.groups.map((group) => {
+    const { lastVersion = 0 } = shards.find(({ groupId }) => groupId === group.groupId) ?? {};
+    const lastWrite = lastVersion === 0 ? null : new Date(lastVersion / 1_000).toISOString();
+    return { ...group, lastWrite };
+  });
+  if (options.output === "json") return await printJson(io, { ...report, groups, repairs });
+  await printPairs(io, [
+    ["node", report.nodeName],
+    ["cluster", report.clusterId],
+    ["lost members", report.lostMembers.join(", ")],
+  ]);
+  await printTable(
+    io,
+    ["group", "last term", "last index", "committed", "last write"],
+    groups.map(({ groupId, lastTerm, lastIndex, committedIndex, lastWrite }) => [
+      groupTitle(groupId, { shardCount: report.groups.length - 1 }) +
+      (report.newGroupIds.includes(groupId) ? " (new, may be lost)" : ""),
+      String(lastTerm),
+      String(lastIndex),
+      String(committedIndex),
+      lastWrite ?? "",
+    ]),
+  );
+  if (report.newClusterId !== undefined) {
+    await io.write("Later writes are lost, even acknowledged ones. Links pause until resumed.\n");
+  }
+  if (repairs.length > 0 && report.lackingGroupIds.length === 0) {
+    await io.write("Repairs at the first start (`ankylo events` then shows the results):\n");
+    for (const line of repairs) await io.write(`  ${line}\n`);
+  }
+  await io.write(advice(report));
+}
+
+function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverReport): string {
+  if (length > 0) {
+    return `This directory lacks ${length} of the shards and cannot be recovered. Use a ` +
+      "node that has all shards, such as a learner, or restore from an archive.\n";
+  }
+  if (newClusterId !== undefined) {
+    return `done: created the new cluster ${newClusterId}. Start the node without ` +
+      "--cluster, then add other nodes with --join and new, empty data directories. Keep " +
+      "their old directories until you have checked the recovered data.\n";
+  }
+  return [
+    "Nothing was changed. Writes that reached only the failed members will be " +
+    "lost, even acknowledged ones.",
+    "Entries after the commit index will be kept, even if they were never acknowledged.",
+    ...(groups.length === 2 ? choiceOfOne : choiceOfSeveral),
+    "run this again with --yes. The old members cannot join the new cluster.",
+    "",
+  ].join("\n");
+}
+
+const choiceOfOne = [
+  "Choose the survivor with the highest last term of the data group, then the highest last index, and",
+];
+const choiceOfSeveral = [
+  "Recent cross-shard transactions may be partially lost. Restoring from an " +
+  "archive keeps them atomic.",
+  "A survivor is ahead in a shard if its last term there is higher, or is the same and its last index is",
+  "higher. All shards come from the same survivor: choose the one that is ahead in most of them, and",
+];

@@ -1,0 +1,234 @@
+/**
+ * `ankylo status`: one line for each node of the cluster, for each thread of the node that is asked, and for each
+ * problem.
+ *
+ * The node that is asked knows who is there and who leads. Version, age and size come from each node
+ * itself, if its URL can be reached from here.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { EncryptionView } from "../../node/mod.ts";
+import type { AdmissionStatus } from "../../admission/controller.ts";
+import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { heldShards, ledShards, type MemberRow, threadsOf } from "./members_verb.ts";
+import {
+  ageText,
+  flatten,
+  grouped,
+  printJson,
+  printPairs,
+  printTable,
+  sizeText,
+  visible,
+} from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+import { keysText } from "../admin/vacuum_verb.ts";
+
+interface StatusOptions extends ServerVerbOptions {
+  readonly all?: boolean;
+}
+
+/** The used part of `/v1/status`. */
+interface NodeStatus {
+  readonly node: string;
+  readonly role: string;
+  readonly version: string;
+  readonly uptimeMs: number;
+  /** Absent on older versions. */
+  readonly encryption?: EncryptionView;
+  readonly threads?: readonly ThreadView[];
+  readonly admission?: AdmissionStatus;
+  readonly advice?: string | null;
+  readonly statistics: { readonly tree?: TreeSize };
+}
+
+/** The used part of `/v1/cluster`. */
+interface ClusterStatus {
+  readonly members: readonly MemberRow[];
+  readonly shardLeaders: readonly (string | null)[];
+  readonly metaLeader: string | null;
+  readonly removed?: string | null;
+  readonly replicas?: number | null;
+}
+
+/** The used part of `/v1/overview`. */
+interface Overview {
+  readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
+  readonly standby?: { readonly from: string } | null;
+}
+
+/** Time in which another node has to answer. */
+const answerMsMax = 2_000;
+
+export function addStatus(program: Command, io: CliIo): void {
+  const command = program
+    .command("status")
+    .description("show the state of each node and any cluster problems")
+    .option("-a, --all", "also show detailed statistics of the contacted node");
+  withExamples(withServer(command), [
+    "status",
+    "status --all --url http://10.0.0.1:4512",
+    "status --output json | jq .nodes",
+  ]);
+  command.action((options: StatusOptions) => runStatus(io, options));
+}
+
+async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
+  const client = clientOf(io, options);
+  const status = await client.json("/v1/status");
+  const cluster = await client.json("/v1/cluster") as unknown as ClusterStatus;
+  const asked = status as unknown as NodeStatus;
+  // A node that has just begun to start does not know of itself yet.
+  const members = cluster.members.length > 0 ? cluster.members : [startingMember(asked)];
+  const nodes = await Promise.all(members.map(async (member) => {
+    const { name, url, role, state, alive, draining, lagEntries, shardCount, comingCount } = member;
+    const found = name === asked.node
+      ? asked
+      : alive
+      ? await statusAt(io, options, url)
+      : undefined;
+    return {
+      name,
+      url,
+      role,
+      state,
+      alive,
+      draining,
+      shardCount,
+      comingCount,
+      leads: [
+        ledShards(threadsOf(member), cluster.shardLeaders),
+        name === cluster.metaLeader ? "meta" : "",
+      ].filter((text) => text !== ""),
+      lagEntries,
+      version: found?.version ?? member.version ?? null,
+      protocol: member.protocol ?? null,
+      uptimeMs: found?.uptimeMs ?? null,
+      encryption: found?.encryption ?? null,
+      admission: found?.admission ?? null,
+      advice: found?.advice ?? null,
+      sizeBytes: found === undefined ? null : dataSizeBytes(found),
+    };
+  }));
+  const { problems, standby }: Overview = await client.json("/v1/overview").catch((error) => {
+    // A node that starts, or was removed, has no overview.
+    if (error instanceof CliError) return {};
+    throw error;
+  });
+  if (options.output === "json") {
+    return await printJson(io, { ...status, nodes, problems: problems ?? null });
+  }
+  const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
+    value === null ? "" : text(value);
+  const isPlaced = typeof cluster.replicas === "number";
+  const hasKeys = nodes.some(({ encryption }) => typeof encryption?.keyId === "string");
+  await printTable(
+    io,
+    [
+      "node",
+      "state",
+      ...isPlaced ? ["shards"] : [],
+      "leads",
+      "version",
+      "protocol",
+      "uptime",
+      "data",
+      ...hasKeys ? ["encryption keys"] : [],
+      "lag",
+      "API",
+    ],
+    nodes.map((node) => [
+      node.name,
+      [node.state, node.draining ? "draining" : "", node.alive ? "" : "unreachable"]
+        .filter((text) => text !== "").join(", "),
+      ...isPlaced ? [heldShards(node)] : [],
+      node.leads.join(", "),
+      node.version ?? "",
+      shown(node.protocol, String),
+      shown(node.uptimeMs, ageText),
+      shown(node.sizeBytes, sizeText),
+      ...hasKeys ? [shown(node.encryption, keysText)] : [],
+      shown(node.lagEntries, String),
+      node.url,
+    ]),
+  );
+  for (const thread of asked.threads ?? []) await io.write(`${threadText(thread)}\n`);
+  for (const { name, advice, admission } of nodes) {
+    if (admission !== null && (name === asked.node || hasMetOverload(admission))) {
+      await io.write(`admission on ${name}: ${admissionText(admission)}\n`);
+    }
+    if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
+  }
+  for (const { severity, detail } of problems ?? []) {
+    await io.write(`${severity}: ${visible(detail)}\n`);
+  }
+  if (standby) await io.write(`the cluster is a read-only standby of ${standby.from}\n`);
+  if (typeof cluster.removed === "string") {
+    await io.write(`${cluster.removed}: connect to another node\n`);
+  }
+  if (options.all === true) await printPairs(io, flatten(status));
+}
+
+/** Returns the size of the data of all threads; null without data. */
+function dataSizeBytes({ threads = [], statistics: { tree } }: NodeStatus): number | null {
+  const sizes = threads.flatMap(({ sizeBytes }) => sizeBytes ?? []);
+  if (sizes.length > 0) return sizes.reduce((sum, size) => sum + size);
+  // An older version tells of no threads.
+  return tree === undefined ? null : sizeOf(tree);
+}
+
+function threadText(thread: ThreadView): string {
+  const { name, busyRatio, delayMs, cpuSeconds, requestCount, restartCount } = thread;
+  return `thread ${visible(name)}: ${Math.round(busyRatio * 100)} % busy, delay ${delayMs} ms, ` +
+    `${grouped(cpuSeconds, 1)} s of CPU, requests ${grouped(requestCount)}` +
+    (restartCount ? `, restarts ${restartCount}` : "");
+}
+
+function hasMetOverload({ queuedCount, shedCount, memoryPressure }: AdmissionStatus): boolean {
+  return queuedCount > 0 || shedCount > 0 || memoryPressure;
+}
+
+function admissionText(admission: AdmissionStatus): string {
+  const { queuedCount, queueDelayMs, shedCount, memoryPressure, memoryLimitBytes } = admission;
+  return `${grouped(queuedCount)} queued, queue delay ${grouped(queueDelayMs)} ms, ` +
+    `${grouped(shedCount)} shed since startup` +
+    (memoryPressure
+      ? `, throttled near the memory limit of ${sizeText(memoryLimitBytes ?? 0)}`
+      : "");
+}
+
+function startingMember({ node: name, role }: NodeStatus): MemberRow {
+  const unknown = {
+    nodeId: 0,
+    zone: "",
+    draining: false,
+    lagEntries: null,
+    peerAddress: "",
+    url: "",
+  };
+  return { ...unknown, name, role, state: "starting", alive: true };
+}
+
+/** Asks another node; undefined if it does not answer in time. */
+async function statusAt(
+  io: CliIo,
+  options: StatusOptions,
+  url: string,
+): Promise<NodeStatus | undefined> {
+  const signal = AbortSignal.timeout(answerMsMax);
+  try {
+    const found = await clientOf(io, { ...options, url }).json("/v1/status", { signal });
+    return found as unknown as NodeStatus;
+  } catch (error) {
+    if (error instanceof CliError) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,223 @@
+/**
+ * Reads a line of an export without changing a byte of the value.
+ *
+ * ```
+ * {"key":"a","value":{"n":1.0},"contentType":"application/json","versionstamp":"…","expiresAt":null}
+ * ```
+ *
+ * A JSON value keeps its exact text: parsing and printing it would turn `1.0` into `1` and lose digits. So
+ * the text is cut out of the line, and sent as base64 like all values.
+ *
+ * An entry that expires keeps its remaining time: `expiresAt` becomes a `ttl`. A line may also have a `ttl`
+ * itself. An expired entry is skipped.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { parseUserJson } from "../../../storage/env/mod.ts";
+import { durationText, parseDurationMs, parseTime } from "../../wire/times.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { v8OfJson, valueForm } from "../../node/mod.ts";
+import { checkJson } from "../../wire/entries.ts";
+
+/** The operation of a line. */
+export interface ImportOperation {
+  readonly op: "set";
+  readonly key?: string;
+  readonly keyBase64?: string;
+  readonly valueBase64: string;
+  readonly contentType: string;
+  readonly ttl?: string;
+}
+
+/** The longest duration that the API accepts in milliseconds. */
+const exactMsMax = 999_999_999;
+const exportedTail = /^,"contentType":".*","versionstamp":"/;
+export const entryFields: ReadonlySet<string> = new Set([
+  "key",
+  "keyBase64",
+  "value",
+  "valueBase64",
+  "contentType",
+  "versionstamp",
+  "expiresAt",
+  "ttl",
+]);
+
+/**
+ * Returns the operation of a line, or `undefined` for an expired entry.
+ *
+ * @param nowMicros Microseconds since the Unix epoch.
+ * @throws {TypeError} for a wrong line, with the reason.
+ */
+export function readImportLine(line: string, nowMicros: number): ImportOperation | undefined {
+  const { operation, isExpired } = readExportedEntry(line, nowMicros);
+  return isExpired ? undefined : operation;
+}
+
+/** An entry in the export format. */
+export interface ExportedEntry {
+  readonly operation: ImportOperation;
+  readonly isExpired: boolean;
+  /** Whether `valueBase64` was copied from the line without validation. */
+  readonly hasGivenBase64: boolean;
+  /** Set if the `ttl` of the operation was derived from a time. */
+  readonly expiresAtMs?: number;
+}
+
+/** Like `readImportLine`, but also describes the expiry. */
+export function readExportedEntry(line: string, nowMicros: number): ExportedEntry {
+  const fields = parseObject(line);
+  for (const name of Object.keys(fields)) {
+    if (!entryFields.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
+  }
+  const { key, keyBase64 } = fields;
+  if (typeof (key ?? keyBase64) !== "string" || (key !== undefined && keyBase64 !== undefined)) {
+    throw new TypeError("exactly one of key and keyBase64 is required, as a string");
+  }
+  const value = readValue(line, fields);
+  const ttl = readTtl(fields, nowMicros);
+  const isExpired = ttl === "over";
+  const named = key === undefined ? { keyBase64: String(keyBase64) } : { key: String(key) };
+  return {
+    operation: {
+      op: "set",
+      ...named,
+      ...value,
+      ...(ttl === undefined || isExpired ? {} : { ttl }),
+    },
+    isExpired,
+    hasGivenBase64: fields.valueBase64 !== undefined,
+    expiresAtMs: typeof fields.expiresAt === "string"
+      ? Number(parseTime(fields.expiresAt)) / 1_000
+      : undefined,
+  };
+}
+
+function readValue(
+  line: string,
+  fields: Readonly<Record<string, unknown>>,
+): Pick<ImportOperation, "valueBase64" | "contentType"> {
+  const { value, valueBase64, contentType } = fields;
+  if ((value === undefined) === (valueBase64 === undefined)) {
+    throw new TypeError("exactly one of value and valueBase64 is required");
+  }
+  if (contentType !== undefined && typeof contentType !== "string") {
+    throw new TypeError("contentType must be a string");
+  }
+  if (valueBase64 !== undefined) {
+    if (typeof valueBase64 !== "string") throw new TypeError("valueBase64 must be a string");
+    return { valueBase64, contentType: contentType ?? "application/octet-stream" };
+  }
+  const type = contentType ?? (typeof value === "string" ? "text/plain" : "application/json");
+  const bytes = valueForm(type) === "v8"
+    ? v8Bytes(value)
+    : Buffer.from(valueText(line, value, type));
+  return { valueBase64: bytes.toBase64(), contentType: type };
+}
+
+/** Returns the remaining time as a duration, `over` for an expired entry, `undefined` without expiry. */
+function readTtl(
+  fields: Readonly<Record<string, unknown>>,
+  nowMicros: number,
+): string | undefined {
+  const { expiresAt, ttl } = fields;
+  if (ttl !== undefined) {
+    if (expiresAt !== undefined && expiresAt !== null) {
+      throw new TypeError("expiresAt and ttl are mutually exclusive");
+    }
+    if (typeof ttl !== "string" || parseDurationMs(ttl) === undefined) {
+      throw new TypeError("ttl must be a duration such as 30s");
+    }
+    return ttl;
+  }
+  if (expiresAt === undefined || expiresAt === null) return undefined;
+  const expiryMicros = typeof expiresAt === "string" ? parseTime(expiresAt) : undefined;
+  if (expiryMicros === undefined) {
+    throw new TypeError("expiresAt must be a time such as 2026-11-23T08:00:00Z");
+  }
+  if (expiryMicros <= nowMicros) return "over";
+  // Rounded up: a value may live a moment too long, but never too short.
+  const leftMs = Math.ceil((expiryMicros - nowMicros) / 1_000);
+  return durationText(leftMs <= exactMsMax ? leftMs : Math.ceil(leftMs / 1_000) * 1_000);
+}
+
+function parseObject(line: string): Record<string, unknown> {
+  let parsed: unknown;
+  try {
+    parsed = parseUserJson(line);
+  } catch {
+    throw new TypeError("the line is not JSON");
+  }
+  if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
+    throw new TypeError("the line is not a JSON object");
+  }
+  return parsed as Record<string, unknown>;
+}
+
+/** Returns a value of Deno KV that a list has shown as JSON. An export has the bytes. */
+function v8Bytes(value: unknown): Uint8Array {
+  try {
+    checkJson(value, "value", 0);
+  } catch (error) {
+    throw error instanceof RequestError ? new TypeError(error.message) : error;
+  }
+  return v8OfJson(value);
+}
+
+function valueText(line: string, value: unknown, contentType: string): string {
+  const form = valueForm(contentType);
+  if (form === "json") return rawField(line, "value") ?? JSON.stringify(value);
+  if (form === "bytes") throw new TypeError(`content type ${contentType} requires valueBase64`);
+  if (typeof value !== "string") throw new TypeError("value must be a string");
+  if (!value.isWellFormed()) throw new TypeError("value contains an unpaired surrogate");
+  return value;
+}
+
+/**
+ * Returns the exact text of a field in a JSON object. Of a repeated name the last one counts, as with
+ * `JSON.parse`.
+ *
+ * @param json A valid JSON object.
+ */
+export function rawField(json: string, name: string): string | undefined {
+  let found: string | undefined;
+  let nameStart = json.indexOf("{") + 1;
+  for (;;) {
+    nameStart = json.indexOf('"', nameStart);
+    if (nameStart < 0) return found;
+    const nameEnd = endOfString(json, nameStart);
+    const valueStart = json.indexOf(":", nameEnd) + 1;
+    const valueEnd = endOfValue(json, valueStart);
+    const spelled = json.slice(nameStart + 1, nameEnd - 1);
+    if ((spelled.includes("\\") ? JSON.parse(`"${spelled}"`) : spelled) === name) {
+      found = json.slice(valueStart, valueEnd);
+      // The server adds no spaces to an entry, so any around its value are stored bytes.
+      const trimmed = found.trim();
+      if (trimmed !== found && !exportedTail.test(json.slice(valueEnd))) found = trimmed;
+    }
+    nameStart = valueEnd + 1;
+  }
+}
+
+/** Returns the index after the closing quote. */
+function endOfString(json: string, start: number): number {
+  for (let index = start + 1; index < json.length; index++) {
+    if (json[index] === "\\") index++;
+    else if (json[index] === '"') return index + 1;
+  }
+  return json.length;
+}
+
+/** Returns the index of the comma or brace that ends a value of the top level. */
+function endOfValue(json: string, start: number): number {
+  let depth = 0;
+  for (let index = start; index < json.length; index++) {
+    const character = json[index];
+    if (character === '"') index = endOfString(json, index) - 1;
+    else if (character === "{" || character === "[") depth++;
+    else if (depth === 0 && (character === "," || character === "}")) return index;
+    else if (character === "}" || character === "]") depth--;
+  }
+  return json.length;
+}

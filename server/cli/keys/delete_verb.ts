@@ -1,0 +1,176 @@
+/**
+ * `ankylo del`: deletes one key, or all keys with a prefix.
+ *
+ * The server deletes at most 10,000 keys of a range at once. The verb deletes a larger range in steps. Each
+ * step is atomic: it looks up its last key and deletes the range up to it.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import {
+  keyBehind,
+  keyBytes,
+  type KeyFormOptions,
+  keyPath,
+  queryOf,
+  tupleEnd,
+} from "../support/key_argument.ts";
+import { quoted } from "./key_verbs.ts";
+import { counted, printJson, Progress } from "../support/output.ts";
+import { countBriefly, countRange, readRange } from "../support/range_reads.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface DeleteOptions extends ServerVerbOptions, KeyFormOptions {
+  readonly prefix?: string;
+  readonly ifMatch?: string;
+  readonly idempotencyKey?: string;
+  readonly yes?: boolean;
+}
+
+/** A step reads its values, which may be large. A retry must still find its idempotency record. */
+const stepHeaders = { "ankylo-timeout": "2m" };
+
+export function addDelete(program: Command, io: CliIo): void {
+  const command = program
+    .command("del")
+    .description("delete a key, or all keys with a prefix")
+    .argument("[key]", "the key, as text")
+    .option("--key-base64", "the key or prefix is base64-encoded")
+    .option(
+      "-p, --prefix <prefix>",
+      "delete all keys with this prefix, in atomic batches of up to 10,000",
+    )
+    .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID that makes a retry safe: a duplicate is not applied again",
+    )
+    .option("-y, --yes", "skip the confirmation prompt");
+  withExamples(withServer(command), ["del greeting", "del --prefix city/AT/ --yes"]);
+  command.action(async (key: string | undefined, options: DeleteOptions) => {
+    if ((key === undefined) === (options.prefix === undefined)) {
+      throw usageError("Specify either a key or --prefix");
+    }
+    if (key !== undefined) return await deleteKey(io, key, options);
+    if (options.ifMatch !== undefined || options.idempotencyKey !== undefined) {
+      throw usageError("--prefix cannot be combined with --if-match or --idempotency-key");
+    }
+    await deletePrefix(io, options.prefix ?? "", options);
+  });
+}
+
+async function deleteKey(io: CliIo, key: string, options: DeleteOptions): Promise<void> {
+  const headers: Record<string, string> = {};
+  if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);
+  if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
+  const path = keyPath(keyBytes(key, options.keyBase64 === true));
+  const answer = await clientOf(io, options).json(path, { method: "DELETE", headers });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(answer.deleted === true ? "deleted\n" : "there was no such key\n");
+}
+
+async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Promise<void> {
+  const client = clientOf(io, options).retryOverload(io);
+  const prefix = keyBytes(text, options.keyBase64 === true);
+  const end = tupleEnd(prefix, options);
+  let total: number | undefined;
+  if (options.yes !== true) {
+    total = (await countRange(io, client, { prefix, end })).count;
+    if (total > 0) confirmDeletion(io, total);
+  } else if (io.isErrorTerminal) {
+    total = (await countBriefly(client, { prefix, end }))?.count;
+  }
+  const { deletedCount, versionstamp } = await deleteRange(io, client, { prefix, end, total });
+  if (options.output === "json") {
+    return await printJson(io, { deleted: deletedCount, versionstamp });
+  }
+  await io.write(`deleted ${counted(deletedCount, "key")}\n`);
+}
+
+/** Deletes all keys with a prefix. @param range.total The expected number, for the progress bar. */
+export async function deleteRange(
+  io: CliIo,
+  client: ServerCalls,
+  { prefix, end: rangeEnd, total }: {
+    readonly prefix: Uint8Array;
+    readonly end?: Uint8Array;
+    readonly total: number | undefined;
+  },
+): Promise<{ deletedCount: number; versionstamp: unknown }> {
+  const progress = new Progress(io, { unit: "keys", total });
+  let deletedCount = 0;
+  let versionstamp: unknown = null;
+  try {
+    // Each step starts at the end of the last one, and so skips the deleted keys.
+    let start: Uint8Array | undefined;
+    for (;;) {
+      const end = await endOfStep(io, client, { prefix, start, end: rangeEnd });
+      const remove = (limit?: string) =>
+        client.json(`/v1/kv${queryOf({ prefix, start, end: end ?? rangeEnd, limit })}`, {
+          method: "DELETE",
+          headers: stepHeaders,
+        });
+      for (let hasMore = true; hasMore;) {
+        const answer = await remove().catch((error) => {
+          if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
+          // Keys with many entries in indexes go fewer at a time.
+          return remove(String(rangeDeleteKeyCountMax));
+        });
+        deletedCount += Number(answer.deleted);
+        versionstamp = answer.versionstamp;
+        progress.update(
+          deletedCount,
+          total === undefined ? undefined : Math.max(total, deletedCount),
+        );
+        hasMore = answer.more === true;
+      }
+      if (end === undefined) break;
+      start = end;
+    }
+  } finally {
+    progress.stop();
+  }
+  return { deletedCount, versionstamp };
+}
+
+/** Asks before keys are deleted. @throws {CliError} unless the answer is yes. */
+export function confirmDeletion(io: CliIo, count: number): void {
+  if (!io.isInputTerminal) {
+    throw usageError(
+      `Deleting ${
+        counted(count, "key")
+      } requires confirmation and stdin is not a terminal: use --yes`,
+    );
+  }
+  if (!io.confirm(`Delete ${counted(count, "key")}?`)) {
+    throw new CliError("cancelled", "Deletion cancelled");
+  }
+}
+
+/** Returns the end of the next step, or `undefined` if it is the last one. */
+async function endOfStep(
+  io: CliIo,
+  client: ServerCalls,
+  left: { readonly prefix: Uint8Array; readonly start?: Uint8Array; readonly end?: Uint8Array },
+): Promise<Uint8Array | undefined> {
+  const limit = String(rangeDeleteKeyCountMax);
+  const page = await readRange(
+    io,
+    client,
+    `/v1/kv${queryOf({ ...left, keys_only: "true", limit })}`,
+  );
+  if (page.cursor === null) return undefined;
+  const entries = page.entries as { key?: string; keyBase64?: string }[];
+  const last = entries.at(-1);
+  if (last === undefined) return undefined;
+  return keyBehind(keyBytes(last.key ?? last.keyBase64 ?? "", last.key === undefined));
+}

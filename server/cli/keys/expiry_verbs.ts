@@ -1,0 +1,96 @@
+/**
+ * `ankylo ttl` and `ankylo touch`: read and reset the expiry of a key.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { CliError, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey } from "../support/entry_text.ts";
+import { keyBytes, keyPath } from "../support/key_argument.ts";
+import { printJson, visible } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  ttl,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface ExpiryOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly ttl?: string;
+}
+
+/** The `Date` header has whole seconds, so only a larger difference shows that the local clock is wrong. */
+const skewMsMax = 3_000;
+/** The longest duration that older servers accept in milliseconds. */
+const exactMsMax = 999_999_999;
+
+/** Adds `ttl` and `touch`. */
+export function addExpiryVerbs(program: Command, io: CliIo): void {
+  const keyCommand = (name: string) =>
+    program.command(name).argument("<key>", "the key, as text").option(
+      "--key-base64",
+      "the key is base64-encoded",
+    );
+  const show = keyCommand("ttl").description("print the seconds until a key expires, or none");
+  withExamples(withServer(show), ["ttl session/7", "ttl session/7 --output json"])
+    .action((key: string, options: ExpiryOptions) => runTtl(io, key, options));
+  const touch = keyCommand("touch")
+    .description("set a new time to live without changing the value. Prints the new versionstamp")
+    .argument("[ttl]", "time to live from now, such as 30m", ttl)
+    .option("--ttl <duration>", "same as the ttl argument", ttl);
+  withExamples(withServer(touch), ["touch session/7 30m"])
+    .action((key: string, given: string | undefined, options: ExpiryOptions) => {
+      if ((given === undefined) === (options.ttl === undefined)) {
+        throw usageError("Specify exactly one time to live, such as 30m");
+      }
+      return runTouch(io, key, { ...options, ttl: given ?? options.ttl });
+    });
+}
+
+/** Returns the time until the value in a response expires: 0 if it has, and undefined if it never does. */
+export function remainingMs({ headers }: Response): number | undefined {
+  const expiresAt = headers.get("ankylo-expires-at");
+  if (expiresAt === null) return undefined;
+  const serverMs = Date.parse(headers.get("date") ?? "");
+  const nowMs = Math.abs(serverMs - Date.now()) > skewMsMax ? serverMs : Date.now();
+  return Math.max(0, Date.parse(expiresAt) - nowMs);
+}
+
+/** Returns the TTL with which a new write keeps the expiry of the value in a response. */
+export function remainingTtl(response: Response): string | undefined {
+  const leftMs = remainingMs(response);
+  if (leftMs === undefined) return undefined;
+  if (leftMs <= exactMsMax) return `${Math.max(1, leftMs)}ms`;
+  return `${Math.round(leftMs / 1_000)}s`;
+}
+
+async function runTtl(io: CliIo, text: string, options: ExpiryOptions): Promise<void> {
+  // A HEAD response would have no error details.
+  const response = await clientOf(io, options).send(
+    keyPath(keyBytes(text, options.keyBase64 === true)),
+  );
+  await response.body?.cancel();
+  const ttlMs = remainingMs(response) ?? null;
+  const expiresAt = response.headers.get("ankylo-expires-at");
+  if (options.output === "json") return await printJson(io, { ttlMs, expiresAt });
+  await io.write(`${ttlMs === null ? "none" : Math.ceil(ttlMs / 1_000)}\n`);
+}
+
+async function runTouch(io: CliIo, text: string, options: ExpiryOptions): Promise<void> {
+  const keyBase64 = keyBytes(text, options.keyBase64 === true).toBase64();
+  const { results, versionstamp } = await clientOf(io, options).json("/v1/txn", {
+    method: "POST",
+    json: { mutations: [{ op: "touch", keyBase64, ttl: options.ttl }] },
+  });
+  if (!(results as boolean[])[0]) {
+    throw new CliError(
+      "key_not_found",
+      `Cannot touch ${visible(shownKey({ keyBase64 }))}: the key does not exist`,
+    );
+  }
+  if (options.output === "json") return await printJson(io, { versionstamp });
+  await io.write(`${versionstamp}\n`);
+}

@@ -1,0 +1,163 @@
+/**
+ * `ankylo export`: writes all entries of a range as NDJSON, JSON or CSV, from one snapshot.
+ *
+ * An incomplete file is called `<name>.partial`. Only its user can read it, as with the data folder.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { usageError } from "../support/cli_error.ts";
+import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { columnFormat } from "./export_columns.ts";
+import { type ExportFormat, exportFormats } from "./export_formats.ts";
+import {
+  keyBytes,
+  type KeyFormOptions,
+  prefixBase64Help,
+  queryOf,
+  tupleEnd,
+} from "../support/key_argument.ts";
+import { counted, Progress } from "../support/output.ts";
+import { countBriefly } from "../support/range_reads.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  atHelp,
+  moment,
+  rangeClientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
+  readonly file?: string;
+  readonly at?: string;
+  readonly format?: string;
+  readonly where?: string[];
+  readonly columns?: string;
+}
+
+const encoder = new TextEncoder();
+const pieceLengthMax = 262_144;
+
+export function addExport(program: Command, io: CliIo): void {
+  const command = program
+    .command("export")
+    .description("export keys and values as NDJSON, JSON or CSV from a consistent snapshot")
+    .argument("[prefix]", "only keys with this prefix")
+    .option("--key-base64", prefixBase64Help)
+    .option("--at <version>", atHelp, moment)
+    .option(
+      "-w, --where <condition>",
+      "only values that match, as in list; repeated filters must all match",
+      (condition: string, before: string[] = []) => [...before, condition],
+    )
+    .addOption(
+      new Option("--format <format>", "file format; csv for a .csv file, otherwise ndjson").choices(
+        Object.keys(exportFormats),
+      ),
+    )
+    .option(
+      "--columns <fields>",
+      "write the key and these fields as CSV columns, such as name,address.city",
+    )
+    .option("-f, --file <path>", "write to a file instead of stdout");
+  withExamples(withServer(command), [
+    "export city/ --file cities.ndjson",
+    "export city/ --format csv --file cities.csv",
+    "export city/ --where country=AT --columns name,lat --file austria.csv",
+    "export > all.ndjson",
+    "export --at 2026-11-23T08:00:00Z > yesterday.ndjson",
+  ]);
+  command.action((prefix: string | undefined, options: ExportOptions) =>
+    runExport(io, prefix, options)
+  );
+}
+
+async function runExport(
+  io: CliIo,
+  text: string | undefined,
+  options: ExportOptions,
+): Promise<void> {
+  const format = formatOf(options);
+  const { where, columns } = options;
+  const client = rangeClientOf(io, options).retryOverload(io);
+  const prefix = text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
+  const range = { prefix, end: tupleEnd(prefix, options), at: options.at };
+  // The total is only for the progress bar, and not worth a second pass over a large range.
+  const found = io.isErrorTerminal && where === undefined
+    ? await countBriefly(client, range)
+    : undefined;
+  const progress = new Progress(io, { unit: "entries", total: found?.count });
+  const source = {
+    client,
+    path: `/v1/kv${
+      queryOf({ ...range, where, exact: columns === undefined ? "true" : undefined })
+    }`,
+    progress,
+    format,
+  };
+  let entryCount: number;
+  try {
+    entryCount = options.file === undefined
+      ? await copyEntries(source, (chunk) => io.write(chunk))
+      : await writeFile(source, givenPath(io, options.file));
+  } finally {
+    progress.stop();
+  }
+  for (const remark of format.remarks?.() ?? []) io.writeError(`${remark}\n`);
+  io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
+}
+
+function formatOf({ format, columns, file = "" }: ExportOptions): ExportFormat {
+  if (columns === undefined) {
+    return exportFormats[format ?? (/\.csv$/i.test(file) ? "csv" : "ndjson")];
+  }
+  if ((format ?? "csv") !== "csv") throw usageError("--columns applies only to --format csv");
+  return columnFormat(columns);
+}
+
+interface Source {
+  readonly client: ServerCalls;
+  readonly path: string;
+  readonly progress: Progress;
+  readonly format: ExportFormat;
+}
+
+async function writeFile(source: Source, path: string): Promise<number> {
+  const partial = `${path}.partial`;
+  // A file that is there would keep its mode, and a link would lead elsewhere.
+  await Deno.remove(partial).catch((error) => {
+    if (!(error instanceof Deno.errors.NotFound)) throw error;
+  });
+  let entryCount: number;
+  {
+    using file = await Deno.open(partial, { write: true, createNew: true, mode: 0o600 });
+    entryCount = await copyEntries(source, async (chunk) => {
+      for (let written = 0; written < chunk.length;) {
+        written += await file.write(chunk.subarray(written));
+      }
+    });
+    await file.sync();
+  }
+  await Deno.rename(partial, path);
+  return entryCount;
+}
+
+async function copyEntries(
+  source: Source,
+  write: (chunk: Uint8Array) => Promise<void>,
+): Promise<number> {
+  let entryCount = 0;
+  let piece = source.format.head;
+  for await (const line of source.client.lines(source.path)) {
+    piece += source.format.entry(line, entryCount++);
+    if (piece.length < pieceLengthMax) continue;
+    await write(encoder.encode(piece));
+    piece = "";
+    source.progress.update(entryCount);
+  }
+  await write(encoder.encode(piece + source.format.tail));
+  source.progress.update(entryCount);
+  return entryCount;
+}

@@ -1,0 +1,133 @@
+/**
+ * `ankylo history`: lists the versions of a key.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { historyVersionCountMax } from "../../wire/limits.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownValue } from "../support/entry_text.ts";
+import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { printJson, printTable, writerText } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface HistoryOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly limit: number;
+  readonly values?: boolean;
+}
+
+const limitDefault = 100;
+
+export function addHistory(program: Command, io: CliIo): void {
+  const command = program
+    .command("history")
+    .description("list the retained versions of a key, newest first")
+    .argument("<key>", "the key, as text")
+    .option("--key-base64", "the key is base64-encoded")
+    .option("-l, --limit <n>", "maximum number of versions", wholeNumber(1), limitDefault)
+    .option("-v, --values", "include values");
+  withExamples(withServer(command), [
+    "history user/1",
+    "history user/1 --values --limit 5",
+    "history user/1 --output json",
+  ]);
+  command.action((key: string, options: HistoryOptions) => runHistory(io, key, options));
+}
+
+async function runHistory(io: CliIo, text: string, options: HistoryOptions): Promise<void> {
+  const key = keyBytes(text, options.keyBase64 === true);
+  const withValues = options.values === true;
+  const versions: HistoryVersion[] = [];
+  let last: HistoryPage | undefined;
+  for await (
+    const page of historyPages(clientOf(io, options), { key, withValues, limit: options.limit })
+  ) {
+    versions.push(...page.versions);
+    last = page;
+  }
+  if (options.output === "json") return await printJson(io, { ...last, versions });
+  const head = ["versionstamp", "time", "op", "type", "expires", "by"];
+  if (withValues) head.splice(3, 0, "value");
+  await printTable(io, head, versions.map((version) => rowOf(version, withValues)));
+  if (last === undefined) return;
+  if (last.cursor !== null) io.writeError("more results are available: raise --limit\n");
+  else io.writeError(`versions older than ${last.oldestTime} may have been vacuumed\n`);
+}
+
+function rowOf(version: HistoryVersion, withValues: boolean): string[] {
+  const { versionstamp, time, op, contentType, expiresAt } = version;
+  const row = [versionstamp, time, op, contentType ?? "", expiresAt ?? "", writerText(version)];
+  if (withValues) row.splice(3, 0, shownValue(version));
+  return row;
+}
+
+/** One version of a key. */
+interface HistoryVersion {
+  readonly versionstamp: string;
+  readonly time: string;
+  readonly op: "set" | "delete" | "expire" | "drop";
+  readonly value?: unknown;
+  readonly valueBase64?: string;
+  readonly contentType?: string | null;
+  readonly expiresAt?: string | null;
+  readonly node?: string;
+  readonly token?: string;
+  readonly label?: string;
+  readonly cluster?: string;
+}
+
+/** A page of a key's history, newest version first. */
+interface HistoryPage {
+  readonly versions: readonly HistoryVersion[];
+  /** The oldest versionstamp that is surely kept, and its time. */
+  readonly oldest: string;
+  readonly oldestTime: string;
+  /** The cursor of the next page; null at the end. */
+  readonly cursor: string | null;
+  readonly versionstamp: string;
+}
+
+/** A request for a history. */
+interface HistoryRequest {
+  readonly key: Uint8Array;
+  readonly withValues: boolean;
+  /** Versions in all; no limit if absent. */
+  readonly limit?: number;
+}
+
+const historyRoute = "/v1/history/";
+
+/** Returns the path of a key's history. @throws {CliError} as `keyPath`. */
+export function historyPath(key: Uint8Array): string {
+  return keyPath(key, historyRoute);
+}
+
+/** Yields pages up to `limit` versions. */
+export async function* historyPages(
+  client: ServerCalls,
+  request: HistoryRequest,
+): AsyncGenerator<HistoryPage> {
+  const { key, withValues, limit = Infinity } = request;
+  let cursor: string | undefined;
+  for (let count = 0; count < limit;) {
+    const pageLimit = Math.min(limit - count, historyVersionCountMax);
+    const query = queryOf({
+      limit: Number.isFinite(limit) ? String(pageLimit) : undefined,
+      values: withValues ? undefined : "false",
+      cursor,
+    });
+    const page = await client.json(historyPath(key) + query) as unknown as HistoryPage;
+    yield page;
+    if (page.cursor === null) return;
+    cursor = page.cursor;
+    count += page.versions.length;
+  }
+}

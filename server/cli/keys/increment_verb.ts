@@ -1,0 +1,120 @@
+/**
+ * `ankylo incr`: adds to a number atomically.
+ *
+ * The server adds only to JSON numbers. An integer stored as text, as by `put n 5` or an import from Redis, is
+ * updated by compare-and-set, and keeps its content type.
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { utf8Text } from "../../node/mod.ts";
+import { exactNumber } from "../../wire/exact_json.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { remainingTtl } from "./expiry_verbs.ts";
+import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { printJson } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  ttl,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface IncrementOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly ttl?: string;
+  readonly window?: string;
+}
+
+interface Increment extends Pick<IncrementOptions, "ttl" | "window"> {
+  readonly key: Uint8Array;
+  readonly amount: string;
+}
+
+const attemptCountMax = 100;
+const integerPattern = /^(-?(?:0|[1-9]\d{0,999}))(\r?\n)?$/;
+
+/** Adds `incr`. */
+export function addIncrement(program: Command, io: CliIo): void {
+  const command = program
+    .command("incr")
+    .description("add to a number atomically and print the result. A missing key counts as 0")
+    .argument("<key>", "the key, as text")
+    .argument("[amount]", "number to add, which may be negative", amountOf, "1")
+    .option("--key-base64", "the key is base64-encoded")
+    .option("--ttl <duration>", "new time to live (default: keep the expiry)", ttl)
+    .addOption(
+      new Option("--window <duration>", "time to live if the key is created").argParser(ttl)
+        .conflicts("ttl"),
+    );
+  withExamples(withServer(command), [
+    "incr visits",
+    "incr stock/7 -2",
+    "incr rate/ada --window 1m",
+  ]);
+  command.action(async (text: string, amount: string, options: IncrementOptions) => {
+    const key = keyBytes(text, options.keyBase64 === true);
+    const result = await increment(clientOf(io, options), { ...options, key, amount });
+    await printJson(io, options.output === "json" ? result : result.value);
+  });
+}
+
+function amountOf(text: string): string {
+  if (/^[-+]?\d+(\.\d+)?([eE][-+]?\d+)?$/.test(text)) return text.replace(/^\+?(-?)0*(?=\d)/, "$1");
+  throw new InvalidArgumentError(
+    "Use a number such as 5, -2 or 0.25, without thousands separators",
+  );
+}
+
+async function increment(
+  client: ServerCalls,
+  { key, amount, ttl, window }: Increment,
+): Promise<{ value: unknown; versionstamp: unknown }> {
+  const mutations = [{
+    op: "add",
+    keyBase64: key.toBase64(),
+    value: exactNumber(amount),
+    ttl,
+    window,
+  }];
+  for (let attempt = 0; attempt < attemptCountMax; attempt++) {
+    const added = await client.json("/v1/txn", {
+      method: "POST",
+      json: { mutations },
+      accepted: [400],
+    });
+    if (Array.isArray(added.results)) {
+      return { value: added.results[0], versionstamp: added.versionstamp };
+    }
+    const current = await client.send(keyPath(key), { accepted: [403, 404] });
+    const [, digits, lineEnd = ""] = integerPattern.exec(utf8Text(await current.bytes()) ?? "") ??
+      [];
+    const contentType = current.headers.get("content-type") ?? "";
+    if (digits === undefined || !integerPattern.test(amount) || /json|x-deno/i.test(contentType)) {
+      throw new CliError(String(added.code ?? "invalid_request"), String(added.detail));
+    }
+    const sum = String(BigInt(digits) + BigInt(amount));
+    const written = await client.json(
+      keyPath(key) + queryOf({ ttl: ttl ?? remainingTtl(current) }),
+      {
+        method: "PUT",
+        headers: {
+          "content-type": contentType,
+          "if-match": current.headers.get("etag")?.replace("W/", "") ?? "",
+        },
+        body: sum + lineEnd,
+        accepted: [412],
+      },
+    );
+    if (written.status !== 412) {
+      return { value: exactNumber(sum), versionstamp: written.versionstamp };
+    }
+  }
+  throw new CliError(
+    "contended",
+    "Cannot increment: the text keeps changing; store the number with -t json",
+  );
+}

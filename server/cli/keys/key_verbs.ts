@@ -1,0 +1,142 @@
+/**
+ * `ankylo get` and `ankylo put`: read and write one key.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { latin1Decode } from "../../../storage/env/mod.ts";
+import { jsonOfV8, valueForm } from "../../node/mod.ts";
+import { storedTypeHeader } from "../../wire/charset.ts";
+import { entryJson } from "../../wire/entries.ts";
+import { parseTime, parseVersionstamp } from "../../wire/times.ts";
+import { usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { givenPrefix } from "./key_forms.ts";
+import { runList } from "./list_verb.ts";
+import { printJson, visible } from "../support/output.ts";
+import { givenValue, type ValueOptions, withValue } from "../support/value_argument.ts";
+import {
+  atHelp,
+  clientOf,
+  moment,
+  type ServerVerbOptions,
+  ttl,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface KeyOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+}
+
+interface GetOptions extends KeyOptions {
+  readonly at?: string;
+  readonly prefix?: string | true;
+}
+
+interface PutOptions extends KeyOptions, ValueOptions {
+  readonly ttl?: string;
+  readonly ifMatch?: string;
+  readonly ifAbsent?: boolean;
+  readonly idempotencyKey?: string;
+}
+
+export function addKeyVerbs(program: Command, io: CliIo): void {
+  const get = program
+    .command("get")
+    .description(
+      "print the value of a key. The bytes are written unchanged, without a trailing newline",
+    )
+    .argument("[key]", "the key, as text")
+    .option("--prefix [prefix]", "list the keys with this prefix instead, as `list` does")
+    .option("--key-base64", "the key is base64-encoded")
+    .option("--at <version>", atHelp, moment);
+  withExamples(withServer(get), [
+    "get greeting",
+    "get city/AT/Wien --output json",
+    "get greeting --at 2026-11-23T08:00:00Z",
+  ]);
+  get.action((key: string | undefined, options: GetOptions) => {
+    if (options.prefix !== undefined) return runList(io, givenPrefix(key, options.prefix), options);
+    if (key === undefined) throw usageError("missing required argument 'key'");
+    return runGet(io, key, options);
+  });
+
+  const put = program
+    .command("put")
+    .description(
+      "set the value of a key from an argument, a file or stdin. Prints the new versionstamp",
+    )
+    .argument("<key>", "the key, as text")
+    .option("--key-base64", "the key is base64-encoded");
+  withValue(put)
+    .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
+    .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
+    .option("--if-absent", "write only if the key does not exist")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID that makes a retry safe: a duplicate is not applied again",
+    );
+  withExamples(withServer(put), [
+    "put greeting hello",
+    `put user/1 '{"name":"Ada"}' -t json`,
+    "put photo --file photo.png --content-type image/png --if-absent",
+    "put session/7 active --ttl 30m",
+  ]);
+  put.action((key: string, value: string | undefined, options: PutOptions) =>
+    runPut(io, { key, value }, options)
+  );
+}
+
+async function runGet(io: CliIo, text: string, options: GetOptions): Promise<void> {
+  const key = keyBytes(text, options.keyBase64 === true);
+  const path = keyPath(key) + queryOf({ at: options.at });
+  const response = await clientOf(io, options).send(path);
+  const bytes = await response.bytes();
+  if (options.output === "table") {
+    // A serialized Deno KV value is unreadable on a terminal. A pipe always gets the stored bytes.
+    const isDecoded = io.isOutputTerminal &&
+      valueForm(
+          response.headers.get(storedTypeHeader) ?? response.headers.get("content-type") ?? "",
+        ) === "v8";
+    const json = isDecoded ? jsonOfV8(bytes) : undefined;
+    return await io.write(json === undefined ? bytes : `${visible(json)}\n`);
+  }
+  const versionstamp = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
+  await io.write(
+    entryJson(latin1Decode(key, 0, key.length), {
+      bytes,
+      contentType: response.headers.get(storedTypeHeader) ?? response.headers.get("content-type") ??
+        "application/octet-stream",
+      version: parseVersionstamp(versionstamp) ?? 0,
+      expiresAt: parseTime(response.headers.get("ankylo-expires-at") ?? ""),
+    }) + "\n",
+  );
+}
+
+async function runPut(
+  io: CliIo,
+  given: { readonly key: string; readonly value: string | undefined },
+  options: PutOptions,
+): Promise<void> {
+  if (options.ifMatch !== undefined && options.ifAbsent === true) {
+    throw usageError("--if-match and --if-absent are mutually exclusive");
+  }
+  const path = keyPath(keyBytes(given.key, options.keyBase64 === true)) +
+    queryOf({ ttl: options.ttl });
+  const { body, contentType } = await givenValue(io, given.value, options);
+  const headers: Record<string, string> = { "content-type": contentType };
+  if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);
+  if (options.ifAbsent === true) headers["if-none-match"] = "*";
+  if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
+  const client = clientOf(io, options);
+  const answer = await client.json(path, { method: "PUT", headers, body });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(`${answer.versionstamp}\n`);
+}
+
+/** Returns the entity tag of a versionstamp. `*` stays as it is. */
+export function quoted(versionstamp: string): string {
+  return versionstamp === "*" || versionstamp.startsWith('"') ? versionstamp : `"${versionstamp}"`;
+}

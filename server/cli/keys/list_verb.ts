@@ -1,0 +1,216 @@
+/**
+ * `ankylo list`: lists the keys of a range with their values. `ankylo explain`: tells what such a list costs.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { Buffer } from "node:buffer";
+import type { Explanation } from "../../../client/mod.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey, shownValue } from "../support/entry_text.ts";
+import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
+import { printJson, printTable } from "../support/output.ts";
+import { type CountedRange, countRange, readRange } from "../support/range_reads.ts";
+import {
+  atHelp,
+  moment,
+  rangeClientOf,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface ListOptions extends ServerVerbOptions, KeyFormOptions {
+  readonly start?: string;
+  readonly end?: string;
+  readonly at?: string;
+  readonly limit?: number;
+  readonly reverse?: boolean;
+  readonly keysOnly?: boolean;
+  readonly count?: boolean;
+  readonly all?: boolean;
+  readonly where?: string[];
+  readonly order?: string;
+  readonly select?: string;
+  readonly group?: string;
+  readonly index?: string;
+}
+
+interface ListedEntry {
+  readonly key?: string;
+  readonly keyBase64?: string;
+  readonly value?: unknown;
+  readonly valueBase64?: string;
+  readonly contentType?: string;
+  readonly versionstamp: string;
+  readonly expiresAt?: string | null;
+}
+
+type Shown = Pick<ListedEntry, "value" | "valueBase64">;
+
+const encoder = new TextEncoder();
+
+export function addList(program: Command, io: CliIo): void {
+  const list = withListOptions(program.command("list"))
+    .description("list keys in byte order, or filter, sort and count them by field")
+    .option(
+      "-a, --all",
+      "stream all keys from one snapshot as NDJSON, or as one object with -o json",
+    );
+  withExamples(withServer(list), [
+    "list city/AT/ --limit 10",
+    "list --start a --end m --keys-only",
+    "list city/ --count",
+    "list city/ --all > cities.ndjson",
+    "list city/ --count --at 2026-11-23T08:00:00Z",
+    "list city/ --where country=AT --where 'lat>=47' --order=-lat --select name,lat",
+    "list city/ --group country",
+  ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));
+  const explain = withListOptions(program.command("explain"))
+    .description("run a list query and show its plan and cost");
+  withExamples(withServer(explain), ["explain city/ --where country=AT --order=-lat"])
+    .action((prefix: string | undefined, options: ListOptions) => runExplain(io, prefix, options));
+}
+
+function withListOptions(command: Command): Command {
+  return command
+    .argument("[prefix]", "only keys with this prefix")
+    .option("--key-base64", "the prefix, start and end are base64-encoded")
+    .option("--start <key>", "start of the range (inclusive)")
+    .option("--end <key>", "end of the range (exclusive)")
+    .option("--at <version>", atHelp, moment)
+    .option("-l, --limit <n>", "maximum number of keys, up to 10,000 (default 100)", wholeNumber(1))
+    .option("-r, --reverse", "list in descending order")
+    .option("-k, --keys-only", "omit values")
+    .option("-c, --count", "print only the number of keys")
+    .option(
+      "-w, --where <condition>",
+      "filter such as country=AT, 'lat>=47', name^=Wi (prefix), country:AT,DE (one " +
+        "of), email (present) or '!email' (absent); repeated filters must all match",
+      (condition: string, before: string[] = []) => [...before, condition],
+    )
+    .option(
+      "--order <fields>",
+      "sort by up to 4 fields, such as -lat,name; a leading - means descending",
+    )
+    .option(
+      "--select <fields>",
+      "return only these fields of each value, such as name,address.city",
+    )
+    .option("--group <field>", "count the keys for each value of this field")
+    .option("--index <fields>", "force an index, such as country,lat, or none for a scan");
+}
+
+/** Returns the path of a list. */
+function pathOf(prefix: string | undefined, options: ListOptions, explain?: "true"): string {
+  const { limit, where, order, select, group, index } = options;
+  const flag = (isSet: boolean | undefined) => isSet === true ? "true" : undefined;
+  const shape = options.count === true ? { count_only: "true" } : {
+    limit: limit === undefined ? undefined : String(limit),
+    reverse: flag(options.reverse),
+    keys_only: flag(options.keysOnly),
+  };
+  const range = rangeOf(prefix, options);
+  return `/v1/kv${queryOf({ ...range, ...shape, where, order, select, group, index, explain })}`;
+}
+
+function rangeOf(prefix: string | undefined, options: ListOptions): CountedRange {
+  const bytes = (text: string | undefined) =>
+    text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
+  const [end] = [bytes(options.end), tupleEnd(bytes(prefix), options)].filter((bound) =>
+    bound !== undefined
+  ).sort(Buffer.compare);
+  return { prefix: bytes(prefix), start: bytes(options.start), end, at: options.at };
+}
+
+async function runExplain(
+  io: CliIo,
+  prefix: string | undefined,
+  options: ListOptions,
+): Promise<void> {
+  const answer = await readRange(io, rangeClientOf(io, options), pathOf(prefix, options, "true"));
+  if (options.output === "json") return await printJson(io, answer);
+  // A node without a planner tells no estimates.
+  const { plan, estimated = "", cost = "", rivals = [], ...figures } =
+    answer as unknown as Explanation;
+  const { examined, matched, partitions, statistics, advice } = figures;
+  await printTable(io, ["plan", "estimated", "cost", "examined", "matched"], [
+    [plan, estimated, cost, examined, matched].map(String),
+    ...rivals.map((rival) => [`or ${rival.plan}`, `${rival.estimated}`, `${rival.cost}`, "", ""]),
+  ]);
+  const lines = [
+    partitions && `partitions: ${partitions.read} of ${partitions.of} read`,
+    statistics &&
+    `statistics: ${statistics.age} old, ${Math.round(100 * statistics.changed)} % changed since`,
+    advice,
+  ];
+  for (const line of lines) if (line) await io.write(`${line}\n`);
+}
+
+/** Prints the entries with a prefix. */
+export async function runList(
+  io: CliIo,
+  prefix: string | undefined,
+  options: ListOptions,
+): Promise<void> {
+  const client = rangeClientOf(io, options);
+  const path = pathOf(prefix, options);
+  if (options.count === true || options.group !== undefined) {
+    const { where, order, select, group, index } = options;
+    const answer: Record<string, unknown> =
+      (where ?? order ?? select ?? group ?? index) === undefined
+        ? { ...await countRange(io, client, rangeOf(prefix, options)) }
+        : await readRange(io, client, path);
+    if (options.output === "json") return await printJson(io, answer);
+    if (options.group === undefined) return await io.write(`${answer.count}\n`);
+    const groups = answer.groups as (Shown & { readonly count: number })[];
+    // `"1"` and `1` are different groups.
+    const rows = groups.map((
+      group,
+    ) => [shownValue(group, { isQuoted: true }), String(group.count)]);
+    return await printTable(io, ["value", "count"], rows);
+  }
+  if (options.all === true) {
+    const lines = client.lines(path);
+    if (options.output === "json") return await printPage(io, lines);
+    for await (const line of lines) await io.write(encoder.encode(line + "\n"));
+    return;
+  }
+  const page = await readRange(io, client, path);
+  if (options.output === "json") return await printJson(io, page);
+  const entries = page.entries as ListedEntry[];
+  const columns = columnsOf(entries, options.keysOnly === true);
+  await printTable(
+    io,
+    columns.map(([name]) => name),
+    entries.map((entry) => columns.map(([, cell]) => cell(entry))),
+  );
+  const ways = options.order === undefined ? "--limit, --start or --all" : "--limit or --all";
+  if (page.cursor !== null) io.writeError(`there are more keys: use ${ways}\n`);
+}
+
+/** Prints all entries as one page, in the form of a page of the API. */
+async function printPage(io: CliIo, lines: AsyncIterable<string>): Promise<void> {
+  const head = '{"entries":[';
+  let count = 0;
+  for await (const line of lines) {
+    await io.write(encoder.encode((count++ === 0 ? head : ",\n") + line));
+  }
+  await io.write(`${count === 0 ? head : ""}],"cursor":null}\n`);
+}
+
+type Column = readonly [name: string, cell: (entry: ListedEntry) => string];
+
+/** Returns the columns. `expires` appears only if an entry expires. */
+function columnsOf(entries: readonly ListedEntry[], isKeysOnly: boolean): readonly Column[] {
+  const columns: Column[] = [["key", shownKey]];
+  if (!isKeysOnly) {
+    columns.push(["value", shownValue], ["type", ({ contentType }) => contentType ?? ""]);
+  }
+  columns.push(["versionstamp", ({ versionstamp }) => versionstamp]);
+  if (entries.some(({ expiresAt }) => typeof expiresAt === "string")) {
+    columns.push(["expires", ({ expiresAt }) => expiresAt ?? ""]);
+  }
+  return columns;
+}

@@ -1,0 +1,85 @@
+/**
+ * `ankylo txn`: runs one transaction, given as the JSON body of `POST /v1/txn`.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { decodeTextFile } from "../../config/text_file.ts";
+import { CliError } from "../support/cli_error.ts";
+import { type CliIo, readInput } from "../support/cli_io.ts";
+import { shownKey, shownValue } from "../support/entry_text.ts";
+import { printJson, printTable } from "../support/output.ts";
+import {
+  clientOf,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface TransactionOptions extends ServerVerbOptions {
+  readonly idempotencyKey?: string;
+}
+
+export function addTransaction(program: Command, io: CliIo): void {
+  const command = program
+    .command("txn")
+    .description("run an atomic transaction of checks, reads and mutations")
+    .argument("<file>", "file containing the JSON body of POST /v1/txn, or - for stdin")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID that makes a retry safe: a duplicate is not applied again",
+    );
+  withExamples(withServer(command), [
+    "txn transfer.json",
+    `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],\n` +
+    `      "mutations":[{"op":"set","key":"a","value":1}]}'`,
+  ]);
+  command.action((file: string, options: TransactionOptions) => runTransaction(io, file, options));
+}
+
+async function runTransaction(
+  io: CliIo,
+  file: string,
+  options: TransactionOptions,
+): Promise<void> {
+  const body = decodeTransaction(await readInput(io, file));
+  const headers: Record<string, string> = { "content-type": "application/json" };
+  if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
+  const answer = await clientOf(io, options).json("/v1/txn", {
+    method: "POST",
+    headers,
+    body,
+    accepted: [409],
+  });
+  if (options.output === "json") await printJson(io, answer);
+  if (answer.ok !== true) {
+    const failed = Array.isArray(answer.failedChecks) ? answer.failedChecks.join(", ") : "";
+    throw new CliError(
+      String(answer.code ?? "check_failed"),
+      failed === ""
+        ? String(answer.detail)
+        : `Transaction not committed; failed checks (zero-based): ${failed}`,
+    );
+  }
+  if (options.output === "json") return;
+  await io.write(`committed ${answer.versionstamp}\n`);
+  const reads = answer.reads as (Record<string, unknown> | null)[];
+  if (reads.length === 0) return;
+  const rows = reads.map((read) =>
+    read === null ? ["", "(none)", ""] : [
+      shownKey(read),
+      shownValue(read, { isQuoted: true }),
+      String(read.versionstamp),
+    ]
+  );
+  await printTable(io, ["read", "value", "versionstamp"], rows);
+}
+
+function decodeTransaction(bytes: Uint8Array): string {
+  try {
+    return decodeTextFile(bytes, { fatal: true });
+  } catch (cause) {
+    const message = "The transaction is neither UTF-8 nor UTF-16; save the file as UTF-8";
+    throw new CliError("invalid_request", message, { cause });
+  }
+}

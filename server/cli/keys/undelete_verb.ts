@@ -1,0 +1,129 @@
+/**
+ * `ankylo undelete`: brings an old value of a key back.
+ *
+ * 1. Without `--to`, the verb finds the end of the key's last value in its history. A key with a value stays
+ *    as it is.
+ * 2. The server writes the old value again as a new commit, but only if the key has not changed since
+ *    (`If-None-Match: *` or `If-Match`). A concurrent write wins, and the verb reports that.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey } from "../support/entry_text.ts";
+import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
+import { historyPages, historyPath } from "./history_verb.ts";
+import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { printJson } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  moment,
+  type ServerVerbOptions,
+  ttl,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+interface UndeleteOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly to?: string;
+  readonly ttl?: string | false;
+}
+
+export function addUndelete(program: Command, io: CliIo): void {
+  const command = program
+    .command("undelete")
+    .description("restore a deleted key, or revert a key to an earlier version")
+    .argument("<key>", "the key, as text")
+    .option("--key-base64", "the key is base64-encoded")
+    .option(
+      "--to <version>",
+      "restore the value as of this versionstamp or time, such as 14:05",
+      moment,
+    )
+    .option(
+      "--ttl <duration>",
+      "time to live, such as 30m (default: keep the expiry of that version, unless it has passed)",
+      ttl,
+    )
+    .option("--no-ttl", "restore the value without an expiry");
+  withExamples(withServer(command), [
+    "undelete user/1",
+    "undelete user/1 --to 2026-11-23T08:00:00Z",
+    "undelete session/7 --ttl 30m",
+  ]);
+  command.action((key: string, options: UndeleteOptions) => runUndelete(io, key, options));
+}
+
+async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): Promise<void> {
+  const key = keyBytes(given, options.keyBase64 === true);
+  const text = shownKey({ keyBase64: key.toBase64() });
+  const client = clientOf(io, options);
+  const current = await currentTag(client, key);
+  if (current !== undefined && options.to === undefined) {
+    throw new CliError(
+      "key_exists",
+      `Cannot undelete ${JSON.stringify(text)}: the key exists; use --to to revert ` +
+        "it to an earlier version",
+    );
+  }
+  const revertTo = options.to ?? await versionBeforeEnd(client, key, text);
+  const old = options.ttl === undefined
+    // If that version is unreadable, the revert fails too, and with a full error message.
+    ? await client.send(keyPath(key) + queryOf({ at: revertTo }), {
+      method: "HEAD",
+      accepted: [400, 404, 410],
+    })
+    : undefined;
+  const hasExpired = old !== undefined && remainingMs(old) === 0;
+  const ttl = old === undefined || hasExpired ? options.ttl || undefined : remainingTtl(old);
+  const answer = await client.json(historyPath(key), {
+    method: "POST",
+    headers: {
+      "content-type": "application/json",
+      "idempotency-key": crypto.randomUUID(),
+      ...(current === undefined ? { "if-none-match": "*" } : { "if-match": current }),
+    },
+    body: JSON.stringify({ revertTo, ttl }),
+  });
+  if (hasExpired) {
+    io.writeError(
+      "that version had expired, so the key now has no TTL; set one with `ankylo touch`\n",
+    );
+  }
+  if (options.output === "json") return await printJson(io, { ...answer, revertedTo: revertTo });
+  await io.write(`${answer.versionstamp}\n`);
+}
+
+/** Returns the entity tag of a key's value, if it has one. */
+async function currentTag(client: ServerCalls, key: Uint8Array): Promise<string | undefined> {
+  const response = await client.send(keyPath(key), { method: "HEAD", accepted: [404] });
+  // A compressing proxy weakens the tag.
+  return response.ok ? response.headers.get("etag")?.replace("W/", "") ?? undefined : undefined;
+}
+
+/**
+ * Returns the last versionstamp at which a deleted key had a value. That of the value itself may lie further
+ * back than the server can read.
+ */
+async function versionBeforeEnd(
+  client: ServerCalls,
+  key: Uint8Array,
+  text: string,
+): Promise<string> {
+  const request = { key, withValues: false };
+  let end: number | undefined;
+  for await (const page of historyPages(client, request)) {
+    for (const { op, versionstamp } of page.versions) {
+      if (op === "set") return end === undefined ? versionstamp : versionstampText(end - 1);
+      end = parseVersionstamp(versionstamp);
+    }
+  }
+  throw new CliError(
+    "no_value",
+    `Cannot undelete ${JSON.stringify(text)}: no earlier value is retained`,
+  );
+}

@@ -1,0 +1,233 @@
+/**
+ * `ankylo watch`: shows changes of keys as they happen.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { AnkyloError, type Commit, commitsOf, SilenceError } from "../../../client/mod.ts";
+import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
+import { parseExactJson } from "../../wire/exact_json.ts";
+import { backoffMs, retryAfterOf } from "../support/backoff.ts";
+import { CliError, oneLine, usageError } from "../support/cli_error.ts";
+import type { CliIo } from "../support/cli_io.ts";
+import { shownKey, shownValue } from "../support/entry_text.ts";
+import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
+import { type OutputForm, visible } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  moment,
+  rangeClientOf,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+import { runForEvent } from "./watch_exec.ts";
+
+interface WatchVerbOptions extends ServerVerbOptions, KeyFormOptions {
+  readonly prefix?: string;
+  readonly key?: string;
+  readonly from?: string;
+  readonly initial?: boolean;
+  readonly prev?: boolean;
+  readonly conflicts?: boolean;
+  readonly count?: number;
+  readonly exec?: readonly string[];
+}
+
+/** The fields of an event. */
+interface EventData {
+  readonly key?: string;
+  readonly keyBase64?: string;
+  /** A drop has these in place of a key. */
+  readonly prefix?: string;
+  readonly prefixBase64?: string;
+  readonly value?: unknown;
+  readonly valueBase64?: string;
+  readonly versionstamp?: string;
+  readonly cluster?: string;
+  readonly prev?: EventData | null;
+}
+
+const valueStyle = { isQuoted: true, lengthMax: 100 };
+
+export function addWatch(program: Command, io: CliIo): void {
+  const command = program
+    .command("watch")
+    .description("stream changes to keys. Reconnects and resumes after a lost connection")
+    .argument("[key]", "only this key")
+    .argument("[command...]", "the command for --exec, after --")
+    .addOption(new Option("--prefix <prefix>", "only keys with this prefix").conflicts("key"))
+    .option("--key <key>", "same as the key argument")
+    .option("--key-base64", "the key or prefix is base64-encoded")
+    .option("--from <version>", "start after this versionstamp or time, such as 14:05", moment)
+    .addOption(new Option("--initial", "print the current values first").conflicts("from"))
+    .option("--prev", "include the previous value")
+    .option("--conflicts", "include conflicts with writes from linked clusters")
+    .addOption(
+      new Option(
+        "--exec [command...]",
+        "run a program for each event, without a shell, and stop if it fails. It gets the value on stdin, " +
+          "and ANKYLO_WATCH_EVENT, _KEY, _KEY_BASE64, _VERSIONSTAMP and _CONTENT_TYPE",
+      ).conflicts("prev"),
+    )
+    .option("-n, --count <n>", "exit after this many events", wholeNumber(1));
+  withExamples(withServer(command), [
+    "watch --prefix user/",
+    "watch config/app --exec -- ./reload.sh --quiet",
+    "watch user/1 --prev --output json",
+    "watch --prefix config/ --initial",
+    "watch --from 2026-11-23T08:00:00Z --count 100",
+  ]);
+  command.hook("preAction", () => moveArgumentsToOptions(command));
+  command.action(() => runWatch(io, command.opts()));
+}
+
+/** Turns the key argument into `--key`, and the words after `--` into `--exec`. */
+function moveArgumentsToOptions(command: Command): void {
+  const { exec, key, prefix } = command.opts();
+  // Only the raw arguments show where `--` was.
+  const { rawArgs } = command.parent as unknown as { rawArgs: string[] };
+  const tail = exec !== undefined && rawArgs.includes("--")
+    ? rawArgs.slice(rawArgs.indexOf("--") + 1)
+    : [];
+  const keys = command.args.slice(0, command.args.length - tail.length);
+  if (keys.length > ((key ?? prefix) === undefined ? 1 : 0)) {
+    throw usageError("Specify one key or --prefix PREFIX; to run a command, add --exec -- COMMAND");
+  }
+  command.processedArgs[0] = undefined;
+  command.setOptionValue("key", key ?? keys[0]);
+  if (exec === undefined) return;
+  const words = [...exec === true ? [] : exec, ...tail];
+  if (words.length === 0) throw usageError("--exec requires a command");
+  command.setOptionValue("exec", words);
+}
+
+async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
+  const named = (text: string | undefined) =>
+    text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
+  const query = queryOf({
+    prefix: named(options.prefix),
+    end: tupleEnd(named(options.prefix), options),
+    key: named(options.key),
+    // On later connections the last id counts.
+    initial: options.initial === true ? "true" : undefined,
+    prev: options.prev === true ? "true" : undefined,
+    exact: options.exec === undefined ? undefined : "true",
+    conflicts: options.conflicts === true ? "true" : undefined,
+  });
+  const stopping = new AbortController();
+  const stop = () => stopping.abort();
+  const commits = watchedCommits(rangeClientOf(io, options), {
+    path: `/v1/watch${query}`,
+    from: options.from,
+    signal: stopping.signal,
+    clock: new SystemClock(),
+    onCut: (reason) => io.writeError(`reconnecting: ${reason}\n`),
+  });
+  let left = options.count ?? Infinity;
+  Deno.addSignalListener("SIGINT", stop);
+  try {
+    for await (const { events } of commits) {
+      const shown = events.slice(0, left);
+      left -= shown.length;
+      if (options.exec === undefined) {
+        await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
+      } else {
+        for (const event of shown) {
+          if (stopping.signal.aborted) return;
+          await runForEvent(io, options.exec, { event, signal: stopping.signal });
+        }
+      }
+      if (left === 0) break;
+    }
+  } finally {
+    Deno.removeSignalListener("SIGINT", stop);
+  }
+}
+
+function lineOf({ type: kind, id, data }: Commit["events"][number], output: OutputForm): string {
+  if (output === "json") {
+    // The data stays unparsed: its numbers may have more digits than JavaScript's.
+    const lead = id === undefined ? "" : `"id":${JSON.stringify(id)},`;
+    return `{"kind":${JSON.stringify(kind)},${lead}${data.slice(1)}\n`;
+  }
+  const { key, keyBase64, versionstamp, prev, ...rest } = parseExactJson(data) as EventData;
+  const name = shownKey({ key: key ?? rest.prefix, keyBase64: keyBase64 ?? rest.prefixBase64 });
+  const before = prev === undefined
+    ? ""
+    : ` (was ${prev === null ? "nothing" : shownValue(prev, valueStyle)})`;
+  const value = kind === "set" ? ` ${shownValue(rest, valueStyle)}` : "";
+  const origin = rest.cluster === undefined ? "" : ` (from ${rest.cluster})`;
+  return visible(`${versionstamp} ${kind.padEnd(6)} ${name}${value}${origin}${before}`) + "\n";
+}
+
+/** A watch to follow. */
+interface FollowRequest {
+  /** Path and query, without `from`. */
+  readonly path: string;
+  /** Start after this versionstamp or time (default the newest). */
+  readonly from?: string;
+  /** Ends the watch. */
+  readonly signal: AbortSignal;
+  readonly clock: Clock;
+  /** Called with the reason after each lost connection. */
+  onCut(reason: string): void;
+}
+
+/**
+ * Yields the commits of a watch, over as many connections as it takes.
+ *
+ * @throws {CliError} after a reset, after a failed first attempt, and for errors that a new attempt cannot
+ * solve.
+ */
+export async function* watchedCommits(
+  client: Pick<ServerCalls, "send" | "failOver">,
+  { path, from, signal, clock, onCut }: FollowRequest,
+): AsyncGenerator<Commit> {
+  const stopped = new Promise((resolve) => signal.addEventListener("abort", resolve));
+  const headers: Record<string, string> = { accept: "text/event-stream, application/problem+json" };
+  if (from !== undefined) headers["last-event-id"] = from;
+  let wasOpen = false;
+  for (let failureCount = 1; !signal.aborted; failureCount++) {
+    let answer: Response | undefined;
+    let retryAfter: number | undefined;
+    let hasHeard = false;
+    let reason = "the stream has ended";
+    try {
+      answer = await client.send(path, { headers, signal });
+      wasOpen = true;
+      for await (const commit of commitsOf(answer, signal)) {
+        hasHeard = true;
+        headers["last-event-id"] = commit.id;
+        if (commit.events.length > 0) yield commit;
+      }
+    } catch (error) {
+      if (error instanceof AnkyloError) throw resetError(error);
+      if (!signal.aborted && !(wasOpen && isPassing(error))) throw error;
+      retryAfter = retryAfterOf(error);
+      reason = oneLine(error instanceof Error ? error.message : String(error));
+    }
+    if (signal.aborted) return;
+    if (answer !== undefined) client.failOver(answer);
+    if (hasHeard) {
+      onCut(reason);
+      failureCount = 1;
+    }
+    await Promise.race([clock.sleep(backoffMs(failureCount, retryAfter)), stopped]);
+  }
+}
+
+/** Returns true if a new attempt may succeed. */
+function isPassing(error: unknown): boolean {
+  if (error instanceof SilenceError) return true;
+  if (!(error instanceof CliError)) return error instanceof TypeError;
+  const problem = error.cause as { retryable?: unknown } | undefined;
+  return error.code === "unreachable" || problem?.retryable === true;
+}
+
+function resetError({ message, problem }: AnkyloError): CliError {
+  const kept = `events up to ${problem?.resume} were delivered, and the oldest retained ` +
+    `version is ${problem?.oldest}`;
+  return new CliError(String(problem?.code), `${oneLine(message)}; ${kept}`);
+}

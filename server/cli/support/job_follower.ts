@@ -1,0 +1,94 @@
+/**
+ * Starts a job of the server, and polls it until it ends.
+ *
+ * The job goes on if the verb is stopped.
+ *
+ * @module
+ */
+import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
+import { backoffMs } from "./backoff.ts";
+import { CliError } from "./cli_error.ts";
+import type { CliIo } from "./cli_io.ts";
+import { Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
+
+/** A job to start. */
+export interface JobRequest {
+  /** The route that starts it. */
+  readonly path: string;
+  /** The name in error texts. */
+  readonly name: string;
+  /** `POST` by default. A `PUT` that has nothing to do answers with the result itself. */
+  readonly method?: "POST" | "PUT";
+  readonly body?: object;
+  /** Set if the job is returned as it has begun, in place of its result. */
+  readonly isLeft?: boolean;
+  /** Times the polls. The system clock by default. */
+  readonly clock?: PollClock;
+}
+
+type PollClock = Pick<Clock, "monotonicMs" | "sleep">;
+
+interface JobProgress {
+  readonly doneBytes?: number;
+  readonly totalBytes?: number;
+}
+
+const pollMs = 200;
+/** Time for which consecutive polls may fail with a temporary status. */
+const unavailableMsMax = 60_000;
+const temporaryStatuses: readonly unknown[] = [502, 503, 504];
+
+/**
+ * Runs a job, draws its progress and returns its result.
+ *
+ * @throws {CliError} `<name>_failed` if the job fails, and as {@linkcode ServerCalls.send}.
+ */
+export async function runJob(
+  io: CliIo,
+  client: ServerCalls,
+  request: JobRequest,
+): Promise<Record<string, unknown>> {
+  const { path, name, method = "POST", body, clock = new SystemClock() } = request;
+  let job = await client.json(path, { method, json: body });
+  if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job;
+  client.retryOverload(io);
+  const progress = new Progress(io, { unit: "bytes", total: 0 });
+  try {
+    while (job.state === "running") {
+      await clock.sleep(pollMs);
+      job = await poll(client, `/v1/admin/jobs/${job.id}`, clock);
+      const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
+      if (totalBytes > 0) progress.update(doneBytes, totalBytes);
+    }
+  } finally {
+    progress.stop();
+  }
+  if (job.state === "done") return (job.result ?? {}) as Record<string, unknown>;
+  throw new CliError(`${name}_failed`, `The ${name} job failed: ${job.reason}`);
+}
+
+/** Reads the state of a job. A failed poll says nothing about the job, so temporary errors are retried. */
+async function poll(
+  client: ServerCalls,
+  path: string,
+  clock: PollClock,
+): Promise<Record<string, unknown>> {
+  const deadlineMs = clock.monotonicMs() + unavailableMsMax;
+  for (let failureCount = 1;; failureCount++) {
+    try {
+      return await client.json(path);
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error;
+      const { code, message, cause } = error;
+      const isUnreachable = code === "unreachable";
+      if (!isUnreachable && !temporaryStatuses.includes(Object(cause).status)) throw error;
+      if (isUnreachable || clock.monotonicMs() >= deadlineMs) {
+        throw new CliError(code, `${message}; the job may still be running, see ${path}`, {
+          cause,
+        });
+      }
+      await clock.sleep(backoffMs(failureCount));
+    }
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Counts and other reads of a key range that may outlast the default time limit of a request.
+ *
+ * @module
+ */
+import { pageEntryCountMax, timeoutMsMax } from "../../wire/limits.ts";
+import { CliError } from "./cli_error.ts";
+import type { CliIo } from "./cli_io.ts";
+import { queryOf } from "./key_argument.ts";
+import { counted, Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
+
+/** The query parameters that select a range and its version. */
+export interface CountedRange {
+  readonly prefix?: Uint8Array;
+  readonly start?: Uint8Array;
+  readonly end?: Uint8Array;
+  readonly at?: string;
+}
+
+/** The number of keys at one version. */
+export interface KeyCount {
+  readonly count: number;
+  readonly versionstamp: string;
+}
+
+/** Time between two progress lines if stderr is not a terminal. */
+const reportMs = 5_000;
+
+/**
+ * Reads a range, and retries with the longest time limit if that times out. The first attempt has the
+ * default limit, so that a cluster without a leader is reported promptly.
+ */
+export async function readRange(
+  io: CliIo,
+  client: ServerCalls,
+  path: string,
+): Promise<Record<string, unknown>> {
+  try {
+    return await client.json(path);
+  } catch (error) {
+    if (!(error instanceof CliError) || error.code !== "deadline_exceeded") throw error;
+    const limit = `${timeoutMsMax / 60_000}m`;
+    io.writeError(`the read timed out, retrying with a limit of ${limit}\n`);
+    return await client.json(path, { headers: { "ankylo-timeout": limit } });
+  }
+}
+
+/** Counts in one short request. Returns undefined if the server needs more time. */
+export async function countBriefly(
+  client: ServerCalls,
+  range: CountedRange,
+): Promise<KeyCount | undefined> {
+  const answer = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`, {
+    headers: { "ankylo-timeout": "900ms" },
+    accepted: [429, 503, 504],
+  });
+  return answer.count === undefined ? undefined : answer as unknown as KeyCount;
+}
+
+/** Counts any number of keys at one version. A long count shows its progress on stderr. */
+export async function countRange(
+  io: CliIo,
+  client: ServerCalls,
+  range: CountedRange,
+): Promise<KeyCount> {
+  const brief = await countBriefly(client, range);
+  if (brief !== undefined) return brief;
+  const progress = new Progress(io, { unit: "keys counted", total: undefined });
+  let reportedMs = performance.now();
+  let position: CountedRange | { readonly cursor: string } = range;
+  let count = 0;
+  try {
+    for (;;) {
+      const page = await countPage(io, client, position);
+      count += Number(page.count);
+      progress.update(count);
+      if (page.cursor === null) return { count, versionstamp: String(page.versionstamp) };
+      position = { cursor: String(page.cursor) };
+      client.retryOverload(io);
+      if (io.isErrorTerminal || performance.now() - reportedMs < reportMs) continue;
+      reportedMs = performance.now();
+      io.writeError(`counted ${counted(count, "key")} so far\n`);
+    }
+  } finally {
+    progress.stop();
+  }
+}
+
+/** Counts one page. An older node has no paged counts, and lists the keys for the same cursor. */
+async function countPage(
+  io: CliIo,
+  client: ServerCalls,
+  position: CountedRange | { readonly cursor: string },
+): Promise<Record<string, unknown>> {
+  const read = (shape: Record<string, string>) =>
+    readRange(io, client, `/v1/kv${queryOf({ ...position, keys_only: "true", ...shape })}`);
+  try {
+    return await read({ count_only: "true", paged: "true" });
+  } catch (error) {
+    if (!(error instanceof CliError) || Object(error.cause).parameter !== "paged") throw error;
+    const page = await read({ limit: String(pageEntryCountMax) });
+    return { ...page, count: (page.entries as unknown[]).length };
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * Reads the value of `put` and `queue add` from an argument, a file or stdin, without changing a byte.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { documentForm, isInvalidJson } from "../../node/mod.ts";
+import { usageError } from "./cli_error.ts";
+import { type CliIo, readInput } from "./cli_io.ts";
+
+/** The options that `withValue` adds. */
+export interface ValueOptions {
+  readonly file?: string;
+  readonly contentType?: string;
+}
+
+const shortTypes: ReadonlyMap<string, string> = new Map([
+  ["json", "application/json"],
+  ["text", "text/plain"],
+  ["yaml", "application/yaml"],
+  ["binary", "application/octet-stream"],
+]);
+
+/** Adds the value argument, `--file` and `--content-type`. */
+export function withValue(command: Command): Command {
+  return command
+    .argument("[value]", "the value, as text; - reads stdin and allows an empty value")
+    .option("-f, --file <path>", "read the value from a file")
+    .option(
+      "-t, --content-type <type>",
+      "json, text, yaml, binary or a media type (default text for an argument, otherwise binary)",
+      (type: string) => shortTypes.get(type.toLowerCase()) ?? type,
+    );
+}
+
+/** Returns a value and its media type, and warns if the two do not match. @throws {CliError} */
+export async function givenValue(
+  io: CliIo,
+  value: string | undefined,
+  options: ValueOptions,
+): Promise<{ body: Uint8Array<ArrayBuffer>; contentType: string }> {
+  if (value !== undefined && options.file !== undefined) {
+    throw usageError("A value argument and --file are mutually exclusive");
+  }
+  const isText = value !== undefined && value !== "-";
+  const body = isText ? new TextEncoder().encode(value) : new Uint8Array(
+    await (options.file === undefined ? readStdin(io, value) : readInput(io, options.file)),
+  );
+  const contentType = options.contentType ?? (isText ? "text/plain" : "application/octet-stream");
+  if (isInvalidJson(body, documentForm(contentType))) {
+    io.writeError(
+      "warning: the value is not valid JSON in UTF-8, so queries and indexes will not see its fields\n",
+    );
+  } else if (options.contentType === undefined && io.isErrorTerminal && isJsonObject(body)) {
+    io.writeError(
+      `the value looks like JSON but is stored as ${contentType}; add -t json to query it\n`,
+    );
+  }
+  return { body, contentType };
+}
+
+function isJsonObject(bytes: Uint8Array): boolean {
+  return /^\s*\{/.test(new TextDecoder().decode(bytes.subarray(0, 100))) &&
+    !isInvalidJson(bytes, "json");
+}
+
+/** Without `-`, empty input is rejected as a likely mistake. */
+async function readStdin(io: CliIo, value: string | undefined): Promise<Uint8Array> {
+  if (io.isInputTerminal) io.writeError("enter the value, then press Ctrl-D\n");
+  const bytes = await readInput(io, "-");
+  if (bytes.length > 0 || value === "-") return bytes;
+  throw usageError("No value was given and stdin is empty; use - or '' to store an empty value");
+}

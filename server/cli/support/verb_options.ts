@@ -1,0 +1,164 @@
+/**
+ * Options that several verbs share: the server's address, the token, the form of the output.
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
+import { readKeyRing } from "../../config/key_file.ts";
+import { readTextFile } from "../../config/text_file.ts";
+import { parseSize, sizeHint } from "../../config/values.ts";
+import { durationHint, durationText, parseDurationMs } from "../../wire/durations.ts";
+import { momentHint, parseMoment, parseVersionstamp, timeText } from "../../wire/times.ts";
+import { CliError, oneLine, usageError } from "./cli_error.ts";
+import { type CliIo, givenPath } from "./cli_io.ts";
+import { localVersion } from "./moment_argument.ts";
+import type { OutputForm } from "./output.ts";
+import { ServerCalls } from "./server_calls.ts";
+
+/** The default address of the server. */
+export const defaultUrl = "http://127.0.0.1:4512";
+
+/** Options of every verb that talks to a server. */
+export interface ServerVerbOptions {
+  readonly url?: string;
+  readonly token?: string;
+  readonly tlsCa?: string;
+  readonly output: OutputForm;
+}
+
+/** Adds `--output`. */
+export function withOutput(command: Command): Command {
+  return command.addOption(
+    new Option("-o, --output <format>", "output format").choices(["table", "json"]).default(
+      "table",
+    ),
+  );
+}
+
+/** Options of every verb that reads or writes data without a server. */
+export interface KeyOptions {
+  readonly encryptionKeyFile?: string;
+}
+
+/** Adds `--encryption-key-file`. */
+export function withKeys(command: Command): Command {
+  const description = "encryption key file (or ANKYLO_ENCRYPTION_KEY_FILE)";
+  return command.option("--encryption-key-file <file>", description);
+}
+
+/** Returns the key file in the options or the environment. */
+export function keyFileOf(io: CliIo, options: KeyOptions): string | undefined {
+  const path = options.encryptionKeyFile ?? io.environment("ANKYLO_ENCRYPTION_KEY_FILE");
+  return path === undefined ? undefined : givenPath(io, path);
+}
+
+/** Returns the disk of this machine, with the keys of that file. @throws {ConfigError} */
+export function diskOf(io: CliIo, options: KeyOptions): Disk {
+  return new DenoDisk(undefined, readKeyRing(keyFileOf(io, options)));
+}
+
+/** Adds `--url`, `--token`, `--tls-ca` and `--output`. */
+export function withServer(command: Command): Command {
+  return withOutput(
+    command
+      .option(
+        "--url <url>",
+        `server URL, or a comma-separated list (or ANKYLO_URL; default ${defaultUrl})`,
+      )
+      .option("--token <token>", "access token (or ANKYLO_TOKEN)")
+      .option(
+        "--tls-ca <file>",
+        "CA certificate (PEM) used to verify the server (or ANKYLO_TLS_CA)",
+      ),
+  );
+}
+
+/**
+ * Returns a client for the server in the options or the environment.
+ *
+ * @throws {CliError} `invalid_usage`.
+ */
+export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
+  const address = {
+    url: options.url ?? (io.environment("ANKYLO_URL") || defaultUrl),
+    token: options.token ?? io.environment("ANKYLO_TOKEN"),
+  };
+  const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
+  if (caPath === undefined || caPath === "") return new ServerCalls(address);
+  try {
+    return new ServerCalls({ ...address, ca: readTextFile(givenPath(io, caPath)) });
+  } catch (error) {
+    if (error instanceof CliError) throw error;
+    const found = oneLine(error instanceof Error ? error.message : String(error));
+    throw usageError(`Cannot use --tls-ca ${caPath}: ${found}`);
+  }
+}
+
+/** Returns calls that say once, on stderr, if an answer was cut to the rights of the token. */
+export function rangeClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
+  const client = clientOf(io, options);
+  client.onCut = () => io.writeError("results are filtered to the keys that the token can read\n");
+  client.onWarning = (text) => io.writeError(`warning: ${text}\n`);
+  return client;
+}
+
+/** Adds examples to the help of a verb. */
+export function withExamples(command: Command, examples: readonly string[]): Command {
+  const lines = examples.map((example) => `  $ ankylo ${example}`).join("\n");
+  return command.addHelpText("after", `\nExamples:\n${lines}`);
+}
+
+/** Reads a whole number of at least `smallest`. */
+export function wholeNumber(
+  smallest: number,
+  largest = Number.MAX_SAFE_INTEGER,
+): (text: string) => number {
+  return (text: string): number => {
+    const value = /^\d{1,15}$/.test(text) ? Number(text) : NaN;
+    if (value >= smallest && value <= largest) return value;
+    throw new InvalidArgumentError(`Use an integer from ${smallest} to ${largest}`);
+  };
+}
+
+/** Reads a duration, and returns it in the form that every release accepts: an integer and a unit. */
+export function duration(text: string): string {
+  const durationMs = parseDurationMs(text);
+  if (durationMs !== undefined) {
+    return /^\d{1,9}(ms|[smhd])$/.test(text) ? text : durationText(durationMs);
+  }
+  throw new InvalidArgumentError(
+    `Use a duration such as 500ms, 30s, 10m, 2h or 7d${durationHint(text)}`,
+  );
+}
+
+/** Checks a time to live, and returns it as text: a duration, or a number of seconds. */
+export function ttl(text: string): string {
+  if (/^\d{1,9}$/.test(text)) return text;
+  return duration(/^[\d.]+$/.test(text) ? `${text}s` : text);
+}
+
+/** Returns a versionstamp or a time as the API takes it. A time without an offset is of this machine's zone. */
+export function moment(text: string): string {
+  // Every release accepts these forms, and JSON output repeats them as they were given.
+  const isRfc3339 = /^[\d-]{10}T[\d:]{8}(\.\d{1,6})?(Z|[+-]\d\d:\d\d)$/i.test(text);
+  if ((isRfc3339 ? parseMoment(text) : parseVersionstamp(text)) !== undefined) return text;
+  const version = parseMoment(text, Date.now()) ?? localVersion(text, Date.now());
+  // Every server reads this form, and JSON output repeats it as given.
+  const isPortable = /^\d{4}-\d\d-\d\dT\d\d:\d\d:[0-5]\d(\.\d{1,6})?(Z|[-+]\d\d:\d\d)$/.test(text);
+  if (version !== undefined) return isPortable ? text : timeText(version);
+  throw new InvalidArgumentError(
+    'Use a versionstamp, or a time such as 14:05, "yesterday 14:05", "10 minutes ago" or 2026-11-23T08:00:00Z' +
+      momentHint(text),
+  );
+}
+
+/** Reads a size such as `16MiB`. */
+export function size(text: string): number {
+  const valueBytes = parseSize(text);
+  if (valueBytes !== undefined) return valueBytes;
+  throw new InvalidArgumentError(`Use a size such as 65536, 16MiB or 1GB${sizeHint(text)}`);
+}
+
+/** Help text of `--at`. */
+export const atHelp = "read as of this versionstamp or time, such as 14:05";

@@ -1,0 +1,108 @@
+/**
+ * `ankylo gen`: prints files for other programs, from the members of a running cluster.
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { isIPv4 } from "node:net";
+import { formatHostPort, parseListenAddress } from "../../config/values.ts";
+import { CliError } from "../support/cli_error.ts";
+import { type CliIo, givenPath } from "../support/cli_io.ts";
+import {
+  type ClusterShape,
+  composeFile,
+  dnsFile,
+  haproxyFile,
+  keepalivedFile,
+  prometheusFile,
+} from "./gen_files.ts";
+import type { MemberRow } from "../cluster/members_verb.ts";
+import { printJson } from "../support/output.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+export function addGen(program: Command, io: CliIo): void {
+  const command = program
+    .command("gen")
+    .description("generate configuration for HAProxy, keepalived, DNS, Prometheus or Compose")
+    .helpCommand(false);
+  withExamples(command, [
+    "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",
+    "gen keepalived --node node1 --address 10.0.0.100 > /etc/keepalived/keepalived.conf",
+    "gen prometheus > /etc/prometheus/prometheus.yml",
+  ]);
+  const part = <Options>(name: string, fileOf: (shape: ClusterShape, options: Options) => string) =>
+    withServer(command.command(name)).action(async (options: Options & ServerVerbOptions) => {
+      const text = fileOf(await readShape(io, options), options);
+      await (options.output === "json" ? printJson(io, { text }) : io.write(text));
+    });
+  part("haproxy", haproxyFile)
+    .description(
+      "print an HAProxy configuration that routes writes to leaders and reads to replicas",
+    )
+    .option("--listen <host:port>", "address that clients connect to", hostPort, "127.0.0.1:4500")
+    .addOption(
+      new Option("--balance <method>", "load balancing algorithm for reads")
+        .choices(["leastconn", "roundrobin"]).default("leastconn"),
+    )
+    .option(
+      "--max-lag <duration>",
+      "maximum replication lag of a replica that serves reads",
+      duration,
+      "2s",
+    );
+  part("keepalived", keepalivedFile)
+    .description(
+      "print a keepalived configuration for a virtual IP that follows the leader. " +
+        "Generate one for each data node",
+    )
+    .requiredOption("--node <member>", "member whose host will use the file")
+    .requiredOption(
+      "--address <ip>",
+      "virtual IP: an unused IPv4 address on the nodes' network",
+      ipAddress,
+    )
+    .option("--interface <device>", "network interface on that host", "eth0")
+    .option("--router-id <n>", "VRRP router ID, unique on the network", wholeNumber(1, 255), 45);
+  part("dns", dnsFile).description(
+    "print a gdnsd configuration for a DNS name that follows the leader",
+  );
+  part("prometheus", prometheusFile).description(
+    "print a Prometheus configuration that scrapes all members",
+  );
+  part("compose", composeFile)
+    .description("print a Compose file for an empty test cluster with the same topology");
+}
+
+async function readShape(io: CliIo, options: ServerVerbOptions): Promise<ClusterShape> {
+  const client = clientOf(io, options);
+  const { members, removed } = await client.json("/v1/cluster") as unknown as {
+    members: readonly MemberRow[];
+    removed: string | null;
+  };
+  if (removed !== null) throw new CliError("removed", `${removed}: connect to another node`);
+  const { count } = await client.json("/v1/shards?limit=1");
+  const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
+  return {
+    members: members.filter(({ state }) => state !== "expected" && state !== "removed"),
+    shardCount: Number(count),
+    caPath: caPath ? givenPath(io, caPath) : undefined,
+  };
+}
+
+function hostPort(text: string): string {
+  const address = parseListenAddress(text);
+  if (address?.port) return formatHostPort(address);
+  throw new InvalidArgumentError("Use HOST:PORT, such as 0.0.0.0:4500");
+}
+
+function ipAddress(text: string): string {
+  if (isIPv4(text)) return text;
+  throw new InvalidArgumentError("Use an address such as 10.0.0.100");
+}

@@ -1,0 +1,69 @@
+/**
+ * `/v1/admin/audit`: the seals that the cluster keeps, and the check of this node's trail.
+ *
+ * @module
+ */
+import { verifyTrail } from "../../access/audit_seals.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { type Jobs, jobSchema } from "./jobs.ts";
+
+/** Routes of the audit. */
+export function auditRoutes(jobs: Jobs): readonly Route[] {
+  return [
+    route({
+      method: "GET",
+      path: "/v1/admin/audit",
+      operation: "getAuditSeals",
+      traits: traits.localRead,
+      tag: "Security",
+      summary: "List the audit log seals stored in the cluster",
+      forms: ["json"],
+      answer: objectSchema("AuditSeals", {
+        clusterId: "string",
+        seals: listSchema(objectSchema("AuditSeal", {
+          node: "string",
+          nodeId: "integer",
+          trail: described("string", "Random ID of the audit log"),
+          line: described("integer", "Line number of the seal in the audit log"),
+          digest: "string",
+          broken: described("boolean", "True if the seal is missing from the node's audit log"),
+        })),
+      }),
+      async handle(exchange) {
+        const { deadlineMs, context: { cluster } } = exchange;
+        const { clusterId } = await cluster.view({ deadlineMs });
+        const seals = cluster.access.seals.map((
+          { isBroken: broken = false, endedAtMicros: _, ...seal },
+        ) => ({ ...seal, broken }));
+        return exchange.answerObject({ clusterId, seals });
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/audit/verify",
+      operation: "startAuditCheck",
+      traits: traits.localAdmin,
+      tag: "Security",
+      summary: "Start verifying this node's audit log against its seals",
+      isAboutNode: true,
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      problems: ["not_found"],
+      handle(exchange) {
+        const { trailPlace, cluster, clock } = exchange.context;
+        if (trailPlace === undefined) {
+          throw new RequestError(
+            "not_found",
+            "Cannot verify the audit log: this node has no data directory",
+          );
+        }
+        const run = () => verifyTrail(trailPlace, { seals: cluster.access.seals, clock });
+        return jobs.start(exchange, { kind: "auditCheck", parameters: {}, run });
+      },
+    }),
+  ];
+}

@@ -1,0 +1,226 @@
+/**
+ * `/v1/admin/backups` and `/v1/admin/restore-points`: the backups of the cluster, and names for moments.
+ *
+ * @module
+ */
+import {
+  type ArchiveState,
+  deletePoint,
+  type ObjectStore,
+  points,
+  putPoint,
+} from "../../node/mod.ts";
+import { archiveTasks, runArchiveTask, taskQuery } from "../../archive/archive_tasks.ts";
+import { backupsSchema, readBackups } from "../../archive/backups_view.ts";
+import type { AppContext } from "../../http/context.ts";
+import { RequestError } from "../../wire/errors.ts";
+import type { Archivers } from "../../forwarding/archivers.ts";
+import { type Route, route, writeProblems } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { required, textField, word } from "../../wire/fields.ts";
+import { listSchema, objectSchema, time } from "../../wire/schemas.ts";
+import { timeText } from "../../wire/times.ts";
+import { type Jobs, jobSchema } from "./jobs.ts";
+
+/** The parameter that chooses among several archives. */
+export const archiveTarget = textField(
+  "the URL of an archive, as /v1/admin/archive shows it",
+  (given) => given === "" ? undefined : given,
+);
+/** Jobs that need the cluster. */
+const makings = ["full", "incremental", "differential", "drill"] as const;
+
+/** No name can be taken for a time, a versionstamp or `latest`. */
+const pointName = textField(
+  "a letter and up to 62 letters, digits and . _ -, but not latest or now",
+  (given) =>
+    /^[A-Za-z][A-Za-z0-9._-]{0,62}$/.test(given) && !/^(latest|now)$/i.test(given)
+      ? given
+      : undefined,
+);
+/** Time in which a new moment comes into an archive that works, also right after a start of all nodes. */
+const archivedMsMax = 180_000;
+const pointsPath = "/v1/admin/restore-points";
+const pointSchema = objectSchema("RestorePoint", { name: "string", time });
+
+/** Routes of backups. */
+export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[] {
+  return [
+    route({
+      method: "GET",
+      path: "/v1/admin/backups",
+      operation: "getBackups",
+      traits: traits.localRead,
+      tag: "Backup",
+      summary: "List backups and the point-in-time recovery window",
+      query: { target: archiveTarget },
+      forms: ["json"],
+      answer: backupsSchema,
+      problems: ["not_found", "no_leader", "archive_failed"],
+      handle: (exchange, given) =>
+        archivers.answer(exchange, given.target, async (archive) => {
+          const store = storeOf(exchange.context, archive);
+          const { target, past } = archive;
+          const url = exchange.context.config.archiveUrls[target];
+          return exchange.answerObject(await readBackups({ target, url, past, store }));
+        }),
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/backups",
+      operation: "startBackupJob",
+      traits: traits.localAdmin,
+      tag: "Backup",
+      summary: "Start a backup, a restore drill or archive maintenance",
+      parameters: {
+        type: "Kind of backup or maintenance task",
+        name: "For keep: name of the permanent backup",
+        at: "For keep: point in time to preserve",
+        keep: "For expire: recovery window to retain",
+        keep_full: "For expire: minimum number of full backups to retain",
+        past: "For verify, expire, keep and check: timeline to work on",
+        drop_past: "For expire: timeline to delete entirely",
+        dry_run: "For expire: only report what would be deleted",
+      },
+      query: {
+        type: required(word(...makings, ...archiveTasks)),
+        target: archiveTarget,
+        ...taskQuery,
+      },
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      problems: ["not_found", "no_leader"],
+      handle: (exchange, { type, target, ...given }) =>
+        archivers.answer(exchange, target, (archive) => {
+          const { node, clock, config } = exchange.context;
+          const { archives } = node;
+          const parameters = { type, target: archive.target };
+          const making = makings.find((known) => known === type);
+          if (making !== undefined) {
+            return jobs.start(exchange, {
+              kind: "backup",
+              parameters,
+              run: async (onProgress) =>
+                withTimes(await archives.run(archive.target, making, onProgress)),
+            });
+          }
+          const store = storeOf(exchange.context, archive);
+          const terms = config.archiveTerms[archive.target];
+          const task = type as typeof archiveTasks[number];
+          return jobs.start(exchange, {
+            kind: "backup",
+            // A dry run is not the running job that deletes, nor one name that which keeps another.
+            parameters: { ...parameters, ...given },
+            isIsolated: true,
+            async run(onProgress) {
+              const { past } = archive;
+              const scratch = () => node.scratch();
+              const tools = { store, clock, past, terms, onProgress, scratch };
+              const result = await runArchiveTask(task, tools, given);
+              if (task !== "check") return result;
+              const startedAtMs = clock.monotonicMs();
+              const deadlineMs = startedAtMs + archivedMsMax;
+              const version = exchange.context.database.versionNow;
+              await archives.archived(archive.target, { version, deadlineMs });
+              return { ...result, archivedMs: clock.monotonicMs() - startedAtMs };
+            },
+          });
+        }),
+    }),
+    route({
+      method: "GET",
+      path: pointsPath,
+      operation: "getRestorePoints",
+      traits: traits.localRead,
+      tag: "Backup",
+      summary: "List restore points",
+      query: { target: archiveTarget },
+      forms: ["json"],
+      answer: objectSchema("RestorePoints", { points: listSchema(pointSchema) }),
+      problems: ["not_found", "no_leader", "archive_failed"],
+      handle: (exchange, { target }) =>
+        archivers.answer(exchange, target, async (archive) => {
+          const found = await points(storeOf(exchange.context, archive), `${archive.past}/`);
+          return exchange.answerObject({
+            points: found.map(({ name, version }) => ({ name, time: timeText(version) })),
+          });
+        }),
+    }),
+    route({
+      method: "POST",
+      path: pointsPath,
+      operation: "createRestorePoint",
+      traits: traits.localAdmin,
+      tag: "Backup",
+      summary: "Create a restore point and wait until it is archived",
+      parameters: { name: "Name of the restore point" },
+      query: { name: required(pointName), target: archiveTarget },
+      forms: ["json"],
+      answer: pointSchema,
+      problems: [...writeProblems, "not_found", "refused", "archive_failed"],
+      handle: (exchange, { name, target }) =>
+        archivers.answer(exchange, target, async (archive) => {
+          const { context, deadlineMs } = exchange;
+          const { archives } = context.node;
+          const store = storeOf(context, archive);
+          const folder = `${archive.past}/`;
+          const before = archives.status(archive.target);
+          if (before?.isProtected !== true) {
+            throw refused("the first full backup has not completed");
+          }
+          if ((await points(store, folder)).some((point) => point.name === name)) {
+            throw refused(`${name} already exists; delete it first`);
+          }
+          const version = await archives.archived(archive.target, { deadlineMs });
+          const after = archives.status(archive.target);
+          if (after?.gapCount !== before.gapCount || after.state.past !== archive.past) {
+            throw refused("log archiving was interrupted; try again");
+          }
+          await putPoint(store, folder, { name, version });
+          return exchange.answerObject({ name, time: timeText(version) });
+        }),
+    }),
+    route({
+      method: "DELETE",
+      path: pointsPath,
+      operation: "deleteRestorePoint",
+      traits: traits.localAdmin,
+      tag: "Backup",
+      summary: "Delete a restore point, keeping its backups",
+      parameters: { name: "Name of the restore point" },
+      query: { name: required(pointName), target: archiveTarget },
+      forms: ["json"],
+      answer: objectSchema("RestorePointDeleted", { deleted: "boolean" }),
+      problems: ["not_found", "no_leader", "archive_failed"],
+      handle: (exchange, { name, target }) =>
+        archivers.answer(exchange, target, async (archive) => {
+          const store = storeOf(exchange.context, archive);
+          const deleted = await deletePoint(store, `${archive.past}/`, name);
+          return exchange.answerObject({ deleted });
+        }),
+    }),
+  ];
+}
+
+/** Returns the result of a job with times in the place of versions. */
+function withTimes(result: object): object {
+  return Object.fromEntries(
+    Object.entries(result).map(([name, value]) => {
+      if (name === "kind") return ["type", value];
+      if (name === "to" || name === "version") return ["time", timeText(Number(value))];
+      return name === "from" ? [name, value === 0 ? null : timeText(Number(value))] : [name, value];
+    }),
+  );
+}
+
+/** Returns the store of an archive for which this node works. */
+function storeOf({ node }: AppContext, { target }: ArchiveState): ObjectStore {
+  const store = node.archives.store(target);
+  if (store !== undefined) return store;
+  throw new RequestError("no_leader", `This node is no longer the archiver of ${target}`);
+}
+
+function refused(reason: string): RequestError {
+  return new RequestError("refused", `Cannot create the restore point: ${reason}`);
+}

@@ -1,0 +1,413 @@
+/**
+ * `/v1/cluster`, `/v1/events` and `/v1/admin/cluster/{verb}`: the members of the cluster, its
+ * events, and changes by an operator.
+ *
+ * @module
+ */
+import {
+  type AdminCommand,
+  type ClusterEvent,
+  type ClusterView,
+  groupTitle,
+  memberRoles,
+  type MemberView,
+  type RecoveryView,
+  reshardOutcomeOf,
+  sumOf,
+} from "../../node/mod.ts";
+import { formatHostPort, parseHostPort } from "../../config/values.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { eventKinds } from "../../telemetry/event_kinds.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import {
+  boolean,
+  duration,
+  type Field,
+  type Fields,
+  integer,
+  integerText,
+  readFields,
+  required,
+  schemaOf,
+  textField,
+  type ValuesOf,
+  word,
+} from "../../wire/fields.ts";
+import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import {
+  fetchMemberVersions,
+  type MemberVersion,
+  memberVersionProperties,
+} from "./member_versions.ts";
+
+const pathPrefix = "/v1/admin/cluster/";
+const eventCountDefault = 100;
+
+const shortName = (given: string) =>
+  /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(given) ? given : undefined;
+const memberName = textField("the name of a member", shortName);
+const memberNames: Field<readonly string[]> = {
+  rule: "a list of names of members",
+  schema: listSchema(memberName.schema),
+  parse: (given) =>
+    Array.isArray(given) && given.every((name) => typeof name === "string" && shortName(name))
+      ? given
+      : undefined,
+};
+const peerAddress = textField("HOST:PORT, with a port from 1 to 65535", (given) => {
+  const address = parseHostPort(given);
+  return address === undefined || address.port === 0 ? undefined : formatHostPort(address);
+});
+const role = word(...memberRoles);
+
+/** Order of an operator: the fields of its body, and the command that they make. */
+interface Order {
+  readonly fields: Fields;
+  commandOf(values: ValuesOf<Fields>): AdminCommand;
+}
+
+function order<Shape extends Fields>(
+  fields: Shape,
+  commandOf: (values: ValuesOf<Shape>) => AdminCommand,
+): Order {
+  return { fields, commandOf };
+}
+
+const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
+const amount = integer(0, Number.MAX_SAFE_INTEGER);
+const replicaCountMax = 1_000;
+const replaceAfterMsMin = 5_000;
+const named = { name: required(memberName) };
+
+/** Orders by verb. */
+const orders: Readonly<Record<string, Order>> = {
+  add: order(
+    {
+      ...named,
+      peerAddress: required(peerAddress),
+      role,
+      zone: textField("a short name", shortName),
+    },
+    ({ role = "data", zone = "", ...rest }) => ({ kind: "add", role, zone, ...rest }),
+  ),
+  remove: order(
+    { ...named, force: boolean },
+    ({ name, force = false }) => ({ kind: "remove", name, isForced: force }),
+  ),
+  "give-up": order(
+    { names: required(memberNames), dryRun: boolean },
+    ({ names, dryRun: isDry }) => ({ kind: "give_up", names, isDry }),
+  ),
+  promote: order(named, ({ name }) => ({ kind: "promote", name })),
+  transfer: order({ to: memberName }, ({ to }) => ({ kind: "transfer", to })),
+  failover: order({ to: required(memberName) }, ({ to }) => ({ kind: "failover", to })),
+  drain: order(
+    { ...named, shards: boolean },
+    ({ name, shards: isEmptying }) => ({ kind: "drain", name, ...isEmptying && { isEmptying } }),
+  ),
+  undrain: order(named, ({ name }) => ({ kind: "undrain", name })),
+  split: order(
+    { shard: shardId, at: integer(0, 2 ** 32), dryRun: boolean },
+    ({ shard, at, dryRun: isDry }) => ({ kind: "split", shard, at, isDry }),
+  ),
+  merge: order(
+    { shard: shardId, with: shardId, dryRun: boolean },
+    ({ shard, with: other, dryRun: isDry }) => ({ kind: "merge", shards: [shard, other], isDry }),
+  ),
+  move: order(
+    { shard: shardId, from: required(memberName), to: required(memberName), dryRun: boolean },
+    ({ dryRun: isDry, ...rest }) => ({ kind: "move", ...rest, isDry }),
+  ),
+  rebalance: order(
+    { replicas: integer(1, replicaCountMax), dryRun: boolean },
+    ({ replicas: replicaCount, dryRun: isDry }) => ({ kind: "rebalance", replicaCount, isDry }),
+  ),
+  cancel: order({ only: word("split", "moves") }, (given) => ({ kind: "cancel", ...given })),
+  settings: order(
+    { autoReplaceAfter: duration(), splitSizeBytes: amount, splitWritesPerSecond: amount },
+    ({ autoReplaceAfter: autoReplaceAfterMs, ...others }) => {
+      if (autoReplaceAfterMs && autoReplaceAfterMs < replaceAfterMsMin) {
+        const message =
+          "autoReplaceAfter must be at least 5s, so that a restart does not trigger a replacement";
+        throw new RequestError("invalid_request", message);
+      }
+      const given = Object.entries({ autoReplaceAfterMs, ...others })
+        .filter(([, value]) => value !== undefined);
+      if (given.length > 0) return { kind: "set", settings: Object.fromEntries(given) };
+      const names = "autoReplaceAfter, splitSizeBytes or splitWritesPerSecond";
+      throw new RequestError("invalid_request", `No setting given: specify ${names}`);
+    },
+  ),
+};
+
+const memberProperties = {
+  name: "string",
+  nodeId: "integer",
+  role: role.schema,
+  state: {
+    type: "string",
+    enum: ["voter", "learner", "witness", "router", "joining", "expected", "removed"],
+  },
+  zone: "string",
+  alive: described("boolean", "True if the responding node is connected to it"),
+  draining: "boolean",
+  lagEntries: described("integer|null", "Replication lag in log entries; null if unknown"),
+  shardCount: described("integer", "Shard replicas on the member"),
+  comingCount: described("integer", "Replicas being moved to the member"),
+  peerAddress: "string",
+  url: "string",
+  ...memberVersionProperties,
+} as const;
+const memberSchema = objectSchema("Member", {
+  ...memberProperties,
+  "threads?": described(
+    listSchema(objectSchema("DataThread", memberProperties)),
+    "The member's data threads, if it has several; its counts are their sums",
+  ),
+});
+const clusterSchema = objectSchema("Cluster", {
+  clusterId: "string",
+  node: described("string", "Responding node"),
+  nodeId: "integer",
+  role: role.schema,
+  removed: described("string|null", "Why the responding node was removed from the cluster"),
+  metaLeader: described("string|null", "Leader of the meta group; null where unknown"),
+  dataLeader: described(
+    "string|null",
+    "Leader of all shards; null if unknown or if their leaders differ",
+  ),
+  shardLeaders: described(
+    listSchema({ type: ["string", "null"] }),
+    "Leader of each shard, in order; null where unknown. Empty on a router",
+  ),
+  metaTerm: "integer",
+  dataTerm: "integer",
+  changing: described("boolean", "True while a membership change is in progress"),
+  settings: objectSchema("ClusterSettings", {
+    autoReplaceAfterMs: described("number", "0 for never"),
+    splitSizeBytes: described("integer", "Shard size that triggers a split; 0 disables it"),
+    splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
+  }),
+  replicas: described(
+    "integer|null",
+    "Replication factor; null if every data node stores every shard",
+  ),
+  members: listSchema(memberSchema),
+});
+const eventSchema = objectSchema("ClusterEvent", {
+  sequence: "integer",
+  time: "string",
+  kind: described("string", `One of ${Object.keys(eventKinds).join(", ")}`),
+  node: "string",
+  group: described("integer", "1 for the meta group, 2 for the first shard, 0 for none"),
+  groupName: described("string", "meta, data, or shard 2 if there are several; empty for none"),
+  term: "integer",
+  reason: "string",
+  outcome: described(
+    "string|null",
+    "completed or aborted on the last event of a split or merge; otherwise null",
+  ),
+});
+
+/** Routes of the cluster. */
+export const clusterRoutes: readonly Route[] = [
+  route({
+    method: "GET",
+    path: "/v1/cluster",
+    operation: "getCluster",
+    traits: traits.localRead,
+    access: "token",
+    tag: "Cluster",
+    summary: "Get cluster membership as seen by this node",
+    isAboutNode: true,
+    forms: jsonOrMsgpack,
+    answer: clusterSchema,
+    async handle(exchange) {
+      const { deadlineMs, context } = exchange;
+      const [view, versionOf] = await Promise.all([
+        context.cluster.view({ deadlineMs }),
+        fetchMemberVersions(context, deadlineMs),
+      ]);
+      return exchange.answerObject(clusterObject(view, versionOf));
+    },
+  }),
+  route({
+    method: "GET",
+    path: "/v1/events",
+    operation: "getEvents",
+    traits: traits.localRead,
+    tag: "Cluster",
+    summary: "List cluster events, oldest first",
+    parameters: {
+      after: "Return the events after this sequence number instead of the latest ones",
+    },
+    isAboutNode: true,
+    query: { limit: integerText(1, 1_000), after: integerText(0, Number.MAX_SAFE_INTEGER) },
+    forms: jsonOrMsgpack,
+    answer: objectSchema("Events", { events: listSchema(eventSchema) }),
+    handle(exchange, { limit = eventCountDefault, after }) {
+      const { cluster } = exchange.context;
+      const events = cluster.events({ limit, after });
+      return exchange.answerObject({
+        events: events.map((event) => eventObject(event, cluster.shardMap.count)),
+      });
+    },
+  }),
+  route({
+    method: "POST",
+    path: "/v1/admin/cluster/{verb}",
+    operation: "runClusterVerb",
+    // A rebalance plans and records a move for every shard.
+    traits: { ...traits.localAdmin, spansAllShards: true },
+    tag: "Cluster",
+    summary: "Change membership, leadership, shards or cluster settings",
+    parameters: { verb: `One of ${Object.keys(orders).join(", ")}` },
+    body: {
+      title: "ClusterOrder",
+      anyOf: Object.entries(orders).map(([verb, { fields }]) => ({
+        description: `For ${verb}`,
+        ...schemaOf(fields),
+      })),
+    },
+    forms: jsonOrMsgpack,
+    answer: objectSchema("ClusterDone", {
+      done: { const: true },
+      nodeId: described("integer|null", "Id of a member that was added"),
+      "changing?": described(
+        "boolean",
+        "True while a removed member is still in a Raft group, or a recovered shard has no leader",
+      ),
+      "ranges?": described(
+        listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
+        "Hash ranges of the resulting shards",
+      ),
+      "moves?": described(
+        listSchema(objectSchema("ShardMove", {
+          shard: "integer",
+          from: listSchema({ type: "string" }),
+          to: listSchema({ type: "string" }),
+        })),
+        "Replica moves, with source and destination nodes",
+      ),
+      "recoveries?": described(
+        listSchema(objectSchema("ShardRecovery", {
+          shard: "integer",
+          from: described("string", "Node whose replica the shard recovers from"),
+          lastWrite: described("string|null", "That replica has all writes up to this time"),
+        })),
+        "Shards that have lost their majority",
+      ),
+      "reconciliation?": objectSchema("Reconciliation", {
+        phase: { type: "string", enum: ["reconciling", "validating", "done"] },
+        report: described(listSchema({ type: "string" }), "Repairs, and results of validations"),
+      }),
+      "unreconciled?": described("string", "Reason why recovered shards cannot be reconciled yet"),
+    }),
+    problems: [...writeProblems, "not_found", "refused", "changing"],
+    async handle(exchange) {
+      const verb = exchange.path.slice(pathPrefix.length);
+      if (!Object.hasOwn(orders, verb)) {
+        throw new RequestError("not_found", `Unknown cluster operation: ${verb}`);
+      }
+      const { fields, commandOf } = orders[verb];
+      const { value } = await exchange.readMessage({ isOptional: true });
+      const command = commandOf(readFields(fields, value));
+      const { deadlineMs, context } = exchange;
+      const outcome = await context.cluster.run(command, { deadlineMs });
+      if (outcome.isDone) {
+        const { nodeId = null, isChanging, ranges, moves, recoveries } = outcome;
+        const { reconciliation, whyUnreconciled } = outcome;
+        const more = {
+          ...isChanging && { changing: true },
+          ...ranges && { ranges },
+          ...moves && { moves },
+          ...recoveries && { recoveries: recoveries.map(recoveryObject) },
+          ...reconciliation &&
+            { reconciliation: { phase: reconciliation.phase, report: reconciliation.report } },
+          ...whyUnreconciled && { unreconciled: whyUnreconciled },
+        };
+        return exchange.answerObject({ done: true, nodeId, ...more });
+      }
+      const { code, reason } = outcome;
+      const problemCode = code === "unknown_member" || code === "unknown_shard"
+        ? "not_found"
+        : code === "changing"
+        ? "changing"
+        : "refused";
+      return exchange.problem(problemCode, `Operation refused: ${reason}`, { reason: code });
+    },
+  }),
+];
+
+function clusterObject(
+  view: ClusterView,
+  versionOf: (member: MemberView) => MemberVersion,
+): object {
+  const objectOf = (member: MemberView) => ({ ...memberObject(member), ...versionOf(member) });
+  return {
+    clusterId: view.clusterId,
+    node: view.nodeName,
+    nodeId: view.nodeId,
+    role: view.role,
+    removed: view.removal ?? null,
+    metaLeader: view.metaLeader ?? null,
+    dataLeader: view.dataLeader ?? null,
+    shardLeaders: view.shards.map(({ leader }) => leader ?? null),
+    metaTerm: view.metaTerm,
+    dataTerm: view.dataTerm,
+    changing: view.isChanging,
+    settings: {
+      autoReplaceAfterMs: view.settings.autoReplaceAfterMs,
+      splitSizeBytes: view.settings.splitSizeBytes ?? 0,
+      splitWritesPerSecond: view.settings.splitWritesPerSecond ?? 0,
+    },
+    replicas: view.replicaCount ?? null,
+    members: view.members.filter(({ machine }) => machine === undefined).map((first) => {
+      const further = view.members.filter(({ machine }) => machine === first.name);
+      if (further.length === 0) return objectOf(first);
+      const byName = new Intl.Collator("en", { numeric: true });
+      const threads = [first, ...further].map(objectOf)
+        .sort((left, right) => byName.compare(left.name, right.name));
+      const { shardCount, comingCount } = sumOf(threads);
+      return { ...threads[0], shardCount, comingCount, threads };
+    }),
+  };
+}
+
+function memberObject(member: MemberView) {
+  return {
+    name: member.name,
+    nodeId: member.nodeId,
+    role: member.role,
+    state: member.state,
+    zone: member.zone,
+    alive: member.isAlive,
+    draining: member.isDraining,
+    lagEntries: member.lagEntries ?? null,
+    shardCount: member.shardCount,
+    comingCount: member.comingCount,
+    peerAddress: member.peerAddress,
+    url: member.apiUrl,
+  };
+}
+
+function recoveryObject({ shard, from, lastVersion }: RecoveryView): object {
+  const lastWrite = lastVersion === 0 ? null : new Date(lastVersion / 1_000).toISOString();
+  return { shard, from, lastWrite };
+}
+
+function eventObject(event: ClusterEvent, shardCount: number): object {
+  const { sequence, atMicros, kind, node, groupId: group, term, reason } = event;
+  return {
+    sequence,
+    time: new Date(atMicros / 1_000).toISOString(),
+    kind,
+    node,
+    group,
+    groupName: group === 0 ? "" : groupTitle(group, { shardCount }),
+    term,
+    reason,
+    outcome: reshardOutcomeOf(event) ?? null,
+  };
+}

@@ -1,0 +1,398 @@
+/**
+ * `/v1/admin/links`: links to other clusters. `/v1/link`: the messages of those clusters.
+ *
+ * Every node answers these itself, with or without data: `LinkAdmin` finds the node that works for links.
+ *
+ * @module
+ */
+import {
+  certificatesIn,
+  hasDamagedCertificate,
+  whyInvalidAt,
+} from "../../config/certificate_chain.ts";
+import { type LinksView, type LinkView, ShardError } from "../../node/mod.ts";
+import { isLoopback, parseSize, serverUrl, sizeHint } from "../../config/values.ts";
+import type { AppContext } from "../../http/context.ts";
+import { RequestError, withTimes } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import {
+  jsonOrMsgpack,
+  readProblems,
+  type Route,
+  route,
+  writeProblems,
+} from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import {
+  integer,
+  list,
+  readFields,
+  ruleBroken,
+  schemaOf,
+  textField,
+  unreadable,
+  word,
+} from "../../wire/fields.ts";
+import { mediaTypes } from "../../wire/forms.ts";
+import { encodedBytes, keyDetails, plainBytes, prefixDetails } from "../../wire/keys.ts";
+import {
+  linkMessageSizeBytesMax,
+  linkPrefixCountMax,
+  linkPrefixSizeBytesMax,
+} from "../../wire/limits.ts";
+import { described, listSchema, objectSchema, prefixProperties, time } from "../../wire/schemas.ts";
+import { timeText } from "../../wire/times.ts";
+import { trustingFetch } from "../../wire/trusting_fetch.ts";
+import { splitUrl } from "../../wire/url.ts";
+import { type Jobs, jobSchema } from "./jobs.ts";
+
+const path = "/v1/admin/links";
+const states = ["copying", "running", "paused", "down", "refused"] as const;
+const urlCountMax = 16;
+/** Time that an order has unless the client names one: it may wait for the peer. */
+const orderMsDefault = 20_000;
+/** Time that a comparison has. */
+const checkMsMax = 86_400_000;
+
+const clusterName = textField(
+  "1 to 63 letters, digits, dots, dashes and underscores, with a letter or a digit first",
+  (given) => /^[A-Za-z0-9][\w.-]{0,62}$/.test(given) ? given : undefined,
+);
+const prefixFields = { prefix: plainBytes, prefixBase64: encodedBytes };
+const prefixList = list(
+  { anyOf: [{ type: "string" }, schemaOf(prefixFields)] },
+  linkPrefixCountMax,
+);
+const rateBytes = integer(0, 1e12);
+const linkFields = {
+  url: textField(
+    `https://HOST:PORT, or http:// to loopback, without user and query; up to ${urlCountMax} with commas`,
+    readUrls,
+  ),
+  as: clusterName,
+  prefixes: prefixList,
+  prefix: {
+    ...prefixList,
+    schema: { anyOf: [{ type: "string" }, prefixList.schema] },
+    parse: (given: unknown) => prefixList.parse(typeof given === "string" ? [given] : given),
+  },
+  direction: word("both", "in", "out"),
+  token: textField(
+    "an access token of the peer, or empty",
+    (given) => /^[!-~]{0,4000}$/.test(given) ? given : undefined,
+  ),
+  ca: textField(
+    "up to 32 KiB of certificates in PEM, complete and not all expired, or empty",
+    readCertificates,
+  ),
+  bytesPerSecond: rateBytes,
+  rate: {
+    rule: "a size such as 10MiB, or 0 for no limit",
+    hintOf: sizeHint,
+    schema: { anyOf: [{ type: "string" }, rateBytes.schema] },
+    parse: (given: unknown) =>
+      rateBytes.parse(typeof given === "string" ? parseSize(given) : given),
+  },
+};
+
+const linkSchema = objectSchema("Link", {
+  name: described("string", "Name of the other cluster"),
+  url: described("string|null", "Null if the remote cluster initiates the connection"),
+  prefixes: listSchema(objectSchema("LinkPrefix", prefixProperties)),
+  direction: linkFields.direction.schema,
+  bytesPerSecond: described("integer", "Limit of each direction; 0 for none"),
+  state: { type: "string", enum: states },
+  reason: described("string|null", "Reason code, such as restored or peer_rolled_back"),
+  detail: "string|null",
+  since: time,
+  lagMs: described("number", "Age of the oldest write not yet replicated to the remote cluster"),
+  waitingKeys: described("number", "Estimated"),
+  waitingBytes: described("number", "Estimated"),
+  copies: listSchema(objectSchema("LinkCopy", {
+    direction: { type: "string", enum: ["in", "out"] },
+    progress: described("number", "From 0 to 1; estimated"),
+  })),
+  clockAheadMs: described(
+    "number|null",
+    "Remote clock minus local clock; null before first contact",
+  ),
+  conflicts: described("integer", "Unresolved conflicts under the link's prefixes"),
+});
+
+/** Routes of links. */
+export function linkRoutes(jobs: Jobs): readonly Route[] {
+  const order = (kind: "pause" | "resume" | "remove", summary: string) =>
+    route({
+      method: kind === "remove" ? "DELETE" : "POST",
+      path: kind === "remove" ? `${path}/{name}` : `${path}/{name}/${kind}`,
+      operation: `${kind}Link`,
+      traits: traits.localAdmin,
+      tag: "Replication",
+      summary,
+      parameters: { name: "Name of the remote cluster" },
+      forms: jsonOrMsgpack,
+      answer: objectSchema("LinkDone", { done: { const: true } }),
+      problems: ["not_found", "refused", ...writeProblems],
+      async handle(exchange) {
+        const name = nameOf(exchange, kind === "remove" ? "" : `/${kind}`);
+        await exchange.context.node.links.order(name, kind, orderDeadline(exchange));
+        return exchange.answerObject({ done: true });
+      },
+    });
+  return [
+    route({
+      method: "GET",
+      path,
+      operation: "getLinks",
+      traits: traits.localRead,
+      tag: "Replication",
+      summary: "List replication links and their progress",
+      forms: jsonOrMsgpack,
+      answer: objectSchema("Links", {
+        name: described("string|null", "Name of this cluster; null until it has had a link"),
+        links: listSchema(linkSchema),
+      }),
+      problems: readProblems,
+      async handle(exchange) {
+        const { deadlineMs, context } = exchange;
+        const { name = null, links } = await context.node.links.list({ deadlineMs });
+        return exchange.answerObject({ name, links: links.map(linkObject) });
+      },
+    }),
+    route({
+      method: "GET",
+      path: `${path}/{name}`,
+      operation: "getLink",
+      traits: traits.localRead,
+      tag: "Replication",
+      summary: "Get a replication link",
+      parameters: { name: "Name of the remote cluster" },
+      forms: jsonOrMsgpack,
+      answer: linkSchema,
+      problems: ["not_found", ...readProblems],
+      async handle(exchange) {
+        return exchange.answerObject(linkObject(await linkNamed(exchange, nameOf(exchange))));
+      },
+    }),
+    route({
+      method: "PUT",
+      path: `${path}/{name}`,
+      operation: "putLink",
+      traits: traits.localAdmin,
+      tag: "Replication",
+      summary: "Create a link, or update its URL, token, CA certificate or rate limit",
+      parameters: { name: "Name of the remote cluster" },
+      body: { title: "LinkWish", ...schemaOf(linkFields) },
+      forms: jsonOrMsgpack,
+      answer: linkSchema,
+      problems: ["refused", ...writeProblems],
+      async handle(exchange) {
+        const name = nameOf(exchange);
+        const { value } = await exchange.readMessage({ sizeBytesMax: 262_144 });
+        const { prefix, prefixes, rate, bytesPerSecond, ...others } = readFields(linkFields, value);
+        if (prefix && prefixes) {
+          throw unreadable({ field: "prefix" }, "it cannot be combined with prefixes");
+        }
+        if (rate !== undefined && bytesPerSecond !== undefined) {
+          throw unreadable({ field: "rate" }, "it cannot be combined with bytesPerSecond");
+        }
+        const wish = {
+          ...others,
+          rateBytes: rate ?? bytesPerSecond,
+          prefixes: prefix ? readPrefixes(prefix, "prefix") : prefixes && readPrefixes(prefixes),
+          ownUrl: splitUrl(exchange.request.url).origin,
+        };
+        const link = await exchange.context.node.links.put(name, wish, orderDeadline(exchange));
+        return exchange.answerObject(linkObject(link));
+      },
+    }),
+    order("remove", "Remove a link, keeping the keys on both sides"),
+    order("pause", "Pause a link in both directions"),
+    order("resume", "Resume a link after a pause or a restore"),
+    route({
+      method: "POST",
+      path: `${path}/{name}/check`,
+      operation: "checkLink",
+      traits: traits.localAdmin,
+      tag: "Replication",
+      summary: "Start comparing the data on both sides of a link",
+      parameters: { name: "Name of the remote cluster" },
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      problems: ["not_found", ...readProblems],
+      async handle(exchange) {
+        const { startedAtMs, context: { node } } = exchange;
+        const { name } = await linkNamed(exchange, nameOf(exchange, "/check"));
+        return jobs.start(exchange, {
+          kind: "linkCheck",
+          parameters: { name },
+          async run() {
+            const found = await node.links.check(name, { deadlineMs: startedAtMs + checkMsMax });
+            return { ...found, differing: found.differing.map(keyDetails) };
+          },
+        });
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/link",
+      operation: "answerLink",
+      traits: { ...traits.localAdmin, auditLevel: "all" },
+      tag: "Replication",
+      summary: "Receive a replication message from a linked cluster (internal)",
+      body: "bytes",
+      forms: ["msgpack"],
+      problems: ["request_too_large", "refused", ...writeProblems],
+      async handle(exchange) {
+        const limits = {
+          sizeBytesMax: linkMessageSizeBytesMax,
+          code: "request_too_large",
+        } as const;
+        const message = await exchange.readBody(limits);
+        const answer = await exchange.wait(() => answerPeer(exchange, message));
+        return exchange.answer(200, mediaTypes.msgpack[0], answer as Uint8Array<ArrayBuffer>);
+      },
+    }),
+  ];
+}
+
+async function linkNamed({ context, deadlineMs }: Exchange, name: string): Promise<LinkView> {
+  const { links } = await context.node.links.list({ deadlineMs });
+  const link = links.find((one) => one.name === name);
+  if (link === undefined) throw new RequestError("not_found", `No link is named ${name}`);
+  return link;
+}
+
+/** Returns the answer to a message. It may be held, but not beyond the peer's patience or the start of a stop. */
+async function answerPeer(
+  { context, request }: Exchange,
+  message: Uint8Array,
+): Promise<Uint8Array> {
+  const causes = [context.closing, request.signal];
+  const ending = new AbortController();
+  const ended = Promise.withResolvers<never>();
+  const stopping = () => new RequestError("stopping", "The server is stopping");
+  const end = () => {
+    ended.reject(
+      context.closing.aborted
+        ? stopping()
+        : new RequestError("request_timeout", "The remote cluster disconnected"),
+    );
+    ending.abort();
+  };
+  if (context.closing.aborted) throw stopping();
+  for (const cause of causes) cause.addEventListener("abort", end);
+  try {
+    const { signal } = ending;
+    return await Promise.race([ended.promise, context.node.links.answer(message, { signal })]);
+  } finally {
+    for (const cause of causes) cause.removeEventListener("abort", end);
+  }
+}
+
+/** Returns the links; undefined if they are not known in time. */
+export async function linksInTime(
+  { node }: AppContext,
+  deadlineMs: number,
+): Promise<LinksView | undefined> {
+  try {
+    return await node.links.list({ deadlineMs, mayBeLate: true });
+  } catch (error) {
+    if (error instanceof ShardError) return undefined;
+    throw error;
+  }
+}
+
+/** Returns the statistics of links for `/metrics`; none for a cluster that never had one. */
+export function linkStatistics(view: LinksView | undefined): object {
+  if (view?.name === undefined) return {};
+  const figuresOf = (link: LinkView) => ({
+    state: Object.fromEntries(states.map((state) => [state, state === link.state])),
+    stateTime: link.sinceMicros / 1e6,
+    lagMicros: link.lagMicros,
+    waitingKeys: link.waitingKeyCount,
+    waitingBytes: link.waitingBytes,
+    copyRatio: Object.fromEntries(link.copies.map(({ direction, part }) => [direction, part])),
+    clockOffsetMicros: link.clockAheadMicros,
+    conflicts: link.conflictCount,
+    ...link.counts,
+  });
+  return {
+    link: Object.fromEntries(view.links.map((link) => [link.name, figuresOf(link)])),
+    linkConflictsDropped: view.droppedCount,
+  };
+}
+
+function linkObject(link: LinkView): object {
+  const { name, url = null, direction, state, reason = null, detail, clockAheadMicros } = link;
+  return {
+    name,
+    url,
+    prefixes: link.prefixes.map(prefixDetails),
+    direction,
+    bytesPerSecond: link.rateBytes,
+    state,
+    reason,
+    detail: detail === undefined ? null : withTimes(detail),
+    since: timeText(Math.round(link.sinceMicros)),
+    lagMs: Math.round(link.lagMicros / 1_000),
+    waitingKeys: link.waitingKeyCount,
+    waitingBytes: link.waitingBytes,
+    copies: link.copies.map(({ direction, part }) => ({ direction, progress: part })),
+    clockAheadMs: clockAheadMicros === undefined ? null : Math.round(clockAheadMicros / 1_000),
+    conflicts: link.conflictCount,
+  };
+}
+
+function orderDeadline(exchange: Exchange): { readonly deadlineMs: number } {
+  const isGiven = exchange.header("ankylo-timeout") !== null;
+  return { deadlineMs: isGiven ? exchange.deadlineMs : exchange.startedAtMs + orderMsDefault };
+}
+
+/** Returns the name in the path. @param ending The part of the path behind it. */
+function nameOf(exchange: Exchange, ending = ""): string {
+  const given = exchange.path.slice(path.length + 1, exchange.path.length - ending.length);
+  const name = clusterName.parse(given);
+  if (name === undefined) throw ruleBroken({ field: "name" }, clusterName);
+  return name;
+}
+
+function readPrefixes(items: readonly unknown[], name = "prefixes"): string[] {
+  if (items.length === 0) throw unreadable({ field: name }, "it is empty; leave it out");
+  return items.map((item, index) => {
+    const field = `${name}[${index}]`;
+    const isPlain = typeof item === "string" || item instanceof Uint8Array;
+    const given = Object.values(readFields(prefixFields, isPlain ? { prefix: item } : item, field));
+    if (given.length === 1 && given[0].length <= linkPrefixSizeBytesMax) return given[0];
+    throw unreadable({ field }, `it must be one prefix of up to ${linkPrefixSizeBytesMax} bytes`);
+  });
+}
+
+/** Returns URLs without a final slash, with commas; undefined if one of them must not get a token. */
+function readUrls(given: string): string | undefined {
+  const urls = given.split(",").map((part) => {
+    const isLocal = isLoopback(part.replace(/:\d+(\/.*)?$|[[\]]/g, "") || "localhost");
+    const text = serverUrl(part, isLocal ? "http" : "https");
+    const url = text.length <= 255 && !/[@?#]/.test(text) ? URL.parse(text) : null;
+    const isSafe = url?.protocol === "https:" ||
+      (url?.protocol === "http:" && isLoopback(url.hostname.replace(/^\[(.*)\]$/, "$1")));
+    return isSafe ? url.href.replace(/\/+$/, "") : undefined;
+  });
+  return urls.length > urlCountMax || urls.includes(undefined) ? undefined : urls.join(",");
+}
+
+/** Returns the certificates in a text, without a private key that stands beside them. */
+function readCertificates(given: string): string | undefined {
+  if (given === "") return given;
+  if (given.length > 32_768 || hasDamagedCertificate(given)) return undefined;
+  if (certificatesIn(given).every((one) => whyInvalidAt(one, Date.now()))) return undefined;
+  const found = given.match(/-----BEGIN CERTIFICATE-----[\w\r\n+/=]+-----END CERTIFICATE-----/g);
+  const ca = `${found?.join("\n")}\n`;
+  try {
+    trustingFetch(ca).close();
+    return ca;
+  } catch {
+    return undefined;
+  }
+}

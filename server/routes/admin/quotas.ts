@@ -1,0 +1,143 @@
+/**
+ * `/v1/admin/quotas`: bounds for the bytes that prefixes take on disk.
+ *
+ * @module
+ */
+import { accessLimits, prefixRange, rulePrefixSizeBytesMax, ShardError } from "../../node/mod.ts";
+import type { Quotas, QuotaUse } from "../../access/quotas.ts";
+import { parseSize, sizeHint } from "../../config/values.ts";
+import { RequestError } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { integer, readFields, required, schemaOf, text, unreadable } from "../../wire/fields.ts";
+import { prefixDetails } from "../../wire/keys.ts";
+import { described, listSchema, objectSchema, prefixProperties } from "../../wire/schemas.ts";
+
+const path = "/v1/admin/quotas";
+const refreshMsMax = 1_000;
+const byteCount = integer(0, Number.MAX_SAFE_INTEGER);
+const quotaFields = {
+  bytes: required({
+    rule: "a size such as 10GiB, or a number of bytes",
+    hintOf: sizeHint,
+    schema: { anyOf: [{ type: "string" }, byteCount.schema] },
+    parse: (given: unknown) =>
+      byteCount.parse(typeof given === "string" ? parseSize(given) : given),
+  }),
+};
+const quotaSchema = objectSchema("Quota", {
+  ...prefixProperties,
+  bytes: described("integer", "Quota in bytes"),
+  used: described(
+    "integer",
+    "Bytes in one replica of each shard, including old versions; up to 10 s stale",
+  ),
+  exceeded: described("boolean", "True while writes are refused"),
+});
+
+/** Routes of quotas. */
+export function quotaRoutes(quotas: Quotas): readonly Route[] {
+  return [
+    route({
+      method: "GET",
+      path,
+      operation: "listQuotas",
+      traits: traits.dataRead,
+      access: "token",
+      tag: "Security",
+      summary: "List the quotas of the prefixes that the token can read",
+      query: { prefix: text },
+      forms: jsonOrMsgpack,
+      answer: objectSchema("Quotas", { quotas: listSchema(quotaSchema) }),
+      async handle(exchange, { prefix: start = "" }) {
+        const { rights } = exchange.caller;
+        const shown = (await newestUses(exchange, quotas)).filter(({ prefix }) =>
+          prefix.startsWith(start) && rights.covers("read", prefixRange(prefix))
+        );
+        return exchange.answerObject({ quotas: shown.map(quotaObject) });
+      },
+    }),
+    route({
+      method: "PUT",
+      path,
+      operation: "setQuota",
+      traits: traits.dataAdmin,
+      tag: "Security",
+      summary: "Set the storage quota of a prefix",
+      query: { prefix: text },
+      body: { title: "QuotaBound", ...schemaOf(quotaFields) },
+      forms: jsonOrMsgpack,
+      answer: quotaSchema,
+      problems: [...writeProblems, "refused"],
+      async handle(exchange, query) {
+        const prefix = checkPrefix(query.prefix);
+        const { bytes } = readFields(quotaFields, (await exchange.readMessage()).value);
+        await change(exchange, prefix, bytes);
+        const uses = await newestUses(exchange, quotas);
+        const usedBytes = uses.find((use) => use.prefix === prefix)?.usedBytes ?? 0;
+        const use = { prefix, sizeBytesMax: bytes, usedBytes, isExceeded: usedBytes > bytes };
+        return exchange.answerObject(quotaObject(use));
+      },
+    }),
+    route({
+      method: "DELETE",
+      path,
+      operation: "removeQuota",
+      traits: traits.dataAdmin,
+      tag: "Security",
+      summary: "Remove the storage quota of a prefix",
+      query: { prefix: text },
+      forms: jsonOrMsgpack,
+      answer: objectSchema("QuotaRemoved", { deleted: "boolean" }),
+      problems: [...writeProblems, "refused"],
+      async handle(exchange, query) {
+        const prefix = checkPrefix(query.prefix);
+        const { cluster } = exchange.context;
+        await cluster.refreshAccess({ deadlineMs: exchange.deadlineMs });
+        const deleted = cluster.access.quotas.some((quota) => quota.prefix === prefix);
+        if (deleted) await change(exchange, prefix, undefined);
+        await newestUses(exchange, quotas);
+        return exchange.answerObject({ deleted });
+      },
+    }),
+  ];
+}
+
+/** Returns the quotas once this node has the last change, and figures for it. Without a leader: as it knows them. */
+async function newestUses(
+  { context: { cluster, clock } }: Exchange,
+  quotas: Quotas,
+): Promise<readonly QuotaUse[]> {
+  try {
+    await cluster.refreshAccess({ deadlineMs: clock.monotonicMs() + refreshMsMax });
+  } catch (error) {
+    if (!(error instanceof ShardError)) throw error;
+  }
+  await quotas.looked;
+  return quotas.uses;
+}
+
+async function change(
+  { context: { cluster }, deadlineMs }: Exchange,
+  prefix: string,
+  sizeBytesMax: number | undefined,
+): Promise<void> {
+  const change = { step: "quota", prefix, sizeBytesMax } as const;
+  const outcome = await cluster.run({ kind: "access", change }, { deadlineMs });
+  if (outcome.isDone) return;
+  const message = `Cannot change the quota: ${outcome.reason}`;
+  throw outcome.code === "too_many_quotas"
+    ? new RequestError("invalid_request", message, { limit: accessLimits.quotaCount })
+    : new RequestError("refused", message, { reason: outcome.code });
+}
+
+function checkPrefix(prefix: string | undefined): string {
+  if (prefix !== undefined && prefix.length <= rulePrefixSizeBytesMax) return prefix;
+  const reason = `it must be up to ${rulePrefixSizeBytesMax} bytes, or empty for all keys`;
+  throw unreadable({ parameter: "prefix" }, reason);
+}
+
+function quotaObject({ prefix, sizeBytesMax, usedBytes, isExceeded }: QuotaUse): object {
+  return { ...prefixDetails(prefix), bytes: sizeBytesMax, used: usedBytes, exceeded: isExceeded };
+}

@@ -1,0 +1,129 @@
+/**
+ * `/v1/admin/analyze` and `/v1/admin/statistics`: draws the samples that the planner uses, and shows what they tell.
+ *
+ * Every node plans by samples of its own. So the job asks all nodes.
+ *
+ * @module
+ */
+import { type FieldStatistics, fieldTypes, type Scalar } from "../../node/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
+import type { AppContext } from "../../http/context.ts";
+import { NodeQuestion } from "../../forwarding/node_question.ts";
+import { readProblems, type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { readFields, schemaOf, text } from "../../wire/fields.ts";
+import { checkKey, encodedBytes, keyText, plainBytes, prefixDetails } from "../../wire/keys.ts";
+import { timeoutMsMax } from "../../wire/limits.ts";
+import { described, durationSchema, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { type Jobs, jobSchema } from "./jobs.ts";
+import { readPrefix } from "./vacuum.ts";
+import { exactNumber } from "../../wire/exact_json.ts";
+import { ageText } from "../../wire/times.ts";
+
+const analyzeFields = { prefix: plainBytes, prefixBase64: encodedBytes };
+
+const value = {
+  anyOf: [{ type: ["string", "number", "boolean"] }, objectSchema("Bytes", { base64: "string" })],
+  description: "Text that is not valid UTF-8 is returned as an object",
+};
+
+const fieldSchema = objectSchema("FieldStatistics", {
+  field: described("string", "As a condition names it; /2 is the second segment of the key"),
+  types: listSchema({ type: "string", enum: fieldTypes }),
+  present: described("number", "Share of the entries that have it"),
+  distinct: described("integer", "Distinct values"),
+  indexed: described("boolean", "True if the distinct count comes from an index"),
+  common: listSchema(objectSchema("CommonValue", { value, share: "number" })),
+  quantiles: described(listSchema(value), "Minimum, deciles and maximum"),
+});
+
+/** Routes of statistics. */
+export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
+  const { node, clock } = context;
+  const question = new NodeQuestion(context, {
+    kind: "analyze",
+    answer: (prefix: string) => node.analyze(prefix),
+  });
+  return [
+    route({
+      method: "POST",
+      path: "/v1/admin/analyze",
+      operation: "startAnalyze",
+      traits: traits.dataAdmin,
+      tag: "Indexes",
+      summary: "Start collecting planner statistics on all nodes",
+      body: { title: "Analyze", ...schemaOf(analyzeFields) },
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      problems: ["key_too_large"],
+      async handle(exchange) {
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const fields = readFields(analyzeFields, value);
+        const prefix = readPrefix(fields.prefix, fields.prefixBase64) ?? "";
+        return jobs.start(exchange, {
+          kind: "analyze",
+          parameters: prefixDetails(prefix),
+          async run() {
+            const told = await question.ask(prefix, clock.monotonicMs() + timeoutMsMax);
+            const nodes = [...told].filter(([, { shardCount }]) => shardCount > 0)
+              .map(([name, one]) => ({ name, shards: one.shardCount, sampled: one.sampledCount }));
+            return { nodes };
+          },
+        });
+      },
+    }),
+    route({
+      method: "GET",
+      path: "/v1/admin/statistics",
+      operation: "getStatistics",
+      traits: traits.dataRead,
+      tag: "Indexes",
+      summary: "Get the planner statistics of a prefix",
+      query: { prefix: text },
+      forms: ["json"],
+      answer: objectSchema("Statistics", {
+        entries: described("integer", "Live entries; exact if it equals sampled"),
+        bytes: described("integer", "Total size of keys and values"),
+        sampled: described("integer", "Sample size"),
+        age: described(durationSchema, "Age of the oldest sample"),
+        changed: described("number", "Share of the entries written, dropped or expired since"),
+        fields: listSchema(fieldSchema),
+      }),
+      problems: [...readProblems, "key_too_large", "upgrading"],
+      async handle(exchange, { prefix = "" }) {
+        const found = await node.prefixStatistics(prefix && checkKey(prefix), exchange);
+        return exchange.answerObject({
+          entries: found.entryCount,
+          bytes: found.sizeBytes,
+          sampled: found.sampledCount,
+          age: ageText(found.ageMs),
+          changed: rounded(found.changed),
+          fields: found.fields.map(fieldObject),
+        });
+      },
+    }),
+  ];
+}
+
+function fieldObject(one: FieldStatistics): object {
+  return {
+    field: one.field,
+    types: one.types,
+    present: rounded(one.present),
+    distinct: one.distinctCount,
+    indexed: one.isIndexed,
+    common: one.common.map(([value, share]) => ({ value: shown(value), share: rounded(share) })),
+    quantiles: one.quantiles.map(shown),
+  };
+}
+
+function shown(value: Scalar): unknown {
+  if (typeof value === "bigint") return exactNumber(String(value));
+  if (typeof value !== "string") return value;
+  return keyText(value) ?? { base64: latin1Bytes(value).toBase64() };
+}
+
+function rounded(share: number): number {
+  return Number(share.toPrecision(3));
+}

@@ -1,0 +1,390 @@
+/**
+ * `/v1/admin/tokens` and `/v1/token`: tokens that are made, rotated and revoked while the cluster runs.
+ *
+ * A secret is made here and shown once. Only its digest goes to other nodes.
+ *
+ * Invariants:
+ *
+ *  1. No caller gets a secret that may do more, lasts longer or runs faster than its own.
+ *  2. A caller sees and ends only tokens whose rights lie where it has `admin`.
+ *  3. Each secret that a tenant's `admin` gets ends when that is revoked with those that it has made.
+ *
+ * @module
+ */
+import { hash, randomBytes } from "node:crypto";
+import {
+  type AccessChange,
+  accessLimits,
+  type MadeToken,
+  prefixRange,
+  type Right,
+  rightLevels,
+} from "../../node/mod.ts";
+import { type Authenticator, madePrefix } from "../../access/authenticator.ts";
+import { type Caller, tokenEnded } from "../../access/caller.ts";
+import { forbidden } from "../../access/rights.ts";
+import { RequestError } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import {
+  type Field,
+  flag,
+  integer,
+  list,
+  readFields,
+  required,
+  schemaOf,
+  textField,
+  time,
+  unreadable,
+  word,
+} from "../../wire/fields.ts";
+import { encodedBytes, plainBytes, prefixDetails } from "../../wire/keys.ts";
+import * as schemas from "../../wire/schemas.ts";
+import { timeText } from "../../wire/times.ts";
+
+const { described, listSchema, nullable, objectSchema } = schemas;
+
+const path = "/v1/admin/tokens";
+const dayMs = 86_400_000;
+const rightCountMax = 32;
+/** The meta group writes its state whole. */
+const prefixSizeBytesMax = 256;
+
+/** Returns a field for a duration in milliseconds, whose `limit` is in seconds. */
+function limitedTime(smallestMs: number, largestMs: number): Field<number> {
+  const short = time(0, smallestMs);
+  return {
+    ...time(smallestMs, largestMs),
+    limit: largestMs / 1_000,
+    otherLimitOf: (given) => short.parse(given) === undefined ? undefined : smallestMs / 1_000,
+  };
+}
+
+const rightFields = {
+  prefix: plainBytes,
+  prefixBase64: encodedBytes,
+  can: required(word(...rightLevels)),
+};
+const createFields = {
+  name: required(textField(
+    "1 to 64 letters, digits, dots, dashes and underscores, beginning with a letter or a digit",
+    (given) => /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(given) ? given : undefined,
+  )),
+  rights: required(list(schemaOf(rightFields), rightCountMax)),
+  ttl: limitedTime(60_000, 3_650 * dayMs),
+  requestsPerSecond: integer(1, 1_000_000_000),
+};
+const rotateFields = { keepOld: limitedTime(0, 7 * dayMs) };
+
+const expiresAt = described(nullable(schemas.time), "Expiration time; null if it never expires");
+const tokenSchema = objectSchema("Token", {
+  id: described(
+    "string",
+    "Recorded in key history and the audit log; empty without authentication",
+  ),
+  name: "string",
+  source: described(
+    { type: "string", enum: ["made", "given", "open"] },
+    "made: API-issued. given: configured by flag or file. open: no authentication",
+  ),
+  rights: listSchema(
+    objectSchema("Right", { ...schemas.prefixProperties, can: rightFields.can.schema }),
+  ),
+  tenant: described("string", "ID of the token whose fair share it uses"),
+  expiresAt,
+  requestsPerSecond: "integer|null",
+  "createdBy?": described("string", "ID of the issuing token"),
+  "createdAt?": schemas.time,
+  "lastUsedAt?": described(nullable(schemas.time), "Beginning of the last hour with a request"),
+  "oldSecretUntil?": described(nullable(schemas.time), "When the previous secret expires"),
+});
+const secretSchema = objectSchema("TokenSecret", {
+  id: "string",
+  token: described("string", "For Authorization: Bearer. It is never shown again"),
+  expiresAt,
+});
+
+const common = { access: "token", forms: jsonOrMsgpack } as const;
+const problems = [...writeProblems, "refused"] as const;
+
+/** Returns the routes of tokens. */
+export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
+  const madeObject = (token: MadeToken, nowMicros: number) => ({
+    id: token.id,
+    name: token.name,
+    source: "made",
+    rights: rightObjects(token.rights),
+    tenant: token.tenant,
+    expiresAt: timeOrNull(token.expiresAtMicros),
+    requestsPerSecond: token.requestsPerSecond ?? null,
+    createdBy: token.makers[0],
+    createdAt: timeText(token.createdAtMicros),
+    lastUsedAt: timeOrNull(authenticator.uses.lastOf(token)),
+    oldSecretUntil: token.old && token.old.untilMicros > nowMicros
+      ? timeText(token.old.untilMicros)
+      : null,
+  });
+  return [
+    route({
+      ...common,
+      method: "GET",
+      path: "/v1/token",
+      operation: "getToken",
+      traits: traits.localRead,
+      tag: "Security",
+      summary: "Get the caller's identity and permissions",
+      isAboutNode: true,
+      answer: tokenSchema,
+      handle(exchange) {
+        const { caller: { id, tenant, rights, made }, context: { cluster } } = exchange;
+        if (made !== undefined) {
+          const current = cluster.access.tokens.find((token) => token.id === id) ?? made;
+          return answerUnstored(exchange, madeObject(current, cluster.nowMicros()));
+        }
+        return answerUnstored(exchange, {
+          id,
+          name: id,
+          source: id === "" ? "open" : "given",
+          rights: rightObjects(rights.granted),
+          tenant,
+          expiresAt: null,
+          requestsPerSecond: null,
+        });
+      },
+    }),
+    route({
+      ...common,
+      method: "GET",
+      path,
+      operation: "listTokens",
+      // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
+      traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
+      tag: "Security",
+      summary: "List the API-issued tokens that the caller administers, oldest first",
+      answer: objectSchema("Tokens", { tokens: listSchema(tokenSchema) }),
+      problems: ["no_leader", "stopping", "deadline_exceeded"],
+      async handle(exchange) {
+        checkIsAdmin(exchange.caller);
+        const tokens = (await tokensOf(exchange)).filter((one) => manages(exchange.caller, one));
+        const nowMicros = exchange.context.cluster.nowMicros();
+        return answerUnstored(exchange, {
+          tokens: tokens.map((token) => madeObject(token, nowMicros)),
+        });
+      },
+    }),
+    route({
+      ...common,
+      method: "POST",
+      path,
+      operation: "createToken",
+      traits: traits.localAdmin,
+      tag: "Security",
+      summary: "Create a token; the secret is returned only once",
+      body: { title: "TokenOrder", ...schemaOf(createFields) },
+      answer: secretSchema,
+      problems,
+      async handle(exchange) {
+        checkIsAdmin(exchange.caller);
+        if (!authenticator.hasGiven) {
+          const message = "Cannot create a token: this node has none from --access-token or " +
+            "--access-token-file, so everybody could be locked out";
+          throw new RequestError("refused", message, { reason: "no_root_token" });
+        }
+        return await create(exchange, (await exchange.readMessage()).value);
+      },
+    }),
+    route({
+      ...common,
+      method: "POST",
+      path: `${path}/{id}/rotate`,
+      operation: "rotateToken",
+      traits: traits.localAdmin,
+      tag: "Security",
+      summary: "Rotate a token; the new secret is returned only once",
+      parameters: { id: "Token ID" },
+      body: { title: "TokenRotation", ...schemaOf(rotateFields) },
+      answer: secretSchema,
+      problems: [...problems, "not_found", "changing"],
+      async handle(exchange) {
+        const { caller } = exchange;
+        checkIsAdmin(caller);
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const { keepOld: keepOldMs = 0 } = readFields(rotateFields, value);
+        const asked = exchange.path.slice(path.length + 1, -"/rotate".length);
+        const token = tokenOfId(caller, await tokensOf(exchange), asked);
+        // Another token has a rate and a share of its own too.
+        if (token.id !== caller.id && !token.makers.includes(caller.id) && !caller.rights.isAll) {
+          throw forbidden("admin", "all keys to rotate a token that it did not issue");
+        }
+        checkWithin(caller, token);
+        const { id, digest: from } = token;
+        const { secret, digest } = newSecret(id);
+        const keepOldMicros = keepOldMs * 1_000;
+        await run(exchange, {
+          step: "rotate",
+          id,
+          from,
+          digest,
+          keepOldMicros,
+          by: caller.made?.id,
+        });
+        return answerSecret(exchange, token, secret);
+      },
+    }),
+    route({
+      ...common,
+      method: "DELETE",
+      path: `${path}/{id}`,
+      operation: "revokeToken",
+      // A leaked token can exhaust its issuer's rate limit; the issuer must still revoke it.
+      traits: { ...traits.localAdmin, isRateLimited: false },
+      tag: "Security",
+      summary: "Revoke a token",
+      parameters: { id: "Token ID", made: "Also revoke the tokens that it issued, recursively" },
+      query: { made: flag },
+      answer: objectSchema("TokensRevoked", { revoked: listSchema({ type: "string" }) }),
+      problems: [...problems, "not_found"],
+      async handle(exchange, { made: withMade = false }) {
+        checkIsAdmin(exchange.caller);
+        const tokens = await tokensOf(exchange);
+        const { id } = tokenOfId(exchange.caller, tokens, exchange.path.slice(path.length + 1));
+        await run(exchange, { step: "revoke", id, withMade });
+        const made = tokens.filter(({ makers }) => withMade && makers.includes(id));
+        return exchange.answerObject({ revoked: [id, ...made.map((token) => token.id)] });
+      },
+    }),
+  ];
+}
+
+async function create(exchange: Exchange, body: unknown): Promise<Response> {
+  const { caller, context: { cluster } } = exchange;
+  const { name, ttl: ttlMs, ...asked } = readFields(createFields, body);
+  if (asked.rights.length === 0) throw unreadable({ field: "rights" }, "it is empty");
+  const rights = asked.rights.map((right, place) => readRight(right, `rights[${place}]`));
+  for (const { prefix } of rights) caller.rights.checkPrefix("admin", prefix);
+  const id = randomBytes(8).toString("hex");
+  const { secret, digest } = newSecret(id);
+  const createdAtMicros = Math.floor(cluster.nowMicros());
+  // Makers that are gone can revoke nothing, and a line of them would have no end.
+  const earlier = (caller.made?.makers ?? []).filter((maker, place, { length }) =>
+    place === length - 1 || cluster.access.tokens.some((token) => token.id === maker)
+  );
+  const token: MadeToken = {
+    id,
+    name,
+    rights,
+    digest,
+    makers: [caller.id, ...earlier],
+    tenant: caller.rights.isAll ? id : caller.tenant,
+    createdAtMicros,
+    expiresAtMicros: ttlMs === undefined ? undefined : createdAtMicros + ttlMs * 1_000,
+    requestsPerSecond: asked.requestsPerSecond ?? caller.made?.requestsPerSecond,
+  };
+  checkWithin(caller, token);
+  await run(exchange, { step: "create", token });
+  return answerSecret(exchange, token, secret);
+}
+
+function readRight(given: unknown, where: string): Right {
+  const { prefix: text, prefixBase64, can } = readFields(rightFields, given, where);
+  const place = { field: `${where}.prefix` };
+  const prefix = text ?? prefixBase64;
+  if (prefix === undefined) throw unreadable(place, 'it is missing; "" stands for all keys');
+  if (text !== undefined && prefixBase64 !== undefined) {
+    throw unreadable(place, "it cannot be combined with prefixBase64");
+  }
+  if (prefix.length <= prefixSizeBytesMax) return { prefix, can };
+  const message = `Cannot read ${place.field}: it must be at most ${prefixSizeBytesMax} bytes`;
+  throw new RequestError("invalid_request", message, { ...place, limit: prefixSizeBytesMax });
+}
+
+function checkIsAdmin({ rights }: Caller): void {
+  if (!rights.granted.some(({ can }) => can === "admin")) throw forbidden("admin", "a prefix");
+}
+
+/** Checks that a token ends no later and runs no faster than the secret of a caller. */
+function checkWithin({ endsAtMicros = Infinity, made }: Caller, token: MadeToken): void {
+  const refusal = (field: string, found: string) =>
+    new RequestError("forbidden", `Cannot issue a token that ${found}`, { field });
+  if ((token.expiresAtMicros ?? Infinity) > endsAtMicros) {
+    throw refusal("ttl", `outlives the caller's, which expires at ${timeText(endsAtMicros)}`);
+  }
+  const rate = made?.requestsPerSecond ?? Infinity;
+  if ((token.requestsPerSecond ?? Infinity) > rate) {
+    throw refusal("requestsPerSecond", `exceeds the caller's rate limit of ${rate}`);
+  }
+}
+
+/** Returns the living tokens, with all changes that were answered. */
+async function tokensOf(exchange: Exchange): Promise<readonly MadeToken[]> {
+  const { deadlineMs, context: { cluster } } = exchange;
+  if (cluster.access.isClosed || cluster.isAccessBehind) {
+    await cluster.refreshAccess({ deadlineMs });
+  }
+  // This node may have learnt of it just now.
+  if (exchange.caller.isEnded === true) throw tokenEnded();
+  const nowMicros = cluster.nowMicros();
+  return cluster.access.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > nowMicros);
+}
+
+function manages({ rights }: Caller, token: MadeToken): boolean {
+  return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
+}
+
+function tokenOfId(caller: Caller, tokens: readonly MadeToken[], id: string): MadeToken {
+  const token = tokens.find((token) => token.id === id);
+  if (token !== undefined) {
+    if (manages(caller, token)) return token;
+    throw forbidden("admin", "all prefixes of that token");
+  }
+  // The id is not shown: somebody may have sent a whole token in its place.
+  throw new RequestError("not_found", "No API-issued token has this ID");
+}
+
+async function run({ context, deadlineMs }: Exchange, change: AccessChange): Promise<void> {
+  const outcome = await context.cluster.run({ kind: "access", change }, { deadlineMs });
+  if (outcome.isDone) return;
+  const { code: reason } = outcome;
+  const message = `Operation refused: ${outcome.reason}`;
+  switch (reason) {
+    case "too_many_tokens":
+      throw new RequestError("invalid_request", message, {
+        reason,
+        limit: accessLimits.tokenCount,
+      });
+    case "too_many_made":
+      throw new RequestError("invalid_request", message, { reason, limit: accessLimits.madeCount });
+    case "unknown_token":
+      throw new RequestError("not_found", message);
+    case "unknown_maker":
+      throw tokenEnded();
+    default:
+      throw new RequestError(reason === "changing" ? reason : "refused", message, { reason });
+  }
+}
+
+function newSecret(id: string): { secret: string; digest: string } {
+  const secret = `${madePrefix}${id}_${randomBytes(32).toString("hex")}`;
+  return { secret, digest: hash("sha256", secret) };
+}
+
+function answerSecret(exchange: Exchange, made: MadeToken, token: string): Response {
+  const expiresAt = timeOrNull(made.expiresAtMicros);
+  return answerUnstored(exchange, { id: made.id, token, expiresAt });
+}
+
+function answerUnstored(exchange: Exchange, body: object): Response {
+  const response = exchange.answerObject(body);
+  response.headers.set("cache-control", "no-store");
+  return response;
+}
+
+function rightObjects(rights: readonly Right[]): readonly object[] {
+  return rights.map(({ prefix, can }) => ({ ...prefixDetails(prefix), can }));
+}
+
+function timeOrNull(micros: number | undefined): string | null {
+  return micros === undefined ? null : timeText(micros);
+}

@@ -1,0 +1,319 @@
+/**
+ * `POST /v1/batch`: many operations in one request, each on its own.
+ *
+ * Each result has the status that the operation would have had alone. One that failed is a problem, and
+ * so is one that cannot be read: it must not keep the others from their work.
+ *
+ * @module
+ */
+import {
+  type BatchOperation,
+  type BatchOperationResult,
+  commandOfOperation,
+  type Condition,
+} from "../../node/mod.ts";
+import {
+  invariant,
+  mapInSteps,
+  runSteps,
+  StepMeter,
+  type Steps,
+} from "../../../storage/env/mod.ts";
+import { refusals } from "../../access/audit_notes.ts";
+import { admitCommand, shownResult } from "../../access/gate.ts";
+import { problemBody, problemOf, RequestError } from "../../wire/errors.ts";
+import { inDoubtHeader } from "../../forwarding/passed_requests.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import {
+  answerInSlices,
+  jsonAnswer,
+  packedAnswer,
+  readLargeMessage,
+} from "../../middleware/large_messages.ts";
+import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { itemCountOf, traits } from "../../middleware/route_traits.ts";
+import { entryObject, keyJson, readValue, storedJson, valueFields } from "../../wire/entries.ts";
+import {
+  list,
+  readFields,
+  refuseFields,
+  required,
+  schemaOf,
+  textField,
+  ttl,
+  unreadable,
+  word,
+} from "../../wire/fields.ts";
+import { keyDetails, keyFields, readKey } from "../../wire/keys.ts";
+import {
+  batchAnswerSizeBytesMax,
+  batchOperationCountMax,
+  batchSizeBytesMax,
+} from "../../wire/limits.ts";
+import {
+  described,
+  entryProperties,
+  listSchema,
+  objectSchema,
+  problem,
+  versionstamp,
+} from "../../wire/schemas.ts";
+import { freshnessQuery } from "../../wire/parameters.ts";
+import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
+import { identityInSteps, refusalOf } from "./commands.ts";
+import { readArithmetic, readTouch } from "./transaction.ts";
+import { responseNumber } from "../../wire/numbers.ts";
+
+const operationFields = {
+  op: required(word("get", "set", "delete", "add", "min", "max", "touch")),
+  ...keyFields,
+  ...valueFields,
+  ttl,
+  window: ttl,
+  ifMatch: textField<Condition>("* or a versionstamp", (given) => {
+    if (given === "*") return { kind: "exists" };
+    const version = parseConditionVersion(given);
+    return version === undefined ? undefined : { kind: "version", versions: [version] };
+  }),
+  ifNoneMatch: word("*"),
+};
+const batchFields = {
+  operations: required(list(schemaOf(operationFields), batchOperationCountMax)),
+};
+const status = { const: 200 };
+const result = {
+  anyOf: [
+    objectSchema("EntryResult", { status, ...entryProperties }),
+    objectSchema("WriteResult", {
+      status,
+      "deleted?": "boolean",
+      "value?": described("number", "Result of add, min or max"),
+      "touched?": described("boolean", "False if the key did not exist"),
+      versionstamp,
+    }),
+    problem,
+  ],
+};
+
+/** Route of batches. */
+export const batchRoutes: readonly Route[] = [route({
+  method: "POST",
+  path: "/v1/batch",
+  operation: "runBatch",
+  traits: {
+    ...traits.dataWrite,
+    countOperations: async (_body, parsed) => itemCountOf(await parsed(), ["operations"]),
+    latencySeries: ["read", "write"],
+  },
+  workload: "batch",
+  access: "token",
+  tag: "Transactions",
+  summary: "Run independent operations in one request",
+  query: freshnessQuery,
+  headers: ["Idempotency-Key"],
+  body: { title: "Batch", ...schemaOf(batchFields) },
+  forms: jsonOrMsgpack,
+  answer: objectSchema("BatchResults", { results: listSchema(result) }),
+  problems: writeProblems,
+  async handle(exchange, query) {
+    const { deadlineMs, caller, context: { clock, database } } = exchange;
+    const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax);
+    const asked = await runSteps(readBatch(exchange, value), clock);
+    exchange.touched = { asked };
+    exchange.countOperations(asked.length);
+    const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
+    const request = await runSteps(
+      identityInSteps(exchange, () => ({
+        scope: ["POST", "/v1/batch", operations[0]?.key ?? ""],
+        content: [form],
+        body: bytes,
+      })),
+      clock,
+    );
+    const count = operations.filter(({ op }) => op === "get").length;
+    if (count > 0) exchange.admitAnswer();
+    const freshness = exchange.freshness(query);
+    // A lone call of the client: one get needs no snapshot.
+    const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
+      request === undefined && freshness === undefined;
+    const found = isLoneGet ? database.getNow(operations[0].key) : undefined;
+    if (found !== undefined) {
+      return answerResults(exchange, asked, [{ kind: "read", result: found }]);
+    }
+    // The turn lasts until the response counts against its own memory limit.
+    return await exchange.inTurn(
+      { count, sizeBytesMax: batchAnswerSizeBytesMax },
+      async () => {
+        const results = await database.batch(operations, {
+          deadlineMs,
+          writer: caller.id,
+          request,
+          freshness,
+          refusalOf: exchange.quotas.refusalOf,
+        });
+        // Others may have taken the room meanwhile.
+        if (count > 0 && count === operations.length) exchange.admitAnswer();
+        // Then nothing has run.
+        if (results.length > 0 && results.every(isMismatch)) {
+          throw refusalOf({ outcome: "request_mismatch" });
+        }
+        return answerResults(exchange, asked, results);
+      },
+    );
+  },
+})];
+
+/**
+ * Returns the operations in order, and an error in the place of each that cannot be read or may not run.
+ *
+ * @throws {RequestError} without a list of operations, or for one that is too long.
+ */
+function readBatch(exchange: Exchange, body: unknown): Steps<(BatchOperation | RequestError)[]> {
+  const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
+  return mapInSteps(
+    readFields(batchFields, body).operations,
+    (given, index) => {
+      try {
+        const operation = readOperation(given, `operations[${index}]`, sizeBytesMax);
+        admitCommand(exchange, commandOfOperation(operation));
+        return operation;
+      } catch (error) {
+        if (error instanceof RequestError) return error;
+        throw error;
+      }
+    },
+    (one) => one instanceof RequestError ? Infinity : one.op === "set" ? one.value.bytes.length : 0,
+  );
+}
+
+function readOperation(given: unknown, where: string, sizeBytesMax: number): BatchOperation {
+  const fields = readFields(operationFields, given, where);
+  const { op, ttl: ttlMicros, ifMatch, ifNoneMatch } = fields;
+  const key = readKey(fields, where);
+  switch (op) {
+    case "get":
+    case "delete":
+      refuseFields(fields, where, [
+        "value",
+        "valueBase64",
+        "contentType",
+        "ttl",
+        "window",
+        "ifNoneMatch",
+      ]);
+      if (op === "delete") return { op, key, condition: ifMatch };
+      refuseFields(fields, where, ["ifMatch"]);
+      return { op, key };
+    case "set": {
+      refuseFields(fields, where, ["window"]);
+      if (ifMatch !== undefined && ifNoneMatch !== undefined) {
+        throw unreadable({ field: `${where}.ifNoneMatch` }, "it cannot be combined with ifMatch");
+      }
+      const value = { ...readValue(fields, { where, sizeBytesMax }), ttlMicros };
+      return { op, key, value, condition: ifNoneMatch ? { kind: "absent" } : ifMatch };
+    }
+    case "touch":
+      refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);
+      return readTouch(fields, { key, where });
+    default:
+      refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);
+      return readArithmetic({ ...fields, op }, { key, where });
+  }
+}
+
+function isMismatch(result: BatchOperationResult): boolean {
+  return result.kind === "write" && result.result.outcome === "request_mismatch";
+}
+
+/** @param results One for each operation that could be read. */
+function answerResults(
+  exchange: Exchange,
+  asked: readonly (BatchOperation | RequestError)[],
+  results: readonly BatchOperationResult[],
+): Response | Promise<Response> {
+  return answerInSlices(exchange, {
+    items: results,
+    sizeOf: (one) => one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0,
+    isRead: results.every(({ kind }) => kind === "read"),
+    build: (isLarge) => buildResults(exchange, { asked, results, isLarge }),
+  });
+}
+
+function* buildResults(
+  exchange: Exchange,
+  { asked, results, isLarge }: {
+    readonly asked: readonly (BatchOperation | RequestError)[];
+    readonly results: readonly BatchOperationResult[];
+    readonly isLarge: boolean;
+  },
+): Steps<Response> {
+  const meter = new StepMeter();
+  const rest = results.values();
+  let room = batchAnswerSizeBytesMax;
+  const show = (operation: BatchOperation | RequestError) => {
+    if (operation instanceof RequestError) return problemOf(operation).problem;
+    const { value: result } = rest.next();
+    invariant(result !== undefined, "Every operation has a result");
+    if (result.kind !== "read") return writeResult(exchange, operation, result);
+    const { value, version } = result.result;
+    const { key } = operation;
+    exchange.sawVersion(version, key);
+    if (value === undefined) {
+      const detail = "The key does not exist";
+      return problemBody("key_not_found", detail, keyDetails(key));
+    }
+    meter.add(value.bytes.length);
+    room -= value.bytes.length;
+    if (room < 0) {
+      return problemBody(
+        "overloaded",
+        "The batch response size limit was reached; retry this read",
+      );
+    }
+    return exchange.form === "msgpack"
+      ? { status: 200, ...entryObject(key, value) }
+      : `{"status":200,${keyJson(key)},${storedJson(value)}}`;
+  };
+  const shown: ReturnType<typeof show>[] = [];
+  for (const operation of asked) {
+    shown.push(show(operation));
+    if (meter.isDue()) yield;
+  }
+  exchange.touched = { asked, shown };
+  exchange.isPartlyRefused = shown.some((one) =>
+    typeof one !== "string" && "status" in one && refusals.has(one.status)
+  );
+  if (exchange.form === "msgpack") {
+    return yield* packedAnswer(exchange, { results: shown }, isLarge);
+  }
+  const texts = shown.values().map((result) =>
+    typeof result === "string" ? result : JSON.stringify(result)
+  );
+  return yield* jsonAnswer(exchange, { head: '{"results":[', texts, tail: "]}" });
+}
+
+function writeResult(
+  exchange: Exchange,
+  { op, key }: BatchOperation,
+  result: Exclude<BatchOperationResult, { kind: "read" }>,
+): object {
+  if (result.kind === "failed") {
+    const { problem } = problemOf(result.error);
+    // The node that has passed the batch on does not look into its answer.
+    if (op === "get" || exchange.header(inDoubtHeader) === null) return problem;
+    const message = `An earlier attempt may have been applied (${problem.detail})`;
+    return problemBody("outcome_unknown", message);
+  }
+  if (result.result.outcome !== "committed") {
+    return problemOf(refusalOf(shownResult(exchange.caller.rights, result.result), { key }))
+      .problem;
+  }
+  const { version, deletedCount, numbers } = result.result;
+  exchange.wroteKey(version, key);
+  const versionstamp = versionstampText(version);
+  if (op === "delete") return { status: 200, deleted: deletedCount > 0, versionstamp };
+  if (op === "touch") return { status: 200, touched: numbers?.[0] === 1, versionstamp };
+  return numbers === undefined
+    ? { status: 200, versionstamp }
+    : { status: 200, value: responseNumber(numbers[0], exchange.form), versionstamp };
+}

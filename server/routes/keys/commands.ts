@@ -1,0 +1,218 @@
+/**
+ * Commands that requests run: how a request is remembered by its `Idempotency-Key`, and what each
+ * outcome means to the client.
+ *
+ * A request is remembered under an id made of the token's id, the client's key and its scope: the
+ * method, the path and, for transactions and batches, the first key. The fingerprint covers everything
+ * that can change its effect. Each part is hashed after its length, so that no two requests run
+ * together.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import type { Command, CommandResult, Declaration, RequestIdentity } from "../../node/mod.ts";
+import { finishSteps, type Steps } from "../../../storage/env/mod.ts";
+import { submit } from "../../access/gate.ts";
+import { type ProblemCode, type ProblemDetails, RequestError } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
+import { oldestDetails, versionstampText } from "../../wire/times.ts";
+
+/** Parts of a request that decide whether it is the same as an earlier one. */
+export interface RememberedParts {
+  readonly scope: readonly string[];
+  readonly content: readonly string[];
+  readonly body?: Uint8Array;
+}
+
+type Committed = Extract<CommandResult, { outcome: "committed" }>;
+
+const idempotencyKeyPattern = /^[\x20-\x7e]{1,255}$/;
+const identitySizeBytes = 16;
+const hashedBytesPerStep = 1_048_576;
+
+/**
+ * Runs a command for a request.
+ *
+ * @param options.key Key that the request is about, for the error.
+ * @throws {RequestError} if the command was not applied.
+ */
+export function runCommand(
+  exchange: Exchange,
+  command: Command,
+  options: { readonly request?: RequestIdentity; readonly key?: string; readonly label?: string } =
+    {},
+): Promise<Committed> {
+  return submit(exchange, command, options).then((result) =>
+    committedOf(exchange, command, result, options.key)
+  );
+}
+
+/** Records the result of a command in the session. @throws {RequestError} if it was not applied. */
+export function committedOf(
+  exchange: Exchange,
+  command: Command,
+  result: CommandResult,
+  key?: string,
+): Committed {
+  if (result.outcome !== "committed") throw refusalOf(result, { key, command });
+  exchange.sawVersion(result.version, command);
+  return result;
+}
+
+/** Changes the catalog for a request. @throws {RequestError} if that was refused. */
+export function runDeclaration(
+  exchange: Exchange,
+  declaration: Declaration,
+  request?: RequestIdentity,
+): Promise<Committed> {
+  return runCommand(exchange, { kind: "declare", declaration }, { request });
+}
+
+/**
+ * Returns the identity of a request; `undefined` without an `Idempotency-Key`.
+ *
+ * @throws {RequestError} `invalid_request` for a key out of its bounds.
+ */
+export function identityOf(
+  exchange: Pick<Exchange, "header" | "caller">,
+  parts: () => RememberedParts,
+): RequestIdentity | undefined {
+  // Most requests have none, and need no generator.
+  if (exchange.header("idempotency-key") === null) return undefined;
+  return finishSteps(identityInSteps(exchange, parts));
+}
+
+/** As `identityOf`, for a body that may be large. */
+export function* identityInSteps(
+  exchange: Pick<Exchange, "header" | "caller">,
+  parts: () => RememberedParts,
+): Steps<RequestIdentity | undefined> {
+  const idempotencyKey = exchange.header("idempotency-key");
+  if (idempotencyKey === null) return undefined;
+  if (!idempotencyKeyPattern.test(idempotencyKey)) {
+    throw new RequestError(
+      "invalid_request",
+      "Cannot use the Idempotency-Key: it must be 1 to 255 printable ASCII characters",
+      { header: "Idempotency-Key" },
+    );
+  }
+  const { scope, content, body } = parts();
+  return {
+    id: yield* digest([exchange.caller.id, idempotencyKey, ...scope]),
+    fingerprint: yield* digest(content, body),
+  };
+}
+
+function* digest(
+  texts: readonly string[],
+  body: Uint8Array = new Uint8Array(0),
+): Steps<Uint8Array> {
+  const hash = createHash("sha256");
+  for (const text of texts) hash.update(`${text.length}:`).update(text, "utf8");
+  for (; body.length > hashedBytesPerStep; body = body.subarray(hashedBytesPerStep)) {
+    hash.update(body.subarray(0, hashedBytesPerStep));
+    yield;
+  }
+  return new Uint8Array(hash.update(body).digest()).subarray(0, identitySizeBytes);
+}
+
+/** Returns the error for a command that was not applied. */
+export function refusalOf(
+  result: Exclude<CommandResult, Committed>,
+  { key, command }: { readonly key?: string; readonly command?: Command } = {},
+): RequestError {
+  const refusal = (code: ProblemCode, message: string, details?: ProblemDetails) =>
+    new RequestError(code, message, details);
+  switch (result.outcome) {
+    case "condition_failed": {
+      const versionstamp = result.current === undefined ? null : versionstampText(result.current);
+      const found = versionstamp === null
+        ? "the key has no value"
+        : `the newest version is ${versionstamp}`;
+      const named = key === undefined ? {} : keyDetails(key);
+      return refusal("precondition_failed", `Cannot write: ${found}`, { ...named, versionstamp });
+    }
+    case "check_failed": {
+      const { failedChecks } = result;
+      const message = `Cannot commit: ${failedChecks.length} of the checks failed`;
+      return refusal("check_failed", message, { ok: false, failedChecks });
+    }
+    case "invalid": {
+      const message = `Cannot apply a mutation: ${result.reason}`;
+      return refusal("invalid_request", message, keyDetails(result.key));
+    }
+    case "value_too_large": {
+      const message = "Cannot apply a mutation: the value would exceed the size limit";
+      return refusal("value_too_large", message, keyDetails(result.key));
+    }
+    case "too_many_keys": {
+      const message = `Cannot delete the range: it has more than ${result.limit} keys`;
+      return refusal("invalid_request", message, { limit: result.limit });
+    }
+    case "version_vacuumed": {
+      const message = "Cannot revert: the version has been vacuumed";
+      return refusal("version_vacuumed", message, oldestDetails(result.oldestVersion));
+    }
+    case "no_value": {
+      if (command?.kind === "resolve") {
+        return refusal("not_found", "The conflict does not exist or is already resolved");
+      }
+      const message = "Cannot revert: the key had no value at that version";
+      return refusal("key_not_found", message, keyDetails(result.key));
+    }
+    case "not_unique": {
+      const field = keyText(result.field);
+      // Empty for a key that the client may not read.
+      const isNamed = result.key !== "";
+      const other = isNamed ? keyShown(result.key) : "another key";
+      const message = `Cannot write: ${other} has the same ${field}, which is unique`;
+      return refusal("not_unique", message, { ...isNamed && keyDetails(result.key), field });
+    }
+    case "refused":
+      return refusalByLinks(result);
+    case "too_many_rules": {
+      const message = tooManyText(result.limit, command);
+      return refusal("invalid_request", message, { limit: result.limit });
+    }
+    case "request_mismatch":
+      return refusal(
+        "idempotency_mismatch",
+        "The Idempotency-Key was already used for a different request",
+      );
+  }
+}
+
+function refusalByLinks(
+  { reason, key, home, url }: Extract<CommandResult, { outcome: "refused" }>,
+): RequestError {
+  const shown = keyShown(key);
+  if (reason === "not_home") {
+    const message = `Cannot write ${shown} here: its home is ${home}`;
+    return new RequestError(reason, message, { ...keyDetails(key), home, url: url ?? null });
+  }
+  if (reason === "conflicts_open") {
+    const message = `Cannot write ${shown}: resolve some of its conflicts first`;
+    return new RequestError(reason, message, keyDetails(key));
+  }
+  const message = {
+    linked: `Cannot create the index or partitioning rule: the prefix ${shown} is linked`,
+    indexed_unique: `Cannot create the link: the prefix ${shown} has a unique index`,
+    partitioned: `Cannot create the link: the prefix ${shown} has partitions`,
+  }[reason];
+  return new RequestError("refused", message, { reason });
+}
+
+function tooManyText(limit: number, command: Command | undefined): string {
+  if (command?.kind !== "declare") {
+    return `Cannot set a retention: ${limit} prefixes have one already`;
+  }
+  switch (command.declaration.action) {
+    case "create_index":
+      return `Cannot create the index: there are ${limit} already`;
+    case "set_partitions":
+      return `Cannot set the rule: ${limit} prefixes have one already`;
+    default:
+      return `Cannot drop the partition: the limit is ${limit} drops per retention period; retry later`;
+  }
+}

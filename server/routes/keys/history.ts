@@ -1,0 +1,235 @@
+/**
+ * `/v1/history/{key}`: the versions of a key that are still kept, and a way back to one of them.
+ *
+ * @module
+ */
+import type { KeyHistory, KeyVersion } from "../../node/mod.ts";
+import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
+import {
+  jsonOrMsgpack,
+  keyWriteProblems,
+  readProblems,
+  type Route,
+  route,
+} from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import {
+  contentJson,
+  contentObject,
+  type EntryShape,
+  expiresAtJson,
+  keyJson,
+} from "../../wire/entries.ts";
+import {
+  flag,
+  givenMoment,
+  integerText,
+  moment,
+  readFields,
+  required,
+  schemaOf,
+  textField,
+  ttl,
+} from "../../wire/fields.ts";
+import { keyDetails, keyText } from "../../wire/keys.ts";
+import {
+  historyVersionCountDefault,
+  historyVersionCountMax,
+  pageSizeBytesMax,
+} from "../../wire/limits.ts";
+import { freshnessQuery } from "../../wire/parameters.ts";
+import {
+  described,
+  expiresAt,
+  keyProperties,
+  listSchema,
+  nullable,
+  objectSchema,
+  time,
+  valueProperties,
+  versionstamp,
+  written,
+} from "../../wire/schemas.ts";
+import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
+import { runCommand } from "./commands.ts";
+import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
+
+const pathPrefix = "/v1/history/";
+const revertFields = { revertTo: required(givenMoment), ttl };
+
+/** Routes of the versions of one key. */
+export const historyRoutes: readonly Route[] = [
+  route({
+    method: "GET",
+    path: "/v1/history/{key}",
+    operation: "getHistory",
+    traits: {
+      ...traits.dataRead,
+      servedBy: "replica",
+      hasKeyInPath: true,
+      latencySeries: ["read"],
+    },
+    workload: "scan",
+    access: "token",
+    tag: "Keys",
+    summary: "List the retained versions of a key, newest first",
+    parameters: { values: "Set to false to omit the values" },
+    query: {
+      ...freshnessQuery,
+      limit: integerText(1, historyVersionCountMax),
+      cursor: textField("a versionstamp", parseVersionstamp),
+      values: flag,
+      exact: flag,
+    },
+    forms: jsonOrMsgpack,
+    answer: objectSchema("History", {
+      ...keyProperties,
+      versions: listSchema(objectSchema("KeyVersion", {
+        versionstamp,
+        time,
+        op: { type: "string", enum: ["set", "delete", "expire", "drop"] },
+        ...valueProperties,
+        "contentType?": "string",
+        "expiresAt?": expiresAt,
+        node: described("string", "Node that received the write; empty for expire and drop"),
+        token: described("string", "Name of the access token; empty without one"),
+        "label?": described("string", "Label of the transaction, if it had one"),
+        "cluster?": described("string", "Origin cluster of a replicated write"),
+      })),
+      oldest: described(versionstamp, "Older versions may have been vacuumed"),
+      oldestTime: time,
+      cursor: described(nullable(versionstamp), "Cursor of the next page; null on the last page"),
+      versionstamp,
+    }),
+    problems: [...readProblems, "key_not_found"],
+    async handle(exchange, query) {
+      const key = keyOfPath(exchange, pathPrefix, "read");
+      const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
+      const freshness = exchange.freshness(query);
+      exchange.admitAnswer();
+      return await exchange.inTurn(
+        { count: limit, sizeBytesMax: pageSizeBytesMax },
+        async () => {
+          const history = await exchange.context.database.history(key, {
+            deadlineMs: exchange.deadlineMs,
+            freshness,
+            limit,
+            before,
+            withoutValues: !values,
+          });
+          exchange.sawVersion(history.version, key);
+          if (history.versions.length === 0 && before === undefined) {
+            const detail = "The key has no retained versions";
+            return exchange.problem("key_not_found", detail, keyDetails(key));
+          }
+          const shape = { isKeysOnly: !values, isExact: exact };
+          return answerInSlices(exchange, {
+            items: history.versions,
+            sizeOf,
+            isRead: true,
+            build: (isLarge) => answerHistory(exchange, { key, history, isLarge }, shape),
+          });
+        },
+      );
+    },
+  }),
+  route({
+    method: "POST",
+    path: "/v1/history/{key}",
+    operation: "revertKey",
+    traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
+    workload: "write",
+    access: "token",
+    tag: "Keys",
+    summary: "Revert a key to its value at an earlier version or time",
+    responseHeaders: ["ETag"],
+    headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
+    body: { title: "Revert", ...schemaOf(revertFields) },
+    forms: jsonOrMsgpack,
+    answer: written,
+    problems: [...keyWriteProblems, "key_not_found", "version_vacuumed", "not_unique"],
+    async handle(exchange) {
+      const key = keyOfPath(exchange, pathPrefix, "write");
+      const condition = readCondition(exchange) ?? await dateCondition(exchange, key);
+      const { form, bytes, value } = await exchange.readMessage();
+      const { revertTo, ttl: ttlMicros } = readFields(revertFields, value);
+      const toVersion = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
+      // A version ahead of the clock is refused: the newest one would stand in for it.
+      const { deadlineMs } = exchange;
+      await exchange.context.database.reach(toVersion, { deadlineMs });
+      const { version } = await runCommand(
+        exchange,
+        { kind: "revert", key, toVersion, condition, ttlMicros },
+        {
+          key,
+          request: identityOfWrite(exchange, { pathPrefix, key, contentType: form, body: bytes }),
+        },
+      );
+      return answerWritten(exchange, version);
+    },
+  }),
+];
+
+function sizeOf({ value }: KeyVersion): number {
+  return value?.bytes.length ?? 0;
+}
+
+function* answerHistory(
+  exchange: Exchange,
+  { key, history, isLarge }: {
+    readonly key: string;
+    readonly history: KeyHistory;
+    readonly isLarge: boolean;
+  },
+  shape: EntryShape,
+): Steps<Response> {
+  const { versions, hasMore, oldestVersion, version } = history;
+  const last = versions.at(-1);
+  const rest = {
+    ...oldestDetails(oldestVersion),
+    cursor: hasMore && last !== undefined ? versionstampText(last.version) : null,
+    versionstamp: versionstampText(version),
+  };
+  if (exchange.form === "msgpack") {
+    return yield* packedAnswer(exchange, {
+      key: keyText(key) ?? latin1Bytes(key),
+      versions: yield* mapInSteps(
+        versions,
+        (entry) => keyVersionObject(entry, shape),
+        (_, entry) => sizeOf(entry),
+      ),
+      ...rest,
+    }, isLarge);
+  }
+  return yield* jsonAnswer(exchange, {
+    head: `{${keyJson(key)},"versions":[`,
+    texts: versions.values().map((entry) => keyVersionJson(entry, shape)),
+    tail: `],${JSON.stringify(rest).slice(1)}`,
+  });
+}
+
+/** Returns a version as a JSON object. */
+export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
+  const { version, kind, value, node, token, label, cluster } = entry;
+  const stored = value === undefined
+    ? ""
+    : `,${contentJson(value, shape)},"expiresAt":${expiresAtJson(value)}`;
+  const writer = JSON.stringify({ node, token, label, cluster }).slice(1, -1);
+  return `{"versionstamp":"${versionstampText(version)}","time":"${
+    timeText(version)
+  }","op":"${kind}"${stored},${writer}}`;
+}
+
+/** Returns a version as an object for MessagePack. */
+export function keyVersionObject(entry: KeyVersion, shape: EntryShape): Record<string, unknown> {
+  const { version, kind, value, node, token, label, cluster } = entry;
+  const stored = value === undefined ? {} : {
+    ...contentObject(value, shape),
+    expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
+  };
+  const versionstamp = versionstampText(version);
+  const writer = { node, token, ...label !== undefined && { label }, ...cluster && { cluster } };
+  return { versionstamp, time: timeText(version), op: kind, ...stored, ...writer };
+}

@@ -1,0 +1,344 @@
+/**
+ * `/v1/kv/{key}`: one key, read, written and deleted, with conditions.
+ *
+ * @module
+ */
+import {
+  type Condition,
+  type GetResult,
+  type NewValue,
+  type RequestIdentity,
+  type RightLevel,
+  type StoredValue,
+  utf8Text,
+} from "../../node/mod.ts";
+import { submit } from "../../access/gate.ts";
+import { RequestError } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import {
+  jsonOrMsgpack,
+  keyWriteProblems,
+  readProblems,
+  type Route,
+  route,
+} from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { modificationLimit } from "../../middleware/write_headers.ts";
+import { isDefaultType, servedType, storedTypeHeader } from "../../wire/charset.ts";
+import { contentType as typeField, parseType } from "../../wire/entries.ts";
+import { entityTag, matchesVersion, writeCondition } from "../../wire/etags.ts";
+import { appendGenerated } from "../../wire/fast_response.ts";
+import { moment, ruleBroken, ttl, unreadable } from "../../wire/fields.ts";
+import { checkKey, keyDetails } from "../../wire/keys.ts";
+import { freshnessQuery, waitQuery } from "../../wire/parameters.ts";
+import { deleted, written } from "../../wire/schemas.ts";
+import { httpDate, timeText, versionNever, versionstampText } from "../../wire/times.ts";
+import { percentDecode } from "../../wire/url.ts";
+import { committedOf, identityOf, runCommand } from "./commands.ts";
+import { whenNewer } from "./key_wait.ts";
+
+/** Beginning of the paths of keys. */
+export const keyPathPrefix = "/v1/kv/";
+
+/** Routes of one key. */
+export const keyRoutes: readonly Route[] = [
+  route({
+    method: "GET",
+    path: "/v1/kv/{key}",
+    operation: "getKey",
+    traits: {
+      ...traits.dataRead,
+      servedBy: "replica",
+      hasKeyInPath: true,
+      isLongPoll: true,
+      isLatencyProbe: true,
+      latencySeries: ["read"],
+    },
+    workload: "read",
+    access: "token",
+    tag: "Keys",
+    summary: "Get a value",
+    parameters: {
+      wait: "Long-poll up to this long for a version newer than after",
+      after: "Last version that the client has seen; requires wait",
+    },
+    responseHeaders: [
+      "ETag",
+      "Last-Modified",
+      "Expires",
+      "Ankylo-Expires-At",
+      "Ankylo-Conflicts",
+      "Ankylo-Stored-Type",
+    ],
+    query: { ...freshnessQuery, at: moment, ...waitQuery },
+    headers: ["If-Match", "If-None-Match"],
+    forms: ["bytes"],
+    others: { 304: "Not modified" },
+    problems: [...readProblems, "key_not_found", "version_vacuumed"],
+    handle(exchange, query) {
+      const { context: { database }, deadlineMs } = exchange;
+      const key = keyOfPath(exchange, keyPathPrefix, "read");
+      const { at, wait: waitMs, after } = query;
+      const freshness = exchange.freshness(query);
+      if (waitMs !== undefined || after !== undefined) {
+        if (waitMs === undefined) throw unreadable({ parameter: "after" }, "it needs wait=");
+        if (at !== undefined) {
+          throw unreadable({ parameter: "at" }, "it cannot be combined with wait=");
+        }
+        return whenNewer(exchange, key, { after, waitMs, freshness })
+          .then(({ found, isNews }) =>
+            isNews ? answerValue(exchange, key, found) : answerSame(exchange, key, found)
+          );
+      }
+      const found = at === undefined && freshness === undefined ? database.getNow(key) : undefined;
+      return found === undefined
+        ? database.get(key, { deadlineMs, at, freshness })
+          .then((found) => answerValue(exchange, key, found))
+        : answerValue(exchange, key, found);
+    },
+  }),
+  route({
+    method: "PUT",
+    path: "/v1/kv/{key}",
+    operation: "putKey",
+    traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
+    workload: "write",
+    access: "token",
+    tag: "Keys",
+    summary: "Set a value",
+    parameters: { ttl: "Time to live, counted from the commit" },
+    responseHeaders: ["ETag"],
+    query: { ttl },
+    headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
+    body: "bytes",
+    forms: jsonOrMsgpack,
+    answer: written,
+    problems: [...keyWriteProblems, "not_unique"],
+    handle(exchange, { ttl: ttlMicros }) {
+      const key = keyOfPath(exchange, keyPathPrefix, "write");
+      const contentType = typeOfBody(exchange);
+      const put = { key, contentType, ttlMicros, condition: readCondition(exchange) };
+      const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
+      const body = exchange.readBody({ sizeBytesMax, code: "value_too_large" });
+      return body instanceof Promise
+        ? body.then((bytes) => write(exchange, put, bytes))
+        : write(exchange, put, body);
+    },
+  }),
+  route({
+    method: "DELETE",
+    path: "/v1/kv/{key}",
+    operation: "deleteKey",
+    traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
+    workload: "write",
+    access: "token",
+    tag: "Keys",
+    summary: "Delete a key",
+    headers: ["If-Match", "Idempotency-Key"],
+    forms: jsonOrMsgpack,
+    answer: deleted,
+    problems: keyWriteProblems,
+    async handle(exchange) {
+      const key = keyOfPath(exchange, keyPathPrefix, "write");
+      let condition = readCondition(exchange);
+      if (condition?.kind === "absent") {
+        const message = "DELETE supports If-Match but not If-None-Match";
+        throw new RequestError("invalid_request", message, { header: "If-None-Match" });
+      }
+      const request = identityOfWrite(exchange, {
+        pathPrefix: keyPathPrefix,
+        key,
+        contentType: "",
+      });
+      condition ??= await dateCondition(exchange, key);
+      const command = { kind: "delete", key, condition } as const;
+      const { version, deletedCount } = await runCommand(exchange, command, { key, request });
+      const versionstamp = versionstampText(version);
+      return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
+    },
+  }),
+];
+
+/** Answers that the client has the newest value, or knows that there is none. */
+function answerSame(exchange: Exchange, key: string, found: GetResult): Response {
+  const { value, version } = found;
+  exchange.sawVersion(version, key);
+  const response = withConflicts(exchange.answerEmpty(304), found);
+  return value === undefined ? response : withValidators(response, value);
+}
+
+/** Answers a `GET`. */
+function answerValue(exchange: Exchange, key: string, found: GetResult): Response {
+  return withConflicts(answerRead(exchange, key, found), found);
+}
+
+/** Marks every answer about a key with lost writes: also a delete may have won. */
+function withConflicts(response: Response, { hasConflicts }: GetResult): Response {
+  if (hasConflicts === true) response.headers.append("ankylo-conflicts", "1");
+  return response;
+}
+
+function answerRead(exchange: Exchange, key: string, { value, version }: GetResult): Response {
+  exchange.sawVersion(version, key);
+  const ifMatch = exchange.header("if-match");
+  if (ifMatch !== null && !matchesVersion("If-Match", ifMatch, value?.version)) {
+    return exchange.problem("precondition_failed", "The key's version does not match If-Match", {
+      ...keyDetails(key),
+      versionstamp: value === undefined ? null : versionstampText(value.version),
+    });
+  }
+  const ifNoneMatch = exchange.header("if-none-match");
+  const isKnown = ifNoneMatch !== null &&
+    matchesVersion("If-None-Match", ifNoneMatch, value?.version);
+  if (value === undefined) {
+    const detail = "The key does not exist";
+    return exchange.problem("key_not_found", detail, keyDetails(key));
+  }
+  if (isKnown) return withValidators(exchange.answerEmpty(304), value);
+  const bytes = value.bytes as Uint8Array<ArrayBuffer>;
+  const type = servedType(value.contentType, bytes);
+  const response = withValidators(exchange.answer(200, type, bytes), value);
+  if (type !== value.contentType) response.headers.append(storedTypeHeader, value.contentType);
+  if (exchange.isHead) response.headers.append("content-length", String(bytes.length));
+  if (isDefaultType(type)) return response;
+  if (!plainTypes.test(value.contentType)) confine(response);
+  return response;
+}
+
+/** What the URL and the headers of a `PUT` request. */
+interface Put {
+  readonly key: string;
+  readonly condition: Condition | undefined;
+  readonly contentType: string;
+  readonly ttlMicros: number | undefined;
+}
+
+/** Writes the value of a `PUT`. It is not `async`, because each further promise is measurable. */
+function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Response> {
+  const { key, contentType, ttlMicros } = put;
+  const scope = { pathPrefix: keyPathPrefix, key, contentType, body: bytes };
+  const request = identityOfWrite(exchange, scope);
+  const value = { bytes, contentType: typeOfValue(contentType, bytes), ttlMicros };
+  const run = (condition: Condition | undefined): Promise<Response> => {
+    const command = { kind: "put", key, value, condition } as const;
+    return submit(exchange, command, { request }).then((result) =>
+      answerWritten(exchange, committedOf(exchange, command, result, key).version)
+    );
+  };
+  const dated = put.condition === undefined ? dateCondition(exchange, key) : undefined;
+  return dated?.then(run) ?? run(put.condition);
+}
+
+/** Reads the value that a request brings. @throws {RequestError} as `readBody`; `invalid_request`. */
+export async function readNewValue(exchange: Exchange): Promise<NewValue> {
+  const contentType = typeOfBody(exchange);
+  const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
+  const bytes = await exchange.readBody({ sizeBytesMax, code: "value_too_large" });
+  return { bytes, contentType: typeOfValue(contentType, bytes) };
+}
+
+function typeOfBody(exchange: Exchange): string {
+  const type = exchange.header("content-type");
+  const contentType = type === null ? "application/octet-stream" : parseType(type);
+  if (contentType === undefined) throw ruleBroken({ header: "Content-Type" }, typeField);
+  return contentType;
+}
+
+/** Returns the type of a value: curl and others call all text a form, and nobody stores forms on purpose. */
+function typeOfValue(given: string, bytes: Uint8Array): string {
+  const isText = given === "application/x-www-form-urlencoded" && utf8Text(bytes) !== undefined;
+  return isText ? "text/plain" : given;
+}
+
+/**
+ * Types that no browser runs or takes for another. Most values have one, and need no more headers. A comma makes a
+ * list of types, and a browser takes the last.
+ */
+const plainTypes = /^(?:text\/plain|application\/(?:json|octet-stream|msgpack))(?:;[^,]*)?$/i;
+
+/** Keeps a stored page from running as a page of this node, where it could read and write all keys. */
+function confine({ headers }: Response): void {
+  headers.append("content-security-policy", "sandbox");
+  headers.append("x-content-type-options", "nosniff");
+}
+
+/** Returns the key that a path names after its prefix. @throws {RequestError} if it is none, or `forbidden`. */
+export function keyOfPath(exchange: Exchange, pathPrefix: string, needs: RightLevel): string {
+  const key = checkKey(percentDecode(exchange.path.slice(pathPrefix.length), "the key"));
+  exchange.caller.rights.checkKey(needs, key);
+  return key;
+}
+
+/** Returns the condition that the headers of a write state. @throws {RequestError} */
+export function readCondition(exchange: Exchange): Condition | undefined {
+  const ifMatch = exchange.header("if-match");
+  const ifNoneMatch = exchange.header("if-none-match");
+  return ifMatch === null && ifNoneMatch === null
+    ? undefined
+    : writeCondition(ifMatch, ifNoneMatch);
+}
+
+/**
+ * Turns `If-Unmodified-Since` into a condition on the current version, so that a concurrent write is not lost. A date
+ * that fails becomes a condition too, because a retry with an idempotency key must get its original result.
+ */
+export function dateCondition(exchange: Exchange, key: string): Promise<Condition> | undefined {
+  const limit = modificationLimit(exchange);
+  if (limit === undefined) return undefined;
+  exchange.caller.rights.checkKey("write", key);
+  return unmodifiedCondition(exchange, key, limit);
+}
+
+async function unmodifiedCondition(
+  { context, deadlineMs }: Exchange,
+  key: string,
+  limit: number,
+): Promise<Condition> {
+  const { value } = await context.database.get(key, { deadlineMs });
+  if (value === undefined) return { kind: "absent" };
+  return { kind: "version", versions: [value.version < limit ? value.version : versionNever] };
+}
+
+/** Returns the identity of a write of one key. @throws {RequestError} `invalid_request`. */
+export function identityOfWrite(
+  exchange: Exchange,
+  write: {
+    readonly pathPrefix: string;
+    readonly key: string;
+    readonly contentType: string;
+    readonly body?: Uint8Array;
+  },
+): RequestIdentity | undefined {
+  return identityOf(exchange, () => ({
+    scope: [exchange.request.method, write.pathPrefix, write.key],
+    content: [
+      exchange.query,
+      exchange.header("if-match") ?? "",
+      exchange.header("if-none-match") ?? "",
+      write.contentType,
+    ],
+    body: write.body,
+  }));
+}
+
+/** Answers a write of one key. */
+export function answerWritten(exchange: Exchange, version: number): Response {
+  const versionstamp = versionstampText(version);
+  const response = exchange.form === "json"
+    ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}`)
+    : exchange.answerObject({ versionstamp });
+  appendGenerated(response, "etag", entityTag(version));
+  return response;
+}
+
+/** Appends the headers that tell a client which version it has, and until when. */
+function withValidators(response: Response, { version, expiresAt }: StoredValue): Response {
+  appendGenerated(response, "etag", entityTag(version));
+  appendGenerated(response, "last-modified", httpDate(Math.floor(version / 1_000_000)));
+  if (expiresAt !== undefined) {
+    // Rounded up: the value must not be gone before the client expects it.
+    appendGenerated(response, "expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
+    appendGenerated(response, "ankylo-expires-at", timeText(expiresAt));
+  }
+  return response;
+}

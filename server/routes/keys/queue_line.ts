@@ -1,0 +1,399 @@
+/**
+ * The workers that wait on this node for the items of one queue.
+ *
+ * An item is an ordinary key (`queue_item.ts`). Its name says when it is due, so the next item is the first
+ * key:
+ *
+ * ```
+ * put  ─▶ due now, or after its delay
+ * take ─▶ renamed: due again once the worker's time is over, and a pause that grows with each try
+ * keep ─▶ renamed: due later
+ * end  ─▶ deleted: the name that a worker was given is gone once another one has the item
+ * after the last try ─▶ QUEUE/dead/…, a queue of its own
+ * ```
+ *
+ * One look at the keys serves all who wait, first come, first served. So workers of one node never take each
+ * other's items. Those of different nodes may: one of them then gets the next item.
+ *
+ * @module
+ */
+import {
+  type KeyRange,
+  type Mutation,
+  ShardError,
+  type StoredEntry,
+  type StoredValue,
+  type Watch,
+} from "../../node/mod.ts";
+import { submit } from "../../access/gate.ts";
+import type { AppContext, AppDatabase } from "../../http/context.ts";
+import { RequestError } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { timeSlices } from "../../middleware/time_slice.ts";
+import { refusalOf } from "./commands.ts";
+import { type ItemName, itemName, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
+
+/** An item that a worker has for some time. */
+export interface TakenItem {
+  /** Names it for as long as nobody else has it. */
+  readonly id: string;
+  readonly value: StoredValue;
+  /** Version at which the worker got it. */
+  readonly version: number;
+  readonly tryCount: number;
+  /** Version from which on another worker may get it. */
+  readonly until: number;
+}
+
+/** A worker that waits. */
+export interface Taker {
+  /** Time for which it wants an item. */
+  readonly heldMicros: number;
+  /** Its request. */
+  readonly exchange: Exchange;
+  /** False if it wants to know at once that there is nothing. */
+  readonly isPatient: boolean;
+  resolve(item: TakenItem | undefined): void;
+  reject(error: unknown): void;
+}
+
+interface Item extends ItemName {
+  readonly entry: StoredEntry;
+}
+
+/** The state of a queue at one version. */
+interface Look {
+  readonly items: readonly Item[];
+  readonly version: number;
+  /** Time at which the next item is due. */
+  readonly nextDue: number | undefined;
+}
+
+const deadFolder = "dead/";
+/** A put that is on its way may still bring an item that was due earlier. */
+const lateMicros = 10_000_000;
+/** After that time all keys are looked at again: a write of an old leader may have come late. */
+const wholeMs = 30_000;
+/** A version that is older does not count as the time. */
+const ageMicrosMax = 50_000;
+/** Shortest wait for an item: the time of this node may be ahead of the leader's. */
+const dueMsMin = 5;
+/** Share of a request's timeout that is reserved for the commit and the response. */
+const reservedShare = 0.1;
+/** Lets a read with about the same deadline report its own failure first, such as a missing leader. */
+const graceMs = 100;
+
+/** Returns a version that tells the time in a queue. That of a read stands still while nobody writes. */
+export async function presentVersion(
+  database: AppDatabase,
+  { prefix, deadlineMs }: { readonly prefix: string; readonly deadlineMs: number },
+): Promise<number> {
+  const options = { deadlineMs, range: itemsOf(prefix) };
+  const version = await database.fresh(options);
+  if (database.versionNow - version <= ageMicrosMax) return version;
+  await moveOn(database, version, options);
+  return await database.fresh(options);
+}
+
+/**
+ * Gives a worker more time for its item, which gets another id by that.
+ *
+ * @returns Undefined if the item is not the worker's any more.
+ */
+export async function keepItem(
+  exchange: Exchange,
+  key: string,
+  heldMicros: number,
+): Promise<Pick<TakenItem, "id" | "version" | "until"> | undefined> {
+  const { clock, database } = exchange.context;
+  const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+  const range = { start: key, end: `${key}\0` };
+  const { entries: [entry] } = await database.scan(range, { deadlineMs, limit: 1 });
+  const prefix = key.slice(0, key.lastIndexOf("/") + 1);
+  const name = parseItemName(key.slice(prefix.length));
+  if (entry === undefined || name === undefined) return undefined;
+  const { pausesMs } = openItem(entry).terms;
+  const until = await presentVersion(database, { prefix, deadlineMs }) + heldMicros;
+  const id = itemName({ ...name, due: until + (pausesMs[name.tryCount - 1] ?? 0) * 1_000 });
+  const { bytes, contentType } = entry;
+  const result = await submit(exchange, {
+    kind: "transaction",
+    checks: [{ key, version: entry.version }],
+    mutations: [
+      { op: "delete", key },
+      { op: "set", key: prefix + id, value: { bytes, contentType } },
+    ],
+    reads: [],
+  }, { deadlineMs, isMove: true });
+  if (result.outcome === "check_failed") return undefined;
+  if (result.outcome !== "committed") throw refusalOf(result, { key });
+  return { id, version: result.version, until };
+}
+
+/** Serves the workers of one queue. */
+export class QueueLine {
+  readonly #context: Pick<AppContext, "clock" | "database">;
+  readonly #prefix: string;
+  #takers: Taker[] = [];
+  readonly #gone = new WeakSet<Taker>();
+  #isServing = false;
+  /** Resolved when another worker comes, or one goes. */
+  #call = Promise.withResolvers<void>();
+  /** Start of the names that may still be there: what was ended leaves traces until VACUUM. */
+  #start = "0";
+  #wholeAtMs = -Infinity;
+  /** The watch of the last wait, and its first result. */
+  #watching: { readonly watch: Watch; readonly next: Promise<unknown> } | undefined;
+
+  /** @param prefix That of the items, with its slash. */
+  constructor(context: Pick<AppContext, "clock" | "database">, prefix: string) {
+    this.#context = context;
+    this.#prefix = prefix;
+  }
+
+  get isIdle(): boolean {
+    return !this.#isServing;
+  }
+
+  /** Puts a worker at the end of the line. It is answered later. */
+  join(taker: Taker): void {
+    this.#takers.push(taker);
+    this.#call.resolve();
+    if (!this.#isServing) this.#serve().catch((error) => this.#refuseAll(error));
+  }
+
+  /** Answers a worker that there is nothing, unless it is getting an item just now. */
+  leave(taker: Taker): void {
+    this.#gone.add(taker);
+    if (!this.#takers.includes(taker)) return;
+    this.#takers = this.#takers.filter((other) => other !== taker);
+    taker.resolve(undefined);
+    this.#call.resolve();
+  }
+
+  /** Waits for the result of a worker without `wait`, which is refused if it is still in line at its deadline. */
+  async untilDeadline<Result>({ exchange }: Taker, result: Promise<Result>): Promise<Result> {
+    const { clock } = this.#context;
+    const leftMs = Math.max(0, exchange.deadlineMs - clock.monotonicMs());
+    const timer = clock.setTimer(leftMs + graceMs, () => this.#shedLate());
+    try {
+      return await result;
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /** Refuses the workers in line that have too little time left. One whose commit has begun is not in line. */
+  #shedLate(): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    this.#takers = this.#takers.filter((taker) => {
+      const { deadlineMs, startedAtMs } = taker.exchange;
+      const reservedMs = (deadlineMs - startedAtMs) * reservedShare;
+      if (taker.isPatient || nowMs < deadlineMs - reservedMs) return true;
+      taker.reject(lateError(taker.exchange, this.#prefix));
+      return false;
+    });
+  }
+
+  async #serve(): Promise<void> {
+    this.#isServing = true;
+    while (this.#takers.length > 0) {
+      this.#call = Promise.withResolvers();
+      const asking = [...this.#takers];
+      const look = await this.#lookUnlessStale();
+      if (look.items.length > 0) {
+        await this.#give(look);
+        continue;
+      }
+      for (const taker of asking) if (!taker.isPatient) this.leave(taker);
+      if (this.#takers.length > 0) await this.#news(look);
+    }
+    this.#closeWatch();
+    this.#isServing = false;
+  }
+
+  /** Keeps the last watch open during the read, so that a read which hangs does not delay its failure. */
+  async #lookUnlessStale(): Promise<Look> {
+    const looking = this.#lookNow();
+    const watched = this.#watching?.next.then(() => looking) ?? looking;
+    const look = await Promise.race([looking, watched]);
+    this.#closeWatch();
+    return look;
+  }
+
+  #closeWatch(): void {
+    this.#watching?.watch.close();
+    this.#watching = undefined;
+  }
+
+  #refuseAll(error: unknown): void {
+    this.#closeWatch();
+    this.#isServing = false;
+    for (const taker of this.#takers.splice(0)) taker.reject(error);
+  }
+
+  /** Looks at the queue, at a version that tells the time if something is due. Otherwise nothing is written for it. */
+  async #lookNow(): Promise<Look> {
+    const { clock, database } = this.#context;
+    const look = await this.#look();
+    const { items, version, nextDue = Infinity } = look;
+    const validUntil = items.length > 0 ? version + ageMicrosMax : nextDue;
+    if (database.versionNow < validUntil) return look;
+    const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+    await moveOn(database, version, { deadlineMs, range: itemsOf(this.#prefix) });
+    return await this.#look();
+  }
+
+  /** Reads the items that are due, up to as many as there are workers. */
+  async #look(): Promise<Look> {
+    const { clock, database } = this.#context;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - this.#wholeAtMs > wholeMs) {
+      this.#wholeAtMs = nowMs;
+      this.#start = "0";
+    }
+    const items: Item[] = [];
+    const end = `${this.#prefix}1`;
+    let start = this.#prefix + this.#start;
+    const pause = timeSlices(clock);
+    for (;;) {
+      const limit = this.#takers.length + 1;
+      const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
+      const { entries, hasMore, version } = await database.scan({ start, end }, options);
+      for (const entry of entries) {
+        const name = parseItemName(entry.key.slice(this.#prefix.length));
+        // Another key of the user.
+        if (name === undefined) continue;
+        if (name.due > version) return this.#seen({ items, version, nextDue: name.due });
+        items.push({ ...name, entry });
+      }
+      const last = entries.at(-1);
+      // One scan has a bounded size, however many workers wait.
+      const isEnough = items.length > 0 || this.#takers.length === 0;
+      const isOver = !hasMore || last === undefined || isEnough;
+      if (isOver) return this.#seen({ items, version, nextDue: undefined });
+      start = `${last.key}\0`;
+      await pause();
+    }
+  }
+
+  #seen(look: Look): Look {
+    const { items: [first], version, nextDue = version } = look;
+    const oldest = Math.max(0, Math.min(first?.due ?? nextDue, version - lateMicros));
+    this.#start = oldest.toString(16).padStart(16, "0");
+    return look;
+  }
+
+  /** Gives items to the first workers. Who does not get one goes back to the beginning of the line. */
+  async #give({ items, version }: Look): Promise<void> {
+    this.#shedLate();
+    const takers = this.#takers.splice(0, items.length);
+    const isServed = await Promise.all(
+      takers.map((taker, at) =>
+        this.#move(items[at], { taker, version }).catch((error) => {
+          taker.reject(error);
+          return true;
+        })
+      ),
+    );
+    const others = takers.filter((_, at) => !isServed[at]);
+    this.#takers.unshift(...others);
+    for (const taker of others) if (this.#gone.has(taker)) this.leave(taker);
+    this.#shedLate();
+  }
+
+  /** Renames an item. Returns false if the worker has not got it: another node was faster, or it was the last try. */
+  async #move(
+    { entry, serial, tryCount: before }: Item,
+    { taker, version }: { readonly taker: Taker; readonly version: number },
+  ): Promise<boolean> {
+    const { clock } = this.#context;
+    const { heldMicros, exchange } = taker;
+    const { value, terms: { pausesMs, undelivered } } = openItem(entry);
+    const isDead = before > pausesMs.length;
+    const tryCount = before + 1;
+    const until = version + heldMicros;
+    const due = until + (pausesMs[before] ?? 0) * 1_000;
+    const id = itemName({ due, serial, tryCount });
+    const dead = this.#prefix + deadFolder + itemName({ due: version, serial, tryCount: 0 });
+    const { key: from, bytes, contentType } = entry;
+    const { rights } = exchange.caller;
+    const isSent = undelivered.length > 0 && undelivered.every((key) => rights.has("write", key));
+    const sets = isDead
+      ? (isSent ? undelivered : [dead]).map((key) => ({ key, value }))
+      : [{ key: this.#prefix + id, value: { bytes, contentType } }];
+    const mutations: Mutation[] = [
+      { op: "delete", key: from },
+      ...sets.map((set) => ({ op: "set" as const, ...set })),
+    ];
+    const checks = [{ key: from, version: entry.version }];
+    const options = { deadlineMs: clock.monotonicMs() + timeoutMsDefault, isMove: true };
+    const command = { kind: "transaction", checks, mutations, reads: [] } as const;
+    let result = await submit(exchange, command, options);
+    if ((result.outcome === "not_unique" || result.outcome === "refused") && isDead) {
+      // Else it would stand in the way of all other items for ever.
+      const aside = [mutations[0], { op: "set", key: dead, value }] as const;
+      result = await submit(exchange, { ...command, mutations: aside }, options);
+    }
+    if (result.outcome === "check_failed") return false;
+    if (result.outcome !== "committed") throw refusalOf(result, { key: from });
+    if (isDead) return false;
+    taker.resolve({ id, value: { ...entry, ...value }, version: result.version, tryCount, until });
+    return true;
+  }
+
+  /** Waits until something may be due, or another worker comes. */
+  async #news({ version, nextDue = Infinity }: Look): Promise<void> {
+    const { clock, database } = this.#context;
+    const range = itemsOf(this.#prefix);
+    await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault, range });
+    const watch = await database.watch({
+      range,
+      from: version,
+      isImpatient: true,
+      withPrevious: false,
+      progressMs: 2 * waitMsMax,
+      owner: "queue",
+    });
+    const dueMs = Math.max((nextDue - database.versionNow) / 1_000 + 1, dueMsMin);
+    const timer = clock.setTimer(Math.min(dueMs, wholeMs), this.#call.resolve);
+    this.#watching = { watch, next: watch.next() };
+    try {
+      await Promise.race([this.#call.promise, this.#watching.next]);
+    } finally {
+      timer.cancel();
+    }
+  }
+}
+
+/** Returns the range of the items of a queue. Only its shards are asked. */
+export function itemsOf(prefix: string): KeyRange {
+  return { start: `${prefix}0`, end: `${prefix}1` };
+}
+
+/** Returns the error for a worker whose deadline passed in line. */
+function lateError({ context: { cluster } }: Exchange, prefix: string): RequestError {
+  const leaders = cluster.shardLeaders();
+  const only = cluster.shardMap.onlyShardOf(itemsOf(prefix));
+  const isLeaderless = (only === undefined ? leaders : [leaders[only]]).includes(undefined);
+  const cause = isLeaderless ? "a shard has no leader" : "the queue is overloaded";
+  return new RequestError(
+    isLeaderless ? "no_leader" : "overloaded",
+    `Cannot take an item in time: ${cause}; nothing was taken`,
+  );
+}
+
+/** Has reads follow the leader's time again, if they stand still at a version. */
+async function moveOn(
+  database: AppDatabase,
+  version: number,
+  options: { readonly deadlineMs: number; readonly range: KeyRange },
+): Promise<void> {
+  try {
+    await database.reach(version + 1, options);
+  } catch (error) {
+    // Then it is the leader's time already.
+    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
+  }
+}

@@ -1,0 +1,38 @@
+/**
+ * Explains why a queue that spans all shards fails while one of them has no leader.
+ *
+ * Serving the other shards would break the delivery order, because the oldest item may be in the
+ * unavailable one.
+ *
+ * @module
+ */
+import type { Exchange } from "../../middleware/exchange.ts";
+import { ShardError, type ShardMap } from "../../node/mod.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { itemsOf } from "./queue_line.ts";
+
+/** Returns a rejection handler that adds the remedy to such a failure, and rethrows. */
+export function explainOutage(exchange: Exchange, prefix: string): (error: unknown) => never {
+  return (error) => {
+    const { shardMap } = exchange.context.cluster;
+    const isOutage = (error instanceof ShardError || error instanceof RequestError) &&
+      error.code === "no_leader";
+    if (!isOutage || shardMap.onlyShardOf(itemsOf(prefix)) !== undefined) throw error;
+    throw new RequestError(
+      "no_leader",
+      `${error.message}; this queue needs all ${shardMap.count} shards to deliver in order; ` +
+        remedyOf(shardMap),
+    );
+  };
+}
+
+function remedyOf({ rule }: ShardMap): string {
+  switch (rule.kind) {
+    case "tag":
+      return "to depend on one shard only, use a queue name with a hash tag, such as {mail}";
+    case "segments":
+      return `to depend on one shard only, use a queue name with ${rule.count} segments separated by /`;
+    case "whole":
+      return "a single-shard queue needs a cluster created with --partition-key tag or segments=N";
+  }
+}

@@ -1,0 +1,266 @@
+/**
+ * `POST /v1/txn`: checks, mutations and reads in one step, all or nothing.
+ *
+ * @module
+ */
+import { type Check, type Command, hasNumber, type Mutation } from "../../node/mod.ts";
+import { mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import {
+  answerInSlices,
+  jsonAnswer,
+  packedAnswer,
+  readLargeMessage,
+} from "../../middleware/large_messages.ts";
+import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { itemCountOf, traits } from "../../middleware/route_traits.ts";
+import { entryJson, entryObject, readValue, valueFields } from "../../wire/entries.ts";
+import {
+  type Field,
+  list,
+  readFields,
+  refuseFields,
+  required,
+  ruleBroken,
+  schemaOf,
+  ttl,
+  unreadable,
+  type ValuesOf,
+  word,
+} from "../../wire/fields.ts";
+import { checkKey, keyFields, plainBytes, readKey } from "../../wire/keys.ts";
+import {
+  batchAnswerSizeBytesMax,
+  transactionCheckCountMax,
+  transactionMutationCountMax,
+  transactionReadCountMax,
+  transactionSizeBytesMax,
+} from "../../wire/limits.ts";
+import {
+  described,
+  entry,
+  listSchema,
+  nullable,
+  objectSchema,
+  versionstamp,
+} from "../../wire/schemas.ts";
+import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
+import { identityInSteps, runCommand } from "./commands.ts";
+import { numberText, responseNumber } from "../../wire/numbers.ts";
+
+type Transaction = Extract<Command, { kind: "transaction" }>;
+
+const checkedVersion: Field<number | null> = {
+  rule: "a versionstamp, or null for a key without a value",
+  schema: { type: ["string", "null"] },
+  parse: (given) =>
+    typeof given === "string" ? parseConditionVersion(given) : given === null ? null : undefined,
+};
+const checkFields = { ...keyFields, versionstamp: required(checkedVersion) };
+const mutationFields = {
+  op: required(word("set", "delete", "add", "min", "max", "append", "touch")),
+  ...keyFields,
+  ...valueFields,
+  ttl,
+  window: ttl,
+};
+const readSchema = { anyOf: [plainBytes.schema, schemaOf(keyFields)] };
+const labelPattern = /^[\x20-\x7e]{1,100}$/;
+const labelField: Field<string> = {
+  rule: "1 to 100 printable ASCII characters",
+  schema: { type: "string", pattern: labelPattern.source },
+  parse: (given) => typeof given === "string" && labelPattern.test(given) ? given : undefined,
+};
+const transactionFields = {
+  checks: list(schemaOf(checkFields), transactionCheckCountMax),
+  mutations: list(schemaOf(mutationFields), transactionMutationCountMax),
+  reads: list(readSchema, transactionReadCountMax),
+  label: labelField,
+};
+
+/** Route of transactions. */
+export const transactionRoutes: readonly Route[] = [route({
+  method: "POST",
+  path: "/v1/txn",
+  operation: "runTransaction",
+  traits: {
+    ...traits.dataWrite,
+    countOperations: async (_body, parsed) => itemCountOf(await parsed(), ["mutations", "reads"]),
+    latencySeries: ["write"],
+  },
+  workload: "transaction",
+  access: "token",
+  tag: "Transactions",
+  summary: "Atomically check, read and modify keys",
+  headers: ["Idempotency-Key"],
+  body: { title: "Transaction", ...schemaOf(transactionFields) },
+  forms: jsonOrMsgpack,
+  answer: objectSchema("Committed", {
+    ok: { const: true },
+    versionstamp,
+    reads: listSchema(nullable(entry)),
+    "results?": described(
+      listSchema({ type: ["number", "boolean"] }),
+      "In mutation order: the result of add, min and max, and whether touch found the key",
+    ),
+  }),
+  problems: [...keyWriteProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
+  async handle(exchange) {
+    const { form, bytes, value } = await readLargeMessage(exchange, transactionSizeBytesMax);
+    const { clock, config } = exchange.context;
+    const fields = readFields(transactionFields, value);
+    const command = await runSteps(readTransaction(fields, config.valueSizeBytesMax), clock);
+    exchange.countOperations(command.mutations.length + command.reads.length);
+    if (command.reads.length > 0) exchange.admitAnswer();
+    const request = await runSteps(
+      identityInSteps(exchange, () => ({
+        scope: ["POST", "/v1/txn", firstKey(command)],
+        content: [form],
+        body: bytes,
+      })),
+      clock,
+    );
+    return await exchange.inTurn(
+      { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
+      async () =>
+        answerCommitted(
+          exchange,
+          command,
+          await runCommand(exchange, command, { request, label: fields.label }),
+        ),
+    );
+  },
+})];
+
+function answerCommitted(
+  exchange: Exchange,
+  command: Transaction,
+  { version, reads, numbers }: Awaited<ReturnType<typeof runCommand>>,
+): Response | Promise<Response> {
+  // Others may have taken the room meanwhile.
+  if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
+  const results = numbers &&
+    resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
+  const versionstamp = versionstampText(version);
+  const sizeOf = (found: typeof reads[number]) => found?.bytes.length ?? 0;
+  function* build(isLarge: boolean): Steps<Response> {
+    if (exchange.form === "msgpack") {
+      const objects = yield* mapInSteps(
+        reads,
+        (found, at) => found ? entryObject(command.reads[at], found) : null,
+        (_, found) => sizeOf(found),
+      );
+      const answer = { ok: true, versionstamp, reads: objects, ...results && { results } };
+      return yield* packedAnswer(exchange, answer, isLarge);
+    }
+    return yield* jsonAnswer(exchange, {
+      head: `{"ok":true,"versionstamp":"${versionstamp}","reads":[`,
+      texts: reads.values().map((found, at) =>
+        found ? entryJson(command.reads[at], found) : "null"
+      ),
+      tail: results === undefined ? "]}" : `],"results":${JSON.stringify(results)}}`,
+    });
+  }
+  const isRead = command.mutations.length === 0;
+  return answerInSlices(exchange, { items: reads, sizeOf, isRead, build });
+}
+
+/** Returns the results of the mutations that have one: a touch tells if there was a value. */
+function resultsOf(
+  mutations: readonly Mutation[],
+  numbers: readonly unknown[],
+): readonly unknown[] {
+  const answered = mutations.filter(hasNumber);
+  return numbers.map((number, at) => answered[at].op === "touch" ? number === 1 : number);
+}
+
+/** @throws {RequestError} for the first field that is wrong, by its path. */
+function* readTransaction(
+  { checks = [], mutations = [], reads = [] }: ValuesOf<typeof transactionFields>,
+  valueSizeBytesMax: number,
+): Steps<Transaction> {
+  return {
+    kind: "transaction",
+    checks: checks.map((given, index) => readCheck(given, `checks[${index}]`)),
+    mutations: yield* mapInSteps(
+      mutations,
+      (given, index) => readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
+      (mutation) => "value" in mutation ? mutation.value.bytes.length : 0,
+    ),
+    reads: reads.map((given, index) => readRead(given, `reads[${index}]`)),
+  };
+}
+
+/** Returns the key beside which a transaction is remembered; empty if it has none. */
+function firstKey({ mutations, checks, reads }: Transaction): string {
+  return mutations[0]?.key ?? checks[0]?.key ?? reads[0] ?? "";
+}
+
+function readCheck(given: unknown, where: string): Check {
+  const fields = readFields(checkFields, given, where);
+  return { key: readKey(fields, where), version: fields.versionstamp };
+}
+
+function readRead(given: unknown, where: string): string {
+  if (typeof given === "object" && !(given instanceof Uint8Array)) {
+    return readKey(readFields(keyFields, given, where), where);
+  }
+  const key = plainBytes.parse(given);
+  if (key === undefined) throw ruleBroken({ field: where }, plainBytes);
+  return checkKey(key);
+}
+
+function readMutation(given: unknown, where: string, sizeBytesMax: number): Mutation {
+  const fields = readFields(mutationFields, given, where);
+  const { op, ttl: ttlMicros } = fields;
+  const key = readKey(fields, where);
+  switch (op) {
+    case "set":
+    case "append":
+      refuseFields(fields, where, ["window"]);
+      return { op, key, value: { ...readValue(fields, { where, sizeBytesMax }), ttlMicros } };
+    case "delete":
+      refuseFields(fields, where, ["value", "valueBase64", "contentType", "ttl", "window"]);
+      return { op, key };
+    case "touch":
+      return readTouch(fields, { key, where });
+    default:
+      return readArithmetic({ ...fields, op }, { key, where });
+  }
+}
+
+/** Reads a new time to live. @throws {RequestError} `invalid_request`. */
+export function readTouch(
+  fields: Omit<ValuesOf<typeof mutationFields>, "op">,
+  { key, where }: { readonly key: string; readonly where: string },
+): Extract<Mutation, { readonly op: "touch" }> {
+  refuseFields({ ...fields, op: "touch" }, where, [
+    "value",
+    "valueBase64",
+    "contentType",
+    "window",
+  ]);
+  if (fields.ttl === undefined) throw unreadable({ field: `${where}.ttl` }, "it is missing");
+  return { op: "touch", key, ttlMicros: fields.ttl };
+}
+
+type Arithmetic = Extract<Mutation, { readonly op: "add" | "min" | "max" }>;
+
+/** Reads a change of a number. @throws {RequestError} `invalid_request`. */
+export function readArithmetic(
+  fields: Omit<ValuesOf<typeof mutationFields>, "op"> & Pick<Arithmetic, "op">,
+  { key, where }: { readonly key: string; readonly where: string },
+): Arithmetic {
+  const { op, value, ttl: ttlMicros, window: windowMicros } = fields;
+  refuseFields(fields, where, ["valueBase64", "contentType"]);
+  const digits = numberText(value);
+  if (digits === undefined) {
+    throw unreadable({ field: `${where}.value` }, "it must be a number");
+  }
+  const operand = typeof value === "number"
+    ? { operand: value }
+    : { operand: Number(digits), digits };
+  if (windowMicros === undefined) return { op, key, ...operand, ttlMicros };
+  if (ttlMicros === undefined) return { op, key, ...operand, windowMicros };
+  throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
+}

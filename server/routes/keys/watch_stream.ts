@@ -1,0 +1,302 @@
+/**
+ * One client's watch as server-sent events.
+ *
+ * The next events are read only when the client has taken those before them, so a client that does not
+ * read costs the memory of one piece. Other events wait in the watch, which has limits of its own. The
+ * stream ends when the client goes or stops reading, when the watch is reset, and when the server
+ * stops: then without a reset, so that the client comes back with its last id.
+ *
+ * Invariant: the watch is closed exactly once, however the stream ends.
+ *
+ * @module
+ */
+import type { Watch, WatchBatch, WatchEvent } from "../../node/mod.ts";
+import { InvariantError } from "../../../storage/env/mod.ts";
+import type { AppContext } from "../../http/context.ts";
+import { problemOf } from "../../wire/errors.ts";
+import { joinBytes } from "../../middleware/body.ts";
+import type { PacedStream, StreamPacer } from "../../middleware/stream_pacer.ts";
+import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
+import { keyJson, storedJson } from "../../wire/entries.ts";
+import { prefixDetails } from "../../wire/keys.ts";
+import { versionstampText } from "../../wire/times.ts";
+import type { RangePieces } from "./range_stream.ts";
+
+/** Dependencies of a {@linkcode WatchStream}. */
+export interface WatchStreamParts {
+  readonly watch: Watch;
+  /** True if events show the value before. */
+  readonly withPrevious: boolean;
+  /** True if events show values to the byte. */
+  readonly isExact?: boolean;
+  readonly pacer: StreamPacer;
+  readonly timeouts: Timeouts;
+  /** Returns the oldest version after which a new watch may begin. */
+  readonly oldestVersion: () => number;
+  /** Called once, however the stream ends. */
+  onEnd(): void;
+  /** The state at the version of the watch, if the client wants it first. */
+  readonly state?: WatchedState;
+}
+
+/** The state with which a watch begins. */
+export interface WatchedState {
+  readonly pieces: Pick<RangePieces, "next" | "isOver">;
+  release(): void;
+}
+
+const chunkSizeBytesTarget = 65_536;
+const encoder = new TextEncoder();
+const noEvents: readonly WatchEvent[] = [];
+
+/** Start of a stream: a client whose stream is cut comes back after a second. */
+const streamStart = "retry: 1000\n\n";
+/** End of a stream without an error: the client is to come back. */
+const streamStopping = ": stopping\n\n";
+/** The client comes back as well: with a new secret, or to be refused. */
+const streamRevoked = ": unauthorized\n\n";
+
+/** Events of a watch, as the source of a `ReadableStream`. */
+export class WatchStream
+  implements PacedStream, TimeLimited, UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
+  readonly kind = "watch";
+  endsAtMs = Infinity;
+  readonly #context: AppContext;
+  readonly #parts: WatchStreamParts;
+  /** Events of the watch that are being sent, from `#position` on. */
+  #events = noEvents;
+  #position = 0;
+  /** Size of those sent already. */
+  #batchSizeBytes = 0;
+  /** Version up to which the client has all events. */
+  #sentVersion: number;
+  /** Set if the stream waits for a turn before it reads on, so that small events gather. */
+  #isPaced = false;
+  /** Set while the client waits for more. */
+  #isPulled = false;
+  /** Turn in which the watch was asked; -1 if it was asked at another time. */
+  #turnNumber = -1;
+  /** Report that waits for a turn. */
+  #held: WatchBatch | undefined;
+  #isEnded = false;
+  /** Set until the client has the state with which it begins. */
+  #state: WatchedState | undefined;
+  /** Last text of a stream that ended before it began. */
+  #lastText: string | undefined;
+  #controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
+
+  constructor(context: AppContext, parts: WatchStreamParts) {
+    this.#context = context;
+    this.#parts = parts;
+    this.#sentVersion = parts.watch.version;
+    this.#state = parts.state;
+  }
+
+  onTimeout(reason: TimeoutReason): void {
+    if (reason === "revoked") return this.#finish(streamRevoked);
+    if (reason === "closing") return this.#finish(streamStopping);
+    this.#finish(resetText({
+      reason: "too_slow",
+      oldestVersion: this.#parts.oldestVersion(),
+      resumeVersion: this.#sentVersion,
+    }));
+  }
+
+  start(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): void {
+    this.#controller = controller;
+    const first = this.#state === undefined ? progressText(this.#sentVersion) : "";
+    this.#enqueue(encoder.encode(streamStart + first));
+    // The server may have been stopping already.
+    if (this.#lastText !== undefined) this.#close(this.#lastText);
+  }
+
+  pull(): void {
+    this.endsAtMs = Infinity;
+    if (this.#isPulled) return;
+    this.#isPulled = true;
+    if (this.#state !== undefined) this.#sendState(this.#state).catch(this.#fail);
+    else if (this.#position < this.#events.length) this.#sendEvents();
+    else if (this.#isPaced) this.#parts.pacer.wait(this);
+    else this.#ask(-1);
+  }
+
+  cancel(): void {
+    this.#end();
+  }
+
+  onTurn(): void {
+    const batch = this.#held;
+    if (this.#isEnded) return;
+    if (batch === undefined) return this.#ask(this.#parts.pacer.turnNumber);
+    this.#held = undefined;
+    this.#send(batch);
+  }
+
+  /** Sends a piece of the state, and at its end the id with which the client can come back. */
+  async #sendState(state: WatchedState): Promise<void> {
+    const { pieces } = state;
+    const entries = await pieces.next();
+    if (this.#isEnded) return;
+    const { withPrevious, isExact } = this.#parts;
+    const shape = { withPrevious, isExact, isCommitEnd: false };
+    let text = "";
+    for (const value of entries) {
+      const { key, version } = value;
+      text += eventText({ kind: "set", key, version, value, previous: undefined }, shape);
+    }
+    if (pieces.isOver) {
+      this.#state = undefined;
+      state.release();
+      text += progressText(this.#sentVersion);
+    }
+    this.#enqueue(encoder.encode(text));
+  }
+
+  #ask(turnNumber: number): void {
+    this.#turnNumber = turnNumber;
+    // No asynchronous function: what thousands of them keep while they wait is dear garbage.
+    this.#parts.watch.next().then(this.#take).catch(this.#fail);
+  }
+
+  /** Sends the next report of the watch once it may be written. */
+  readonly #take = (batch: WatchBatch | undefined): void => {
+    if (this.#isEnded) return;
+    if (batch === undefined) return this.#finish(streamStopping);
+    const { pacer } = this.#parts;
+    // The watch may have been quiet. Many others may have been, and the same commit has woken them.
+    if (this.#turnNumber === pacer.turnNumber || pacer.isFree()) return this.#send(batch);
+    this.#held = batch;
+    pacer.wait(this);
+  };
+
+  #send(batch: WatchBatch): void {
+    this.#isPaced = true;
+    switch (batch.kind) {
+      case "reset":
+        return this.#finish(resetText(batch));
+      case "progress":
+        this.#sentVersion = batch.version;
+        return this.#enqueue(encoder.encode(progressText(batch.version)));
+      case "events":
+        this.#events = batch.events;
+        this.#position = 0;
+        this.#batchSizeBytes = 0;
+        this.#sendEvents();
+    }
+  }
+
+  readonly #fail = (error: unknown): void => {
+    const { problem, isOurs } = problemOf(error);
+    if (isOurs) this.#context.logger.log("error", "watch_failed", { error: String(error) });
+    if (error instanceof InvariantError) this.#context.onFatal(error);
+    this.#finish(`: ${problem.code}\n\n`);
+  };
+
+  /** Sends events, up to a good size for one write. */
+  #sendEvents(): void {
+    const { withPrevious, isExact } = this.#parts;
+    const pieces: Uint8Array<ArrayBuffer>[] = [];
+    let sizeBytes = 0;
+    while (this.#position < this.#events.length && sizeBytes < chunkSizeBytesTarget) {
+      const event = this.#events[this.#position++];
+      const isCommitEnd = this.#events.at(this.#position)?.version !== event.version;
+      const bytes = eventBytes(event, { withPrevious, isExact, isCommitEnd });
+      if (isCommitEnd) this.#sentVersion = event.version;
+      pieces.push(bytes);
+      sizeBytes += bytes.length;
+    }
+    this.#batchSizeBytes += sizeBytes;
+    // Large events cost by the byte: nothing is won by letting them gather.
+    this.#isPaced = this.#batchSizeBytes < chunkSizeBytesTarget;
+    if (this.#position === this.#events.length) this.#events = noEvents;
+    this.#enqueue(pieces.length === 1 ? pieces[0] : joinBytes(pieces, sizeBytes));
+  }
+
+  #enqueue(bytes: Uint8Array<ArrayBuffer>): void {
+    const { clock, config } = this.#context;
+    this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
+    this.#isPulled = false;
+    this.#controller?.enqueue(bytes);
+  }
+
+  #finish(lastText: string): void {
+    if (!this.#end()) return;
+    this.#lastText = lastText;
+    this.#close(lastText);
+  }
+
+  #close(lastText: string): void {
+    this.#controller?.enqueue(encoder.encode(lastText));
+    this.#controller?.close();
+  }
+
+  /** Closes the watch. Returns whether the stream had not ended before. */
+  #end(): boolean {
+    if (this.#isEnded) return false;
+    this.#isEnded = true;
+    this.#events = noEvents;
+    this.#state?.release();
+    this.#parts.timeouts.remove(this);
+    this.#parts.watch.close();
+    this.#parts.onEnd();
+    return true;
+  }
+}
+
+/** Choices that decide the bytes of an event. */
+interface EventShape {
+  readonly withPrevious: boolean;
+  readonly isExact?: boolean;
+  /** Set for the last event of a commit: only that one has an id. */
+  readonly isCommitEnd: boolean;
+}
+
+/** Returns the bytes of an event. All watches share them: not to be modified. */
+export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<ArrayBuffer> {
+  const slot = (shape.isExact ? 4 : 0) + (shape.withPrevious ? 2 : 0) + (shape.isCommitEnd ? 1 : 0);
+  const slots = event.shown ??= new Array(8);
+  return slots[slot] ??= encoder.encode(eventText(event, shape));
+}
+
+function eventText(event: WatchEvent, shape: EventShape): string {
+  const { withPrevious, isCommitEnd } = shape;
+  const { kind, key, version, value, previous, cluster } = event;
+  const versionstamp = versionstampText(version);
+  const id = isCommitEnd ? `id: ${versionstamp}\n` : "";
+  if (kind === "drop") {
+    return `event: drop\n${id}data: ${JSON.stringify({ ...prefixDetails(key), versionstamp })}\n\n`;
+  }
+  const stored = value === undefined
+    ? `"versionstamp":"${versionstamp}"`
+    : storedJson(value, shape);
+  const before = withPrevious && kind !== "conflict"
+    ? `,"prev":${previous === undefined ? "null" : `{${storedJson(previous, shape)}}`}`
+    : "";
+  const origin = cluster === undefined ? "" : `,"cluster":${JSON.stringify(cluster)}`;
+  return `event: ${kind}\n${id}data: {${keyJson(key)},${stored}${origin}${before}}\n\n`;
+}
+
+/** Returns the event that tells a client that it has everything up to a version. */
+export function progressText(version: number): string {
+  const versionstamp = versionstampText(version);
+  return `event: progress\nid: ${versionstamp}\ndata: {"versionstamp":"${versionstamp}"}\n\n`;
+}
+
+type Reset = Extract<WatchBatch, { kind: "reset" }>;
+
+const resetDetails: Readonly<Record<Reset["reason"], string>> = {
+  vacuumed: "Watch reset: the next changes have been vacuumed",
+  too_slow: "Watch reset: the client is reading too slowly",
+  released: "Watch reset: an operator released its snapshot",
+};
+
+/** Returns the event that ends a watch which cannot go on without a gap. */
+export function resetText({ reason, oldestVersion, resumeVersion }: Omit<Reset, "kind">): string {
+  const data = JSON.stringify({
+    reason,
+    oldest: versionstampText(oldestVersion),
+    resume: versionstampText(resumeVersion),
+    detail: resetDetails[reason],
+  });
+  return `event: reset\ndata: ${data}\n\n`;
+}

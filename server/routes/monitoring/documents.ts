@@ -1,0 +1,39 @@
+/**
+ * `/openapi.json` and `/docs`: the API's own description.
+ *
+ * @module
+ */
+import { type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { answerPage, docsPage } from "../../openapi/page.ts";
+import { openApiDocument } from "../../openapi/document.ts";
+
+const get = { method: "GET", access: "token", isAboutNode: true } as const;
+
+/** Returns the routes of documents that describe all routes, these included. */
+export function documentRoutes(others: readonly Route[]): readonly Route[] {
+  const own: readonly Route[] = [
+    route({
+      ...get,
+      path: "/openapi.json",
+      operation: "getOpenApi",
+      traits: traits.localRead,
+      tag: "Documentation",
+      summary: "Get the OpenAPI document",
+      forms: ["json"],
+      handle: (exchange) => exchange.answerJson(JSON.stringify(openApiDocument(all))),
+    }),
+    route({
+      ...get,
+      path: "/docs",
+      operation: "getDocs",
+      traits: traits.localRead,
+      tag: "Documentation",
+      summary: "Get the API reference as HTML",
+      forms: ["html"],
+      handle: (exchange) => answerPage(exchange, docsPage(all)),
+    }),
+  ];
+  const all = [...others, ...own];
+  return own;
+}

@@ -1,0 +1,194 @@
+/**
+ * Questions of load balancers, supervisors and virtual-IP managers: is the node alive, ready, leading,
+ * close enough behind.
+ *
+ * @module
+ */
+import { type ClusterAdmin, isFilesReport, ShardError } from "../../node/mod.ts";
+import type { ProblemCode, ProblemDetails } from "../../wire/errors.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { machineState, machineVotes } from "../../http/machine.ts";
+import { duration } from "../../wire/fields.ts";
+import { objectSchema } from "../../wire/schemas.ts";
+
+// Most nodes have no such key: all that counts is that the read is answered.
+const probeKey = "\0";
+const probeTimeoutMs = 1_000;
+
+const open = { method: "GET", access: "open", forms: ["json"] } as const;
+const yes = { const: true };
+const problems: readonly ProblemCode[] = ["no_leader", "stopping", "removed"];
+
+/** The machines whose threads have all joined. A thread that is busy later must not fail the probe. */
+const joined = new WeakSet<ClusterAdmin>();
+
+/** Routes of a node's health. */
+export const healthRoutes: readonly Route[] = [
+  route({
+    ...open,
+    path: "/livez",
+    operation: "getLive",
+    traits: traits.localUnaudited,
+    tag: "Monitoring",
+    summary: "Check that the process is responding",
+    answer: objectSchema("Live", { live: yes }),
+    handle: (exchange) => exchange.answerJson('{"live":true}'),
+  }),
+  route({
+    ...open,
+    path: "/readyz",
+    operation: "getReady",
+    traits: traits.localUnaudited,
+    tag: "Monitoring",
+    summary: "Check that the node can serve reads",
+    answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
+    problems,
+    handle: answerReady,
+  }),
+  route({
+    ...open,
+    path: "/readyz/replicas",
+    operation: "getReplicasReady",
+    traits: traits.localUnaudited,
+    tag: "Monitoring",
+    summary: "Check that the node is ready and that its replicas have begun to vote",
+    answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
+    problems,
+    handle: answerReplicasReady,
+  }),
+  route({
+    ...open,
+    path: "/leader",
+    operation: "getLeader",
+    traits: traits.localUnaudited,
+    tag: "Monitoring",
+    summary: "Check that the node is the meta group leader",
+    answer: objectSchema("Leader", { leader: yes }),
+    problems,
+    handle(exchange) {
+      const { closing, cluster } = exchange.context;
+      if (closing.aborted) {
+        return exchange.problem("stopping", "Not the leader: the server is stopping");
+      }
+      return cluster.isMetaLeader
+        ? exchange.answerJson('{"leader":true}')
+        : exchange.problem("no_leader", "This node is not the meta group leader", {
+          leader: false,
+        });
+    },
+  }),
+  route({
+    ...open,
+    path: "/replica",
+    operation: "getReplica",
+    traits: traits.localUnaudited,
+    tag: "Monitoring",
+    summary: "Check that the node's replication lag is within max_lag",
+    parameters: { max_lag: "Maximum acceptable replication lag; unlimited by default" },
+    query: { max_lag: duration() },
+    answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),
+    problems,
+    async handle(exchange, { max_lag: lagMsMax = Infinity }) {
+      const { lagMs = Infinity, absence } = await machineState(exchange.context);
+      const { closing, cluster: { removal } } = exchange.context;
+      const refuse = (code: ProblemCode, reason: string, details?: ProblemDetails) =>
+        exchange.problem(code, `Replica unavailable: ${reason}`, { replica: false, ...details });
+      if (closing.aborted) return refuse("stopping", "the server is stopping");
+      if (removal !== undefined) return refuse("removed", removal);
+      if (lagMs === Infinity) {
+        return refuse("no_leader", absence || "this node holds no data, or none yet");
+      }
+      const wholeMs = Math.round(lagMs);
+      return lagMs > lagMsMax
+        ? refuse("no_leader", `the data is ${wholeMs} ms behind`, { lagMs: wholeMs })
+        : exchange.answerJson(`{"replica":true,"lagMs":${wholeMs}}`);
+    },
+  }),
+];
+
+/** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
+async function answerReplicasReady(exchange: Exchange): Promise<Response> {
+  const { closing, cluster } = exchange.context;
+  if (closing.aborted || cluster.removal !== undefined) return await answerReady(exchange);
+  const { whyJoining, loss } = await machineVotes(exchange.context);
+  // A single node stays in service, so that its data can be exported.
+  const hasPeers = cluster.members().filter(({ machine }) => machine === undefined).length > 1;
+  if (loss !== undefined && hasPeers) return exchange.problem("no_leader", `Not ready: ${loss}`);
+  if (whyJoining === undefined) joined.add(cluster);
+  if (!joined.has(cluster)) return exchange.problem("no_leader", `Not ready: ${whyJoining}`);
+  return await answerReady(exchange);
+}
+
+/** Answers whether a linearizable read succeeds and the server is not stopping. */
+async function answerReady(exchange: Exchange): Promise<Response> {
+  const { closing, cluster, database } = exchange.context;
+  if (closing.aborted) return exchange.problem("stopping", "Not ready: the server is stopping");
+  if (cluster.removal !== undefined) {
+    return exchange.problem("removed", `Not ready: ${cluster.removal}`);
+  }
+  const deadlineMs = Math.min(exchange.deadlineMs, exchange.startedAtMs + probeTimeoutMs);
+  if (cluster.leaderless !== undefined && cluster.shardMap.count > 1) {
+    // The loss of one placed shard must not take all nodes from a load balancer.
+    const { replicaCount, metaLeader, shards } = await cluster.view({ deadlineMs });
+    const lostCount = shards.filter(({ leader }) => leader === undefined).length;
+    if (replicaCount !== undefined && metaLeader !== undefined && lostCount < shards.length) {
+      return answerYes(
+        exchange,
+        `Shards without a leader: ${lostCount} of ${shards.length}${voters(cluster)}`,
+      );
+    }
+  }
+  if (!cluster.holdsData) {
+    const { role, shards, metaLeader } = await cluster.view({ deadlineMs });
+    // A router only hears of the meta group.
+    const leaders = role === "router" ? [metaLeader] : shards.map(({ leader }) => leader);
+    return leaders.includes(undefined)
+      ? exchange.problem("no_leader", `Not ready: the data has no leader${causes(cluster)}`)
+      : answerYes(exchange);
+  }
+  try {
+    await database.get(probeKey, { deadlineMs });
+  } catch (error) {
+    if (!(error instanceof ShardError)) throw error;
+    return exchange.problem("no_leader", `Not ready: ${error.message}${causes(cluster)}`);
+  }
+  return answerYes(exchange);
+}
+
+/** Answers that the node is ready, and what an operator should know nevertheless. */
+async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
+  if (exchange.context.cluster.members().length === 0) {
+    return exchange.problem(
+      "no_leader",
+      "Not ready: the node does not know the cluster's members yet",
+    );
+  }
+  const { damage, shortage, absence, slowSyncMs } = await machineState(exchange.context);
+  const { clockProblem } = exchange.context.cluster;
+  const warnings = [
+    lack,
+    absence && `A data thread is unavailable: ${absence}`,
+    damage && `${isFilesReport(damage) ? "Data files were lost" : "Data is corrupt"}: ${damage}`,
+    shortage && `The disk is full: ${shortage}`,
+    slowSyncMs && slowSyncs(slowSyncMs),
+    clockProblem,
+  ].filter((text) => text);
+  const warning = warnings.length === 0 ? undefined : warnings.join("; ");
+  return exchange.answerJson(JSON.stringify({ ready: true, warning }));
+}
+
+function voters({ leaderless }: Pick<ClusterAdmin, "leaderless">): string {
+  return leaderless === undefined ? "" : `; ${leaderless}`;
+}
+
+/** Returns the known causes of a failed probe, to be appended to its message. */
+function causes(cluster: Pick<ClusterAdmin, "leaderless" | "slowSyncMs">): string {
+  const { slowSyncMs } = cluster;
+  return voters(cluster) + (slowSyncMs === undefined ? "" : `; ${slowSyncs(slowSyncMs)}`);
+}
+
+function slowSyncs(syncMs: number): string {
+  return `Disk syncs are slow (${syncMs} ms), which delays writes and elections`;
+}

@@ -1,0 +1,422 @@
+/**
+ * `/v1/overview` and `/v1/series`: the state of the cluster in one small answer, and its load over time.
+ *
+ * Any node answers from its memory and from what the others tell at once, so it works without a majority. What
+ * is not known is null, never 0.
+ *
+ * @module
+ */
+import process from "node:process";
+import { type ClusterAdmin, type ShardView, sumOf } from "../../node/mod.ts";
+import type { AppContext } from "../../http/context.ts";
+import { archiverOf } from "../../forwarding/archivers.ts";
+import { NodeQuestion } from "../../forwarding/node_question.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import type { RequestServer } from "../../middleware/serve.ts";
+import { type Load, loadColumns, LoadSeries } from "../../telemetry/load_series.ts";
+import { word } from "../../wire/fields.ts";
+import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
+import { linksInTime } from "../admin/links.ts";
+import { memberVersion, memberVersionProperties } from "../admin/member_versions.ts";
+import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
+import { shardsWithoutOracle } from "./overview_peers.ts";
+import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
+
+type Member = ReturnType<ClusterAdmin["members"]>[number];
+
+/** Time for the answers of others. A page asks again soon. */
+const askMsMax = 250;
+/** Sizes change slowly, and to measure them takes longer than all the rest of an overview. */
+const diskMs = 10_000;
+/** The meta group, in events. */
+const metaGroupId = 1;
+const leadKinds: readonly string[] = ["election", "transfer", "failover"];
+const windows = {
+  "5m": { stepMs: 2_000, stepCount: 150 },
+  "1h": { stepMs: 15_000, stepCount: 240 },
+} as const;
+type WindowName = keyof typeof windows;
+
+const diskSchema = objectSchema("DiskFigures", {
+  totalBytes: "number|null",
+  freeBytes: "number|null",
+  liveBytes: described("number", "Newest values, including unflushed ones; estimated"),
+  "logicalBytes?": described("number", "Newest values before compression; estimated"),
+  historyBytes: described("number", "Old versions; estimated"),
+  logBytes: described("number", "Write-ahead log"),
+  reclaimableBytes: described("number", "Bytes of old versions that VACUUM can reclaim now"),
+});
+const nodeSchema = objectSchema("NodeOverview", {
+  name: "string",
+  role: "string",
+  zone: "string",
+  url: "string",
+  peerAddress: "string",
+  ...memberVersionProperties,
+  alive: described("boolean", "True if the responding node is connected to it"),
+  seenAt: described("string|null", "Last contact with the responding node"),
+  draining: "boolean",
+  leadsCount: described("integer", "Shards that it leads"),
+  shardCount: described("integer", "Shard replicas on the node"),
+  lagMs: "number|null",
+  getsPerSecond: "number|null",
+  putsPerSecond: "number|null",
+  cpuRatio: described("number|null", "CPU usage as a fraction of one core"),
+  disk: nullable(diskSchema),
+  "threadCount?": described(
+    "integer",
+    "Number of data threads, if several; the statistics cover all of them",
+  ),
+});
+const archiveSchema = objectSchema("ArchiveOverview", {
+  target: "string",
+  node: described("string|null", "Archiver node"),
+  phase: {
+    type: "string",
+    enum: ["watching", "comparing", "shipping", "waiting", "silent"],
+  },
+  protected: described("boolean|null", "True once the cluster can be restored from it"),
+  rpoMs: described("number|null", "Age of the latest recovery point; null if there is none"),
+  waiting: described("string|null", "Why archiving is paused"),
+  lastDrill: nullable(objectSchema("DrillOverview", { time: "string", passed: "boolean" })),
+});
+const standbySchema = objectSchema("StandbyOverview", {
+  from: "string",
+  isRestore: described("boolean", "True for a point-in-time restore, false for a standby"),
+  lagMs: described("number|null", "Age of the data; null while there is none"),
+  delayMs: described("number", "Configured apply delay"),
+});
+const membersWaitMsMax = 3_000;
+const membersPollMs = 10;
+const column = listSchema({ type: ["number", "null"] });
+
+/** Routes of the state of the whole cluster. */
+export function overviewRoutes(server: RequestServer): readonly Route[] {
+  const { context } = server;
+  const { clock, closing } = context;
+  const series = seriesOf(server);
+  const closeAll = () => Object.values(series).forEach((one) => one.close());
+  if (closing.aborted) closeAll();
+  else closing.addEventListener("abort", closeAll, { once: true });
+
+  const disk = diskMeter(context);
+  const figures = new NodeQuestion<null, NodeFigures>(context, {
+    kind: "figures",
+    answer: () => figuresOf(context, { load: series["5m"].steps.at(-1) ?? null, disk: disk() }),
+  });
+  const loads = new NodeQuestion<WindowName, readonly Load[]>(context, {
+    kind: "load",
+    answer: (window) => series[window]?.steps ?? [],
+  });
+  return [
+    route({
+      method: "GET",
+      path: "/v1/overview",
+      operation: "getOverview",
+      traits: traits.localRead,
+      access: "token",
+      tag: "Monitoring",
+      summary: "Get a health summary of nodes, shards and archives",
+      isAboutNode: true,
+      forms: jsonOrMsgpack,
+      answer: objectSchema("Overview", {
+        node: described("string", "Responding node"),
+        metaLeader: "string|null",
+        metaLeaderSince: described(
+          "string|null",
+          "Null if the event has expired or the caller lacks admin on all keys",
+        ),
+        canWrite: described(
+          "boolean",
+          "True if every shard can store writes and has a leader that reaches the oracle",
+        ),
+        canLoseCount: described(
+          "integer",
+          "Number of additional node failures that the cluster can tolerate",
+        ),
+        standby: described(
+          nullable(standbySchema),
+          "Set while the cluster is a read-only standby",
+        ),
+        nodes: listSchema(nodeSchema),
+        shards: objectSchema("ShardsOverview", {
+          count: "integer",
+          copies: described("integer", "Replicas per shard"),
+          latest: described(
+            nullable(objectSchema("LatestCopy", {
+              shard: "integer",
+              node: "string",
+              lagMs: "number",
+            })),
+            "Replica with the highest lag",
+          ),
+        }),
+        archives: listSchema(archiveSchema),
+        problems: described(
+          listSchema(objectSchema("ClusterProblem", {
+            code: { type: "string", enum: problemCodes },
+            severity: { type: "string", enum: ["critical", "warning"] },
+            nodes: listSchema({ type: "string" }),
+            detail: "string",
+          })),
+          "Worst first",
+        ),
+      }),
+      async handle(exchange) {
+        await waitForMembers(exchange);
+        const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
+        const [shards, told, view] = await Promise.all([
+          context.cluster.shards({ deadlineMs }),
+          figures.ask(null, deadlineMs),
+          linksInTime(context, deadlineMs),
+        ]);
+        return exchange.answerObject(overviewOf(exchange, { shards, told, links: view?.links }));
+      },
+    }),
+    route({
+      method: "GET",
+      path: "/v1/series",
+      operation: "getSeries",
+      traits: traits.localRead,
+      access: "token",
+      tag: "Monitoring",
+      summary: "Get cluster-wide throughput and latency as time series",
+      parameters: { window: "Time span; 5m by default" },
+      isAboutNode: true,
+      query: { window: word("5m", "1h") },
+      forms: jsonOrMsgpack,
+      answer: objectSchema("Series", {
+        start: described("string", "End of the first step"),
+        stepMs: "integer",
+        columns: described(
+          objectSchema("SeriesColumns", {
+            getsPerSecond: column,
+            putsPerSecond: column,
+            getP99Ms: column,
+            putP99Ms: column,
+          }),
+          "One value for each step; null where nothing is known",
+        ),
+      }),
+      async handle(exchange, { window = "5m" }) {
+        const name = window as WindowName;
+        const { stepMs, stepCount } = windows[name];
+        const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
+        const [own, ...others] = [...(await loads.ask(name, deadlineMs)).values()];
+        const { lastStep, columns } = loadColumns(own, others, {
+          stepCount,
+          stepNow: Math.floor(clock.wallMicros() / 1_000 / stepMs),
+        });
+        const start = new Date((lastStep - stepCount + 1) * stepMs).toISOString();
+        return exchange.answerObject({ start, stepMs, columns });
+      },
+    }),
+  ];
+}
+
+/** Returns a function with the sizes on the disk, which are measured now and then. */
+function diskMeter({ clock, cluster, node }: AppContext): () => DiskFigures | null {
+  let found: DiskFigures | null = null;
+  let nextMs = -Infinity;
+  return () => {
+    if (cluster.holdsData && clock.monotonicMs() >= nextMs) {
+      found = diskFigures(node.statistics());
+      nextMs = clock.monotonicMs() + diskMs;
+    }
+    return found;
+  };
+}
+
+function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries>> {
+  const counts = () => {
+    const { user, system } = process.cpuUsage();
+    return {
+      ...server.dataCounts,
+      readTimes: server.timesOf("read"),
+      writeTimes: server.timesOf("write"),
+      cpuMs: (user + system) / 1_000,
+    };
+  };
+  const { clock } = server.context;
+  return {
+    "5m": new LoadSeries({ clock, counts, ...windows["5m"] }),
+    "1h": new LoadSeries({ clock, counts, ...windows["1h"] }),
+  };
+}
+
+/** Only an operator is told the time of an event, and the texts of errors: they may name prefixes. */
+function overviewOf(
+  { context, caller: { rights: { isAll: isOperator } } }: Exchange,
+  { shards, told, links }: Pick<ClusterFacts, "shards" | "told" | "links">,
+): object {
+  const { cluster, config, node } = context;
+  const members = cluster.members().filter(({ isExpected }) => !isExpected);
+  const threads = members.map((member) => nodeObject(context, member, { shards, told }));
+  const threadsOf = (name: string) => threads.filter((_, at) => members[at].machine === name);
+  const nodes = threads.filter((_, at) => members[at].machine === undefined)
+    .map((first) => machineObject(first, threadsOf(first.name)));
+  const figures = [...told.values()];
+  const archives = node.archives.states().map((state) => ({
+    target: state.target,
+    node: archiverOf(context, state) ?? null,
+    ...(figures.flatMap(({ archives }) => archives).find(({ target }) => target === state.target) ??
+      { phase: "silent" as const, protected: null, rpoMs: null, waiting: null, lastDrill: null }),
+    ...!isOperator && { waiting: null },
+  }));
+  const voters = nodes.filter(({ role }) => role === "data" || role === "witness");
+  const shardVoters = shards.map(({ replicas }) =>
+    voters.filter(({ name, role }) =>
+      role === "witness" ||
+      replicas.some(({ node, machine = node, move }) => machine === name && move !== "coming")
+    )
+  );
+  const cannotStore = (name: string) => told.get(name)?.cannotStore === true;
+  const spareCounts = [voters, ...shardVoters].map((group, place) => {
+    // The first group is the meta group. A shard may be on a further thread, which has its own files.
+    const replicas = place === 0 ? [] : shards[place - 1].replicas;
+    const threadOn = (name: string) =>
+      replicas.find(({ machine, move }) => machine === name && move !== "coming")?.node ?? name;
+    const counted = group.filter(({ name, alive }) => alive && !cannotStore(threadOn(name)));
+    return counted.length - Math.floor(group.length / 2) - 1;
+  });
+  const isBlocked = figures.some((one) => one.cannotStore) && Math.min(...spareCounts) < 0;
+  const canWrite = !isBlocked && shards.every(({ leader }) => leader !== undefined) &&
+    shardsWithoutOracle({ shards, told }).length === 0;
+  const leads = cluster.events({ limit: 1_000 })
+    .filter(({ groupId, kind }) => groupId === metaGroupId && leadKinds.includes(kind));
+  // A leader that is too busy to tell is known by the last event.
+  const last = canWrite
+    ? nodes.find(({ name, alive }) => alive && name === leads.at(-1)?.node)
+    : undefined;
+  const metaLeader = [...told].find(([, { isMetaLeader }]) => isMetaLeader)?.[0] ?? last?.name ??
+    null;
+  const led = isOperator ? leads.findLast(({ node }) => node === metaLeader) : undefined;
+  const latest = shards.flatMap(({ id: shard, leader, replicas }) =>
+    replicas.filter(({ node }) => node !== leader)
+      .map(({ node, lagMs }) => ({ shard, node, lagMs }))
+  )
+    .filter((copy): copy is { shard: number; node: string; lagMs: number } =>
+      copy.lagMs !== undefined
+    )
+    .reduce<{ shard: number; node: string; lagMs: number } | undefined>(
+      (worst, copy) => worst === undefined || copy.lagMs > worst.lagMs ? copy : worst,
+      undefined,
+    );
+  const shownLinks = isOperator ? links : links?.map((link) => ({ ...link, detail: undefined }));
+  // A further thread is silent by itself only beside a first one that answers, and has the disk and the clock of that.
+  const judged = nodes.flatMap((first) => [first, ...first.alive ? threadsOf(first.name) : []]);
+  const own = [...told].map(([name, one]) => {
+    const isFirst = nodes.some((first) => first.name === name);
+    return [
+      name,
+      isFirst ? one : { ...one, disk: null, clockProblem: null, queryPlus: undefined },
+    ] as const;
+  });
+  const facts = { nodes: judged, shards, archives, told: new Map(own), links: shownLinks };
+  return {
+    node: config.nodeName,
+    metaLeader,
+    metaLeaderSince: led === undefined ? null : new Date(led.atMicros / 1_000).toISOString(),
+    canWrite,
+    canLoseCount: Math.max(0, Math.min(...spareCounts)),
+    standby: standbyObject(context),
+    nodes,
+    shards: {
+      count: shards.length,
+      copies: Math.max(
+        0,
+        ...shards.map(({ replicas }) => replicas.filter(({ move }) => move !== "leaving").length),
+      ),
+      latest: latest === undefined ? null : { ...latest, lagMs: Math.round(latest.lagMs) },
+    },
+    archives,
+    problems: findProblems({ ...facts, ...certificateFacts(context) }),
+  };
+}
+
+function certificateFacts(
+  { clock, cluster, node }: AppContext,
+): Pick<ClusterFacts, "invalidCertificates" | "expiry"> {
+  const invalidCertificates = new Map<string, string>();
+  for (const { name, nodeId, machine } of cluster.members()) {
+    const why = machine === undefined ? node.whyCertificateInvalid?.(nodeId) : undefined;
+    if (why !== undefined) invalidCertificates.set(name, why);
+  }
+  const warningMs = node.certificates?.warningMs ?? 0;
+  return { invalidCertificates, expiry: { nowMs: clock.wallMicros() / 1_000, warningMs } };
+}
+
+function standbyObject({ node }: AppContext) {
+  const here = node.standby?.here;
+  if (here === undefined || here.end !== undefined) return null;
+  const { from, until, position, lagMs, delayMs } = here;
+  return {
+    from,
+    isRestore: until !== undefined,
+    lagMs: position === 0 ? null : Math.round(lagMs),
+    delayMs,
+  };
+}
+
+type NodeObject = ReturnType<typeof nodeObject>;
+
+function machineObject(first: NodeObject, further: readonly NodeObject[]): NodeObject {
+  if (further.length === 0) return first;
+  const all = [first, ...further];
+  const sum = <Name extends keyof NodeObject>(name: Name) => {
+    const known = all.map((thread) => thread[name]).filter((value) => value !== null);
+    return (known.length === 0 ? null : sumOf(known)) as NodeObject[Name];
+  };
+  const { totalBytes = null, freeBytes = null } = first.disk ?? {};
+  const disk = sum("disk");
+  return {
+    ...first,
+    ...{ threadCount: all.length, leadsCount: sum("leadsCount"), shardCount: sum("shardCount") },
+    ...{ getsPerSecond: sum("getsPerSecond"), putsPerSecond: sum("putsPerSecond") },
+    lagMs: first.lagMs === null ? null : Math.max(...all.map(({ lagMs }) => lagMs ?? 0)),
+    disk: disk && { ...disk, totalBytes, freeBytes },
+  };
+}
+
+function nodeObject(
+  { clock, config, peers }: AppContext,
+  member: Member,
+  { shards, told }: {
+    readonly shards: readonly ShardView[];
+    readonly told: ReadonlyMap<string, NodeFigures>;
+  },
+) {
+  const { name, nodeId, role, zone, apiUrl: url, peerAddress, isDraining: draining } = member;
+  const isOwn = name === config.nodeName;
+  const figures = told.get(name);
+  const agoMs = isOwn ? 0 : clock.monotonicMs() - peers.heardAtMs(nodeId);
+  return {
+    name,
+    role,
+    zone,
+    url,
+    peerAddress,
+    ...memberVersion({ peers }, { nodeId, reported: figures }),
+    alive: isOwn || peers.isConnected(nodeId),
+    seenAt: agoMs === Infinity ? null : new Date(clock.wallMicros() / 1_000 - agoMs).toISOString(),
+    draining,
+    leadsCount: shards.filter(({ leader }) => leader === name).length,
+    shardCount: shards.filter(({ replicas }) => replicas.some(({ node }) => node === name)).length,
+    lagMs: figures?.lagMs ?? null,
+    getsPerSecond: figures?.load?.getsPerSecond ?? null,
+    putsPerSecond: figures?.load?.putsPerSecond ?? null,
+    cpuRatio: figures?.load?.cpuRatio ?? null,
+    disk: figures?.disk ?? null,
+  };
+}
+
+/** Waits until the node knows its members: a new cluster can accept writes before it has recorded them. */
+async function waitForMembers({ context, deadlineMs }: Exchange): Promise<void> {
+  const { cluster, clock, closing } = context;
+  const endMs = Math.min(deadlineMs - askMsMax, clock.monotonicMs() + membersWaitMsMax);
+  while (cluster.members().length === 0 && !closing.aborted && clock.monotonicMs() < endMs) {
+    await clock.sleep(membersPollMs);
+  }
+}

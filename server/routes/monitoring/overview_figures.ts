@@ -1,0 +1,142 @@
+/**
+ * The figures that each node tells the others about itself, for an overview of the cluster.
+ *
+ * On the wire between nodes: fields are added, and never change their meaning.
+ *
+ * @module
+ */
+import type { ArchiveStatus } from "../../node/mod.ts";
+import type { CertificateProblem } from "../../config/certificate_health.ts";
+import type { AppContext } from "../../http/context.ts";
+import type { Load } from "../../telemetry/load_series.ts";
+import { productVersion } from "../../wire/version.ts";
+import { type PeerFigures, peerFigures } from "./overview_peers.ts";
+
+type ArchivePhase = ArchiveStatus["phase"];
+
+/** Sizes on the disk of a node, in bytes. */
+export interface DiskFigures {
+  readonly totalBytes: number | null;
+  readonly freeBytes: number | null;
+  /** Newest values, old versions, and the log, which has the newest writes again. */
+  readonly liveBytes: number;
+  readonly historyBytes: number;
+  readonly logBytes: number;
+  /** Newest values before compression. Absent on older releases. */
+  readonly logicalBytes?: number;
+  /** The part of the old versions that VACUUM would give back now. */
+  readonly reclaimableBytes: number;
+}
+
+/** Figures of an archive, from the node that works for it. */
+export interface ArchiveFigures {
+  readonly target: string;
+  /** That of its node, or `silent` if that has not told. */
+  readonly phase: ArchivePhase | "silent";
+  readonly protected: boolean | null;
+  readonly rpoMs: number | null;
+  readonly waiting: string | null;
+  readonly lastDrill: { readonly time: string; readonly passed: boolean } | null;
+}
+
+/** The figures that a node tells the others about itself. */
+export interface NodeFigures extends PeerFigures {
+  readonly version: string;
+  /** Highest peer protocol that the node offers. Absent before 0.2.0. */
+  readonly protocol?: number;
+  readonly isMetaLeader: boolean;
+  readonly lagMs: number | null;
+  readonly load: Load | null;
+  readonly disk: DiskFigures | null;
+  readonly archives: readonly ArchiveFigures[];
+  /** Reasons why somebody should look at the node. */
+  readonly damage: string | null;
+  /** Set if the node has lost files, and counts in no quorum. */
+  readonly cannotStore?: true;
+  readonly shortage: string | null;
+  readonly clockProblem: string | null;
+  /** Absent while syncs are fast, and on older releases. */
+  readonly slowSyncMs?: number;
+  /** Absent on older releases. */
+  readonly queryPlus?: string;
+  /** Absent on older releases and further data threads. */
+  readonly certificateProblems?: readonly CertificateProblem[];
+}
+
+/** Returns the figures of this node. */
+export function figuresOf(
+  { clock, cluster, config, node, peers }: AppContext,
+  { load, disk }: Pick<NodeFigures, "load" | "disk">,
+): NodeFigures {
+  return {
+    version: productVersion,
+    protocol: peers.ownProtocol,
+    isMetaLeader: cluster.isMetaLeader,
+    lagMs: cluster.lagMs === undefined ? null : Math.round(cluster.lagMs),
+    load,
+    disk,
+    archives: node.archives.states().flatMap(({ target }) => {
+      const status = node.archives.status(target);
+      if (status === undefined) return [];
+      const { lastDrill: drill } = status;
+      return [{
+        target,
+        phase: status.phase,
+        protected: status.isProtected,
+        rpoMs: status.rpoMs ?? null,
+        waiting: status.waiting ?? null,
+        lastDrill: drill === undefined
+          ? null
+          : { time: new Date(drill.atMs).toISOString(), passed: drill.isPassed },
+      }];
+    }),
+    damage: cluster.damage ?? null,
+    ...cluster.cannotStore === true && { cannotStore: true },
+    shortage: node.shortage ?? null,
+    clockProblem: cluster.clockProblem ?? null,
+    slowSyncMs: cluster.slowSyncMs,
+    queryPlus: config.queryPlus,
+    certificateProblems: node.certificates?.problems(clock.wallMicros() / 1_000),
+    ...peerFigures({ cluster, config, peers }),
+  };
+}
+
+/** Used part of a node's statistics. */
+interface SizeStatistics {
+  readonly disk?: { readonly totalBytes?: number; readonly freeBytes?: number };
+  readonly log?: { readonly sizeBytes: number };
+  readonly tree?: {
+    readonly levels: readonly { readonly sizeBytes: number; readonly entryCount: number }[];
+    readonly deadEntryCount: number;
+    readonly deadBytes?: number;
+    readonly unflushedBytes?: number;
+    readonly unflushedLiveBytes?: number;
+    readonly logicalBytes?: number;
+    readonly reclaimableBytes: number;
+  };
+}
+
+/** Returns the sizes in the statistics of a node; null if it has no data. */
+export function diskFigures({ disk, log, tree: known }: SizeStatistics): DiskFigures | null {
+  if (known === undefined && disk === undefined) return null;
+  // A node may hold no placed shard.
+  const tree = known ?? { levels: [], deadEntryCount: 0, reclaimableBytes: 0 };
+  const sizeBytes = tree.levels.reduce((sum, level) => sum + level.sizeBytes, 0);
+  const entryCount = tree.levels.reduce((sum, level) => sum + level.entryCount, 0);
+  // Replicas flush independently, so one may have all of its data in memtables.
+  const { unflushedBytes = 0, unflushedLiveBytes = 0, logicalBytes = 0, deadBytes } = tree;
+  const deadPart = deadBytes === undefined
+    ? tree.deadEntryCount / Math.max(1, entryCount)
+    : deadBytes / Math.max(1, deadBytes + logicalBytes - unflushedLiveBytes);
+  const historyBytes = Math.round(sizeBytes * Math.min(1, deadPart));
+  return {
+    totalBytes: disk?.totalBytes ?? null,
+    freeBytes: disk?.freeBytes ?? null,
+    liveBytes: sizeBytes - historyBytes + unflushedLiveBytes,
+    historyBytes: historyBytes + unflushedBytes - unflushedLiveBytes,
+    logicalBytes,
+    logBytes: log?.sizeBytes ?? 0,
+    // Estimated before compression, so it may be more than there is.
+    reclaimableBytes: Math.min(historyBytes, Math.round(tree.reclaimableBytes)),
+  };
+}

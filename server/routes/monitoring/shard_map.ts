@@ -1,0 +1,110 @@
+/**
+ * `/v1/shards/map` and `/v1/identity`: what a client needs to send each key to its leader.
+ *
+ * Every client polls them, so they use only this node's memory and cached process IDs.
+ *
+ * @module
+ */
+import { hash } from "node:crypto";
+import type { AppContext } from "../../http/context.ts";
+import { type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { ProcessIds } from "./process_ids.ts";
+
+const id = described("string", "Opaque ID of a node, which may change when it restarts");
+
+/** Returns the routes for shard-aware clients. */
+export function shardMapRoutes(
+  context: AppContext,
+  authenticator: { readonly isOpen: boolean },
+): readonly Route[] {
+  const processIds = new ProcessIds(context);
+  return [
+    route({
+      method: "GET",
+      path: "/v1/shards/map",
+      operation: "getShardMap",
+      traits: traits.localRead,
+      access: "token",
+      tag: "Cluster",
+      summary: "Get the hash ranges and leader addresses for client-side routing",
+      forms: ["json"],
+      answer: objectSchema("ShardMap", {
+        partitionKey: objectSchema("PartitionKeyRule", {
+          kind: { type: "string", enum: ["tag", "whole", "segments"] },
+          "count?": described("integer", "Number of segments"),
+        }),
+        tokenRequired: "boolean",
+        perProcessIds: described(
+          "boolean",
+          "A node with a URL has an ID that no copy of its data shares",
+        ),
+        nodes: listSchema(objectSchema("LeaderNode", { id, url: "string|null" })),
+        shards: described(
+          listSchema(objectSchema("MappedShard", {
+            start: described("integer", "First hash: MurmurHash3 x86_32 with seed 0"),
+            leader: described("integer|null", "Index into nodes; null if unknown"),
+          })),
+          "In hash order; empty on a router",
+        ),
+      }),
+      async handle(exchange) {
+        const { cluster } = exchange.context;
+        const { shardMap, identity: { clusterId } } = cluster;
+        const members = cluster.members();
+        const byName = new Map(members.map((member) => [member.name, member]));
+        // A data thread is reached through its node.
+        const hosts = new Map(
+          members.map((one) => [one.nodeId, byName.get(one.machine ?? one.name)]),
+        );
+        const leaders = cluster.shardLeaders().map((nodeId) => hosts.get(nodeId ?? 0));
+        const nodes = [...new Set(leaders)].filter((node) => node !== undefined);
+        const shards = leaders.map((leader, shard) => ({
+          start: shardMap.hashesOf(shard).start,
+          leader: leader === undefined ? null : nodes.indexOf(leader),
+        }));
+        // The client already reaches a sole node. A snapshot of its memory would even copy its ID.
+        const isSole = new Set(hosts.values()).size === 1;
+        return exchange.answerObject({
+          partitionKey: shardMap.rule,
+          tokenRequired: !authenticator.isOpen,
+          perProcessIds: true,
+          nodes: await Promise.all(nodes.map(async ({ nodeId, apiUrl }) => {
+            const id = await processIds.of(nodeId);
+            const url = id === undefined || isSole ? "" : apiUrl.replace(/\/$/, "");
+            return { id: id ?? publicId({ clusterId, nodeId }), url: url || null };
+          })),
+          shards,
+        });
+      },
+    }),
+    route({
+      method: "GET",
+      path: "/v1/identity",
+      operation: "getIdentity",
+      traits: traits.localUnaudited,
+      access: "open",
+      tag: "Cluster",
+      summary: "Identify the node at an address before sending it a token",
+      forms: ["json"],
+      answer: objectSchema("NodeIdentity", {
+        id,
+        memberId: described(
+          "string",
+          "Its ID in a map that does not know its process; copied with its data",
+        ),
+      }),
+      handle: (exchange) =>
+        exchange.answerObject({
+          id: processIds.own,
+          memberId: publicId(exchange.context.cluster.identity),
+        }),
+    }),
+  ];
+}
+
+/** The ID is served without a token, so it must not reveal the cluster ID. */
+function publicId(node: { readonly clusterId: string; readonly nodeId: number }): string {
+  return hash("sha256", `node ${node.nodeId} of ${node.clusterId}`).slice(0, 32);
+}

@@ -1,0 +1,498 @@
+/**
+ * Founding a cluster, and joining one.
+ *
+ * Every founder starts with the same list of founders and the same layout of shards. The first by name is the
+ * **coordinator**.
+ *
+ * 1. A founder with an empty folder draws a nonce, stores it, and claims its place with it.
+ * 2. The coordinator, empty as well, creates the cluster once all founders have claimed. So all of them
+ *    were empty.
+ * 3. Every founder stores the nonces of all, and grants a claimed place to whoever has its nonce. So the
+ *    others get their places even if the coordinator is gone by then.
+ * 4. A node that comes with another nonce has lost its data. It joins as a new member. So does one that comes
+ *    with the nonce of a member that has taken part: its folder is from before that.
+ *
+ * | crash                                           | what follows                                          |
+ * | ----------------------------------------------- | ----------------------------------------------------- |
+ * | before the nonce is stored                      | the founder draws another; no node has seen the first |
+ * | after that, before the cluster exists           | the founder claims again with the same nonce          |
+ * | of the coordinator, before `NODE` is durable    | no cluster exists; it collects the claims again       |
+ * | of the coordinator, after that                  | it answers each claim from its `NODE`                 |
+ * | of a founder, before its own `NODE` is durable  | it claims again and gets the same place               |
+ * | of a founder that loses its disk                | its new nonce is refused, and it joins                |
+ * | of the coordinator, which loses its disk        | another founder is a member already, so it joins      |
+ * | the same, while some founders have no place yet | they claim it from a founder that has one             |
+ *
+ * Invariants:
+ *
+ *  1. One list of founders makes at most one cluster, as long as one of its members keeps its folder.
+ *  2. A node votes as a founder only with the folder with which it claimed.
+ *  3. A founder joins no cluster that has never heard its name, though that answers at a listed address.
+ *
+ * @module
+ */
+import {
+  ConsensusError,
+  PeerCallError,
+  type PeerChannel,
+  protocolVersionMax,
+} from "../../../consensus/mod.ts";
+import type { Clock, Disk, Logger, Random } from "../../../storage/env/mod.ts";
+import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
+import { threadsDirectory } from "../directory/data_folder.ts";
+import {
+  dropClaim,
+  type NodeIdentity,
+  openClaim,
+  openIdentity,
+  readIdentity,
+  writeIdentity,
+} from "../directory/identity.ts";
+import {
+  checkIntroduction,
+  type Claim,
+  type ClaimAnswer,
+  identityOf,
+  type JoinQuestion,
+  type MembershipGrant,
+  type WhoAnswer,
+} from "./introduction.ts";
+import type { Member, MemberIntroduction } from "../state/member.ts";
+import { isPlaceOf } from "../state/meta_state.ts";
+import { membersIn } from "./returning_node.ts";
+import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "../state/shard_layout.ts";
+
+/** A founder in the list that all founders share. */
+export interface Founder {
+  readonly name: string;
+  readonly address: string;
+}
+
+/** Dependencies of founding, and the way into the cluster. */
+export interface FoundingConfig {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly directory: string;
+  readonly who: Omit<MemberIntroduction, "nonce">;
+  /** Started, and without an identity. */
+  readonly channel: PeerChannel;
+  /** Set to found a cluster. */
+  readonly founders?: readonly Founder[];
+  /** The layout of a new cluster, as far as it is given. */
+  readonly layout?: Partial<ShardLayout>;
+  /** Set to join a cluster: the peer address of any member. */
+  readonly join?: string;
+  /** Set to come back after a loss of data: peer addresses of the cluster's members. */
+  readonly returnTo?: readonly string[];
+  /** Aborted when the node stops. */
+  readonly closing?: AbortSignal;
+  /** Called now and then with the reason for waiting. */
+  onWaiting?(why: string): void;
+}
+
+const askMsMax = 5_000;
+const pauseMs = 150;
+const logEveryMs = 5_000;
+const clusterIdSizeBytes = 16;
+const quorumAdvice = "Keep that node's data directory: it may be the last copy. If the cluster " +
+  "has no quorum, start its other members with their data; if that is lost, stop the surviving " +
+  "node and run `ankylo recover-quorum` on its directory";
+
+/**
+ * Returns the identity in the folder. With an empty folder, founds or joins a cluster first.
+ *
+ * @throws {StorageError} if the folder cannot be read or written. @throws {ConsensusError} `refused` by
+ * the cluster; `stopped`.
+ */
+export async function foundOrJoin(config: FoundingConfig): Promise<NodeIdentity> {
+  const { disk, directory, founders, join, returnTo, who } = config;
+  const identityConfig = { ...config, nodeName: who.name };
+  const isAlone = founders === undefined && join === undefined && returnTo === undefined;
+  if (readIdentity(disk, directory) !== undefined || isAlone) {
+    const identity = await openIdentity(identityConfig);
+    await dropClaim(disk, directory);
+    answerAsMember(config, identity);
+    return identity;
+  }
+  const nonce = await openClaim(identityConfig);
+  const introduction = { ...who, nonce };
+  // A node that comes back never founds a new cluster, even if it was a founder.
+  const identity = founders === undefined || returnTo !== undefined
+    ? await joinThrough(config, introduction, returnTo ?? [join ?? ""])
+    : await claimPlace(config, introduction, founders);
+  await dropClaim(disk, directory);
+  answerAsMember(config, identity);
+  config.logger.log("info", "node_created", {
+    ...identity,
+    shardCount: undefined,
+    partition: undefined,
+    shards: layoutText(identity),
+    founders: undefined,
+    // It proves whose folder this is.
+    nonce: undefined,
+  });
+  return identity;
+}
+
+/** Returns the peer addresses from the node's flags. Its own address may be among them. */
+export function hintsOf(
+  { founders = [], join }: Pick<FoundingConfig, "founders" | "join">,
+): readonly string[] {
+  const addresses = founders.map(({ address }) => address);
+  return join === undefined ? addresses : [...addresses, join];
+}
+
+async function claimPlace(
+  config: FoundingConfig,
+  who: MemberIntroduction,
+  founders: readonly Founder[],
+): Promise<NodeIdentity> {
+  const sorted = [...founders].sort((left, right) => left.name < right.name ? -1 : 1);
+  const list = sorted.map(({ name, address }) => `${name}=${address}`).join(",");
+  const claim: Claim = { who, founders: list, layout: layoutText(layoutFrom(config.layout)) };
+  const coordinator = sorted[0].name === who.name
+    ? new Coordinator(config, sorted.map(({ name }) => name), list)
+    : undefined;
+  answerWho(config, () => ({ name: who.name, nodeId: 0, clusterId: "" }));
+  if (coordinator !== undefined) {
+    config.channel.onAsk("claim", (body) => coordinator.answer(unpackBody<Claim>(body)));
+  }
+  const patience = new JoinPatience(config);
+  for (let nextLogMs = 0;;) {
+    throwIfStopping(config);
+    const answered = coordinator === undefined
+      ? await askClaim(config, sorted[0].address, claim)
+      : await coordinator.take(claim);
+    if (answered?.grant !== undefined) return await keep(config, answered.grant, who);
+    const others = sorted.filter(({ name }) => name !== who.name);
+    const { member, silent } = await findMember(config, others);
+    const grant = member === undefined ? undefined : await askMember(config, claim, member);
+    if (grant instanceof Error) patience.failed(member ?? "", grant);
+    // A coordinator that already creates the cluster stays: its next claim is granted.
+    else if (grant !== undefined && coordinator?.giveUp() !== false) {
+      return await keep(config, grant, who);
+    }
+    if (config.clock.monotonicMs() >= nextLogMs) {
+      nextLogMs = config.clock.monotonicMs() + logEveryMs;
+      if (grant instanceof Error) {
+        const holder = others.find(({ address }) => address === member)?.name;
+        const reason = `${holder} already holds a cluster, but the join through it has not ` +
+          `succeeded: ${grant.message}. ${quorumAdvice}`;
+        config.onWaiting?.(reason);
+        config.logger.log("warn", "waiting_for_cluster", { reason });
+      } else {
+        const missing = (answered?.missing ?? [sorted[0].name]).map((name) =>
+          `${name} (${
+            silent.get(name) ?? "it is reachable, but has not registered for bootstrap yet"
+          })`
+        ).join(", ");
+        config.onWaiting?.(`waiting for the initial members: ${missing}`);
+        config.logger.log("info", "waiting_for_founders", { missing });
+      }
+    }
+    await config.clock.sleep(pauseMs);
+  }
+}
+
+/** Sends the claim to the coordinator. @returns `undefined` if it does not answer or refuses. */
+async function askClaim(
+  { channel, clock, logger }: FoundingConfig,
+  address: string,
+  claim: Claim,
+): Promise<ClaimAnswer | undefined> {
+  try {
+    const deadlineMs = clock.monotonicMs() + askMsMax;
+    return unpackBody(await channel.ask(address, "claim", packBody(claim), { deadlineMs }));
+  } catch (error) {
+    if (error instanceof PeerCallError && error.code === "other_founders") {
+      throw new ConsensusError("refused", error.message);
+    }
+    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    logger.log("debug", "claim_not_answered", { address, reason: error.message });
+    return undefined;
+  }
+}
+
+/**
+ * Asks a founder that is a member already. It grants a place to the nonces that it knows. Any other node
+ * has lost its data, and joins.
+ */
+async function askMember(
+  config: FoundingConfig,
+  claim: Claim,
+  address: string,
+): Promise<MembershipGrant | Error> {
+  const answered = await askClaim(config, address, claim);
+  return answered?.grant ?? await askJoin(config, address, claim.who);
+}
+
+/**
+ * Looks for a founder that is a member already, of a cluster that knows of this node.
+ *
+ * @returns Its address, and by name the reasons why others are of no use.
+ */
+async function findMember(
+  { channel, clock, who }: FoundingConfig,
+  others: readonly Founder[],
+): Promise<{ member?: string; silent: ReadonlyMap<string, string> }> {
+  const silent = new Map<string, string>();
+  for (const { name, address } of others) {
+    try {
+      const deadlineMs = clock.monotonicMs() + askMsMax;
+      const body = await channel.ask(address, "who", packBody({}), { deadlineMs });
+      const { nodeId, names } = unpackBody<WhoAnswer>(body);
+      if (nodeId === 0) continue;
+      if (names?.includes(who.name) !== false) return { member: address, silent };
+      const found = `${address} is in a cluster that has no member ${who.name}`;
+      silent.set(name, `${found}; to join it, use --join in place of --cluster`);
+    } catch (error) {
+      if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+      silent.set(name, error.message);
+    }
+  }
+  return { silent };
+}
+
+async function joinThrough(
+  config: FoundingConfig,
+  who: MemberIntroduction,
+  addresses: readonly string[],
+): Promise<NodeIdentity> {
+  answerWho(config, () => ({ name: who.name, nodeId: 0, clusterId: "" }));
+  const patience = new JoinPatience(config);
+  for (let place = 0;; place++) {
+    throwIfStopping(config);
+    const address = addresses[place % addresses.length];
+    const joined = await askJoin(config, address, who);
+    if (!(joined instanceof Error)) return await keep(config, joined, who);
+    patience.failed(address, joined);
+    // A member that is reached and does not refuse may be the survivor of a lost quorum.
+    const isStalled = "code" in joined && !/^(unreachable|refused|invalid)$/.test(`${joined.code}`);
+    const advice = isStalled ? `. ${quorumAdvice}` : "";
+    config.onWaiting?.(`the join through ${address} has not succeeded: ${joined.message}${advice}`);
+    await config.clock.sleep(pauseMs);
+  }
+}
+
+/** Asks a member once to let this node join. @returns The error if it does not. */
+async function askJoin(
+  { channel, clock, disk, directory }: FoundingConfig,
+  address: string,
+  who: MemberIntroduction,
+): Promise<MembershipGrant | Error> {
+  try {
+    const deadlineMs = clock.monotonicMs() + askMsMax;
+    const question: JoinQuestion = {
+      ...who,
+      protocolVersion: protocolVersionMax,
+      ...disk.exists(threadsDirectory(directory)) && { hasThreads: true },
+    };
+    return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
+  } catch (error) {
+    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    return error;
+  }
+}
+
+async function keep(
+  { disk, directory }: FoundingConfig,
+  grant: MembershipGrant,
+  who: MemberIntroduction,
+): Promise<NodeIdentity> {
+  const identity = identityOf(grant, who);
+  await writeIdentity(disk, directory, identity);
+  return identity;
+}
+
+/** Collects the claims, and creates the cluster once they are complete. */
+class Coordinator {
+  readonly #config: FoundingConfig;
+  readonly #names: readonly string[];
+  readonly #list: string;
+  readonly #claims = new Map<string, MemberIntroduction>();
+  #making: Promise<NodeIdentity> | undefined;
+  #hasGivenUp = false;
+
+  constructor(config: FoundingConfig, names: readonly string[], list: string) {
+    this.#config = config;
+    this.#names = names;
+    this.#list = list;
+  }
+
+  /** Stops collecting. @returns `false` if it already creates the cluster. */
+  giveUp(): boolean {
+    if (this.#making !== undefined) return false;
+    this.#hasGivenUp = true;
+    return true;
+  }
+
+  async answer(claim: Claim): Promise<Uint8Array> {
+    return packBody(await this.take(claim));
+  }
+
+  /** Takes a claim. The last missing one creates the cluster. */
+  async take(claim: Claim): Promise<ClaimAnswer> {
+    const who = checkIntroduction(claim.who);
+    if (claim.founders !== this.#list) {
+      throw new PeerCallError(
+        "other_founders",
+        `Cannot bootstrap the cluster: the initial members are ${this.#list} here, but ${claim.founders} there`,
+      );
+    }
+    const layout = layoutFrom(this.#config.layout);
+    const { layout: claimed = layoutText(plainLayout) } = claim;
+    if (claimed !== layoutText(layout)) {
+      throw new PeerCallError(
+        "other_founders",
+        `Cannot bootstrap the cluster: ${this.#config.who.name} is configured for ` +
+          `${layoutText(layout)}, ${who.name} for ${claimed}`,
+      );
+    }
+    if (this.#hasGivenUp) {
+      throw new PeerCallError(
+        "lost_data",
+        `${this.#config.who.name} is no longer the bootstrap coordinator`,
+      );
+    }
+    if (this.#making === undefined) this.#claims.set(who.name, who);
+    const missing = this.#names.filter((name) => !this.#claims.has(name));
+    if (missing.length > 0) return { missing };
+    if (![...this.#claims.values()].some(({ role }) => role === "data")) {
+      throw new PeerCallError(
+        "other_founders",
+        `Cannot bootstrap the cluster: none of ${this.#names.join(", ")} is a voting data node`,
+      );
+    }
+    this.#making ??= this.#make();
+    const identity = await this.#making;
+    return { missing, grant: grantOf(identity, who) };
+  }
+
+  async #make(): Promise<NodeIdentity> {
+    const { disk, directory, random, who } = this.#config;
+    const founders = this.#names.map((name, index): Member => {
+      const claimed = this.#claims.get(name);
+      if (claimed === undefined) throw new TypeError(`${name} has claimed`);
+      return { ...claimed, nodeId: index + 1, isExpected: false, isDraining: false };
+    });
+    const own = founders.find(({ name }) => name === who.name) ?? founders[0];
+    const identity: NodeIdentity = {
+      clusterId: random.bytes(clusterIdSizeBytes).toHex(),
+      nodeName: own.name,
+      nodeId: own.nodeId,
+      nonce: own.nonce,
+      role: own.role,
+      founders,
+      isFounder: true,
+      lastSegment: 0,
+      ...layoutFrom(this.#config.layout),
+    };
+    // No node may hear of the cluster before it is durable: after a crash this node could make another.
+    await writeIdentity(disk, directory, identity);
+    return identity;
+  }
+}
+
+/** Answers the asks `who` and `claim` as a member. `control.ts` answers `join`, and `claim` by the newest table. */
+function answerAsMember(config: FoundingConfig, identity: NodeIdentity): void {
+  const { nodeName: name, nodeId, clusterId } = identity;
+  const members = () => membersIn(config.disk, config.directory);
+  answerWho(config, () => {
+    // A restored folder has one founder. Its list names those that are to follow.
+    const known = [...identity.founders, ...members(), ...config.founders ?? []];
+    return { name, nodeId, clusterId, names: known.map((node) => node.name) };
+  });
+  serveClaims(config.channel, identity, members);
+}
+
+/**
+ * Answers the ask `claim` on a member.
+ *
+ * @param members Returns the members table, empty before it is written.
+ */
+export function serveClaims(
+  channel: PeerChannel,
+  identity: NodeIdentity,
+  members: () => readonly Member[],
+): void {
+  channel.onAsk("claim", async (body) => {
+    const claim = unpackBody<Claim>(body);
+    return await Promise.resolve(packBody(answerClaim(identity, claim, members())));
+  });
+}
+
+/** Answers a claim. A place in the members table counts once. @throws {PeerCallError} `lost_data`. */
+function answerClaim(
+  identity: NodeIdentity,
+  claim: Claim,
+  members: readonly Member[],
+): ClaimAnswer {
+  const who = checkIntroduction(claim.who);
+  const grant = grantOf(identity, who);
+  const member = members.find(({ nodeId }) => nodeId === grant.nodeId);
+  if (members.length > 0 && (member === undefined || !isPlaceOf(member, who))) throw lostData(who);
+  return { missing: [], grant };
+}
+
+function lostData({ name }: MemberIntroduction): PeerCallError {
+  return new PeerCallError(
+    "lost_data",
+    `${name} has a different data directory now: it must use --join`,
+  );
+}
+
+/** Grants a founder its place. @throws {PeerCallError} `lost_data` if its nonce is another. */
+function grantOf(identity: NodeIdentity, who: MemberIntroduction): MembershipGrant {
+  const founder = identity.founders.find(({ name, nonce }) =>
+    name === who.name && nonce === who.nonce
+  );
+  if (founder === undefined || !identity.isFounder) {
+    throw lostData(who);
+  }
+  const { clusterId, founders } = identity;
+  const { nodeId, role } = founder;
+  return { clusterId, nodeId, role, founders, isFounder: true, ...layoutFrom(identity) };
+}
+
+function answerWho({ channel }: FoundingConfig, answer: () => WhoAnswer): void {
+  channel.onAsk("who", () => Promise.resolve(packBody(answer())));
+}
+
+function throwIfStopping({ closing }: FoundingConfig): void {
+  if (closing?.aborted === true) {
+    throw new ConsensusError("stopped", "Cannot continue: the node is stopping");
+  }
+}
+
+const refusedMsMax = 10_000;
+
+/** Gives up joining after ten seconds of refusals. */
+export class JoinPatience {
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  #refusedSinceMs = Infinity;
+  #nextLogMs = -Infinity;
+
+  constructor({ clock, logger }: { readonly clock: Clock; readonly logger: Logger }) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  /** Takes the error of an attempt. @throws {ConsensusError} `refused` after ten seconds of refusals. */
+  failed(address: string, error: Error): void {
+    const nowMs = this.#clock.monotonicMs();
+    const isAnswer = error instanceof ConsensusError || error instanceof PeerCallError;
+    const isRefused = isAnswer && (error.code === "refused" || error.code === "invalid");
+    this.#refusedSinceMs = isRefused ? Math.min(this.#refusedSinceMs, nowMs) : Infinity;
+    const reason = error.message;
+    if (nowMs - this.#refusedSinceMs >= refusedMsMax) {
+      throw new ConsensusError("refused", `Cannot join through ${address}: ${reason}`);
+    }
+    if (nowMs < this.#nextLogMs) return;
+    this.#nextLogMs = nowMs + logEveryMs;
+    const event = isRefused ? "join_refused" : "join_not_answered";
+    this.#logger.log("warn", event, { address, reason });
+  }
+}

@@ -1,0 +1,696 @@
+/**
+ * The state of the meta group, and its commands as pure functions: the same result on every member.
+ *
+ * Invariants:
+ *
+ *  1. A node id is never used twice.
+ *  2. Two members never share a name, and two living members never share an address.
+ *  3. A node gets a place once: with the nonce of a member that has taken part it is somebody new.
+ *  4. Events are numbered without gaps; the last thousand are kept.
+ *
+ * @module
+ */
+import type { NodeId } from "../../../consensus/mod.ts";
+import { UnknownFormatError } from "../../../storage/env/mod.ts";
+import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
+import { type ArchiveChange, type ArchiveState, withArchive } from "./archive_state.ts";
+import {
+  type Configuration,
+  type ConfigurationImport,
+  nothingImported,
+  withImport,
+} from "./imported_configuration.ts";
+import { isThread, membersCalled } from "./machines.ts";
+import type {
+  AdminOutcome,
+  ClusterEvent,
+  ClusterSettings,
+  Member,
+  MemberIntroduction,
+} from "./member.ts";
+import {
+  type PlacementChange,
+  withHolder,
+  withPlacementChange,
+  withRecovery,
+  withSourcesTogether,
+} from "./placement_state.ts";
+import {
+  type Reconciliation,
+  type ReconciliationChange,
+  type StaleShard,
+  startedReconciliation,
+  withReconciliationChange,
+} from "./reconciliation_state.ts";
+import {
+  type Recovery,
+  shardIdOf,
+  type ShardsChange,
+  type ShardsState,
+  stepOf,
+  withShardsChange,
+} from "./shards_state.ts";
+import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
+
+/** The replicated state. Plain data, stored and sent as JSON. */
+export interface MetaState {
+  /** Empty until the cluster is created. */
+  readonly clusterId: string;
+  readonly nextNodeId: NodeId;
+  /** In order of `nodeId`. */
+  readonly members: readonly Member[];
+  /** The last removed ids. A node with such an id is refused. */
+  readonly removedIds: readonly NodeId[];
+  /** The last removed members. A group may need one until its membership has changed. */
+  readonly leaving: readonly Member[];
+  readonly settings: ClusterSettings;
+  /** The end of the last window of versions: see `oracle.ts`. 0 while there is one shard. */
+  readonly windowEnd: number;
+  readonly archives: readonly ArchiveState[];
+  /** Absent until the first token, quota or seal. */
+  readonly access?: AccessState;
+  /** Absent until a link has needed the log. */
+  readonly links?: readonly LinkPosition[];
+  /** The archive that the cluster takes its data from, or has taken it from. */
+  readonly standby?: StandbyState;
+  /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
+  readonly replicaCount?: number;
+  /** Absent while the cluster has the shards with which it was made. */
+  readonly shards?: ShardsState;
+  /** Absent until the first forced recovery of a cluster with several shards. */
+  readonly reconciliation?: Reconciliation;
+  readonly nextSequence: number;
+  /** Oldest first. */
+  readonly events: readonly ClusterEvent[];
+}
+
+/** The version that no horizon passes, for the link of a name: see `links/holds.ts`. */
+export interface LinkPosition {
+  readonly target: string;
+  readonly position: number;
+  /** Bytes that are known to be written behind it. */
+  readonly sizeBytes: number;
+}
+
+/** An event without the fields that are added when it is applied. */
+export type EventText = Omit<ClusterEvent, "sequence" | "atMicros">;
+
+/** A node that joins or has moved. */
+interface Arrival {
+  readonly who: MemberIntroduction;
+  /**
+   * Members that the leader found to be gone from this address. Any other member at the address keeps it.
+   * Absent in entries of older versions, which did not check the address.
+   */
+  readonly goneIds?: readonly NodeId[];
+}
+
+/** A command in the log of the meta group. */
+export type MetaCommand =
+  | {
+    readonly kind: "create";
+    readonly clusterId: string;
+    readonly members: readonly Member[];
+    readonly replicaCount?: number;
+  }
+  /** `thread` is the same for a further thread. Known since version 13. */
+  | Arrival & {
+    readonly kind: "join" | "thread";
+    readonly replacedId?: NodeId;
+    /** Further threads that have lost their data with the replaced member. */
+    readonly lostIds?: readonly NodeId[];
+  }
+  | Arrival & { readonly kind: "announce"; readonly nodeId: NodeId; readonly logEnd?: number }
+  | Arrival & { readonly kind: "expect" }
+  | {
+    readonly kind: "remove";
+    readonly nodeId: NodeId;
+    readonly reason: string;
+    /** The last removed member when this removal was checked; absent if that does not matter. */
+    readonly behindId?: NodeId;
+  }
+  | { readonly kind: "promote"; readonly nodeId: NodeId; readonly reason: string }
+  /** Gives a dead member's place to a learner. */
+  | {
+    readonly kind: "replace";
+    readonly nodeId: NodeId;
+    readonly spareId: NodeId;
+    readonly reason: string;
+  }
+  | { readonly kind: "drain"; readonly nodeId: NodeId } & Pick<Member, "isDraining" | "isEmptying">
+  | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
+  | { readonly kind: "event"; readonly event: EventText }
+  /** Lets the leader give versions up to `end`. */
+  | { readonly kind: "window"; readonly end: number }
+  /** Known since version 5 of the peers' protocol: older programs stop before it. */
+  | { readonly kind: "archive"; readonly change: ArchiveChange; readonly event?: EventText }
+  | { readonly kind: "standby"; readonly change: StandbyChange }
+  /** Known since version 7 of the peers' protocol. */
+  | { readonly kind: "shards"; readonly change: ShardsChange }
+  /** Known since version 9. */
+  | { readonly kind: "place"; readonly change: PlacementChange }
+  /** Replaces all positions of links. Known since version 12. */
+  | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
+  /** Known since version 13. */
+  | { readonly kind: "access"; readonly change: AccessChange }
+  /** Proposed by the worker of a standby. Known since version 14. */
+  | {
+    readonly kind: "import";
+    readonly configuration?: ConfigurationImport;
+    readonly pendingLog?: string;
+  }
+  /** Known since version 14, as is `stale`, with which a forced recovery starts a reconciliation. */
+  | { readonly kind: "reconcile"; readonly change: ReconciliationChange }
+  /**
+   * Removes lost members at once, and begins the recovery of the shards that they stop. This and `inherit` are
+   * proposed only after all other members have answered a call that came with them (`shard_recovery.ts`).
+   */
+  | {
+    readonly kind: "give_up";
+    readonly nodeIds: readonly NodeId[];
+    /** The step of the list of shards that was looked at. */
+    readonly after: number;
+    readonly groupIds: readonly number[];
+    readonly stale?: readonly StaleShard[];
+    readonly term: number;
+  }
+  | Required<Recovery> & {
+    readonly kind: "inherit";
+    readonly groupId: number;
+    readonly reason: string;
+  }
+  /** Makes a new cluster with one member, after the majority was lost. */
+  | {
+    readonly kind: "recover";
+    readonly stale?: readonly StaleShard[];
+    readonly clusterId: string;
+    readonly nodeId: NodeId;
+    /** Those that serve on that member; absent if it has heard of no split or merge. */
+    readonly shards?: ShardsState;
+  };
+
+const eventCountMax = 1_000;
+const removedCountMax = 10_000;
+const leavingCountMax = 16;
+const leavingThreadCountMax = 256;
+
+/** The state before the first entry. */
+export const emptyMetaState: MetaState = {
+  clusterId: "",
+  nextNodeId: 1,
+  members: [],
+  removedIds: [],
+  leaving: [],
+  settings: { autoReplaceAfterMs: 0 },
+  windowEnd: 0,
+  archives: [],
+  nextSequence: 1,
+  events: [],
+};
+
+/** Returns the state of a new cluster with restored data. Its first leader writes the members. */
+export function restoredMetaState(
+  reason: string,
+  { windowEnd, atMicros }: Pick<MetaState, "windowEnd"> & Pick<ClusterEvent, "atMicros">,
+  { settings, quotas, tokens }: Configuration = { ...nothingImported, tokens: [] },
+): MetaState {
+  const access = { ...emptyAccess, quotas, tokens, isClosed: tokens.length > 0 };
+  const state = {
+    ...emptyMetaState,
+    windowEnd,
+    settings,
+    ...quotas.length + tokens.length > 0 && { access },
+  };
+  return withEvent(state, text("restored", "", reason), atMicros);
+}
+
+/** The result of a command. */
+export interface MetaApplied {
+  readonly state: MetaState;
+  readonly outcome: AdminOutcome;
+}
+
+/** Applies a command. @param atMicros The time in the header of its log entry. */
+export function applyMeta(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
+  try {
+    return applied(state, command, atMicros);
+  } catch (error) {
+    if (!(error instanceof MetaRefusedError)) throw error;
+    return { state, outcome: { isDone: false, code: error.code, reason: error.message } };
+  }
+}
+
+function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
+  switch (command.kind) {
+    case "create":
+      return create(state, command, atMicros);
+    case "join":
+    case "thread":
+      return join(state, command, atMicros);
+    case "announce":
+      return announce(state, command);
+    case "expect":
+      return expect(state, command, atMicros);
+    case "event":
+      return done(withEvent(state, command.event, atMicros));
+    case "window":
+      return done({ ...state, windowEnd: Math.max(state.windowEnd, command.end) });
+    case "archive": {
+      const { change, event } = command;
+      const archives = withArchive(state.archives, change, atMicros);
+      if (archives === undefined) {
+        refused("changing", `Another node has changed the archive ${change.target} meanwhile`);
+      }
+      const changed = { ...state, archives };
+      return done(event === undefined ? changed : withEvent(changed, event, atMicros));
+    }
+    case "links":
+      return done({ ...state, links: command.positions });
+    case "access": {
+      const memberIds = state.members.map(({ nodeId }) => nodeId);
+      const access = withAccess(state.access ?? emptyAccess, command.change, atMicros, memberIds);
+      if ("code" in access) refused(access.code, access.reason);
+      return done({ ...state, access });
+    }
+    case "shards": {
+      if (isStandby(state.standby)) refused("standby", "The cluster is a standby");
+      if (state.reconciliation?.phase === "reconciling") {
+        refused("changing", "The shards are being reconciled after a forced recovery: try again");
+      }
+      const changed = withShardsChange(state.shards, command.change);
+      if ("code" in changed) refused(changed.code, changed.reason);
+      const { kind, reason } = changed.event;
+      const shards = withSourcesTogether(changed.shards);
+      return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
+    }
+    case "place": {
+      if (isStandby(state.standby)) refused("standby", "The cluster is a standby");
+      const changed = withPlacementChange(state, command.change);
+      if ("code" in changed) refused(changed.code, changed.reason);
+      const { shards, groupId, reason } = changed;
+      const event = { ...text("move", "", reason), groupId };
+      return done(withEvent({ ...state, shards }, event, atMicros));
+    }
+    case "standby": {
+      if (command.change.step === "follow" && state.shards !== undefined) {
+        refused(
+          "not_empty",
+          "Shards were split, merged or moved: only a new cluster can follow an archive",
+        );
+      }
+      const changed = withStandby(state.standby, command.change);
+      if ("code" in changed) refused(changed.code, changed.reason);
+      const { standby, event } = changed;
+      // What comes from an archive is in no log here. So another past begins once the cluster is on its own.
+      const archives = isStandby(standby) ? [] : state.archives;
+      const next = { ...state, standby, archives };
+      return done(
+        event === undefined ? next : withEvent(next, text("standby", "", event), atMicros),
+      );
+    }
+    case "import": {
+      const { standby, access = emptyAccess, settings } = state;
+      if (!isStandby(standby)) return done(state);
+      const { imported: before = nothingImported, pendingLog = command.pendingLog } = standby;
+      const known = { settings, access, imported: before };
+      const { imported, ...merged } = command.configuration === undefined
+        ? known
+        : withImport(known, command.configuration);
+      return done({
+        ...state,
+        ...merged,
+        standby: { ...standby, imported, ...pendingLog && { pendingLog } },
+      });
+    }
+    case "set": {
+      const settings = { ...state.settings, ...command.settings };
+      const reason = JSON.stringify(command.settings);
+      return done(withEvent({ ...state, settings }, text("settings", "", reason), atMicros));
+    }
+    case "recover":
+      return recover(state, command, atMicros);
+    case "give_up":
+      return giveUp(state, command, atMicros);
+    case "reconcile":
+      return reconcile(state, command.change, atMicros);
+    case "inherit":
+      return inherit(state, command, atMicros);
+    case "remove":
+    case "promote":
+    case "drain":
+      return changeMember(state, command, atMicros);
+    case "replace":
+      return replace(state, command, atMicros);
+    default: {
+      const { kind } = command as { readonly kind: string };
+      throw new UnknownFormatError(`A command has kind ${kind}, which requires a newer release`);
+    }
+  }
+}
+
+/** Returns whether an event tells that an operator moves all leaders to one node. */
+export function isLeaderOrder({ kind, groupId }: ClusterEvent): boolean {
+  return groupId === 0 && (kind === "transfer" || kind === "failover");
+}
+
+export function memberOfName(state: MetaState, name: string): Member | undefined {
+  return state.members.find((member) => member.name === name);
+}
+
+export function memberOfId(state: MetaState, nodeId: NodeId): Member | undefined {
+  return state.members.find((member) => member.nodeId === nodeId);
+}
+
+/** Returns true if a node may take the place that was given to its folder: it has not taken part yet. */
+export function isPlaceOf(member: Member, { nonce }: Pick<Member, "nonce">): boolean {
+  return member.nonce === nonce && member.logEnd === undefined;
+}
+
+/** Returns the id of the last removed member, or 0. */
+export function lastRemovedId({ removedIds }: MetaState): NodeId {
+  return removedIds.at(-1) ?? 0;
+}
+
+function create(
+  state: MetaState,
+  { clusterId, members, replicaCount }: Extract<MetaCommand, { kind: "create" }>,
+  atMicros: number,
+): MetaApplied {
+  // Every leader of a new cluster proposes it. The first one counts.
+  if (state.clusterId !== "") return done(state);
+  const nextNodeId = 1 + Math.max(0, ...members.map(({ nodeId }) => nodeId));
+  const made = {
+    ...state,
+    clusterId,
+    members: [...members],
+    nextNodeId,
+    ...replicaCount !== undefined && { replicaCount },
+  };
+  const names = members.map(({ name }) => name).join(", ");
+  return done(withEvent(made, text("created", "", `with ${names}`), atMicros));
+}
+
+function join(
+  state: MetaState,
+  { who, goneIds, replacedId, lostIds = [] }: Extract<MetaCommand, { kind: "join" | "thread" }>,
+  atMicros: number,
+): MetaApplied {
+  const first = who.machine === undefined ? undefined : firstThreadOf(state, who);
+  const known = memberOfName(state, who.name);
+  if (known !== undefined && !known.isExpected) {
+    if (isPlaceOf(known, who)) return done(state, known.nodeId);
+    if (known.nodeId !== replacedId || known.machine !== who.machine) {
+      refused("already_there", `A member named ${who.name} already exists`);
+    }
+  }
+  refuseTaken(state, { who, goneIds });
+  const others = state.members.filter((one) => one !== known && !lostIds.includes(one.nodeId));
+  const removedIds = known === undefined || known.isExpected
+    ? state.removedIds
+    : [...state.removedIds, ...lostIds, known.nodeId].slice(-removedCountMax);
+  const isExpected = known?.isExpected === true;
+  const nodeId = isExpected ? known.nodeId : state.nextNodeId;
+  const member: Member = {
+    ...who,
+    role: isExpected ? known.role : who.role,
+    zone: who.zone === "" && isExpected ? known.zone : who.zone,
+    nodeId,
+    isExpected: false,
+    isDraining: first?.isDraining ?? false,
+    ...first?.isEmptying && { isEmptying: true },
+  };
+  const joined: MetaState = {
+    ...state,
+    members: sorted([...others, member]),
+    removedIds,
+    nextNodeId: isExpected ? state.nextNodeId : nodeId + 1,
+  };
+  const reason = known === undefined || isExpected
+    ? `as ${member.role}, node ${nodeId}`
+    : `as ${member.role}, node ${nodeId}: its data was lost, node ${known.nodeId} is removed`;
+  return done(withEvent(joined, text("join", who.name, reason), atMicros), nodeId);
+}
+
+/** Returns the member beside which a further thread joins. */
+function firstThreadOf(state: MetaState, { name, role, machine = "" }: MemberIntroduction): Member {
+  const first = memberOfName(state, machine);
+  if (first === undefined || first.isExpected || isThread(first)) {
+    refused("unknown_member", `${name} is a thread of ${machine}, and no such node is a member`);
+  }
+  if (first.role !== "data" || role !== "data") {
+    refused(
+      "invalid",
+      `${machine} has the role ${first.role}: only data nodes support additional data threads`,
+    );
+  }
+  const known = memberOfName(state, name);
+  if (known !== undefined && known.machine !== machine) {
+    refused("already_there", `A member named ${name} already exists`);
+  }
+  return first;
+}
+
+function announce(
+  state: MetaState,
+  { nodeId, who, goneIds, logEnd }: Extract<MetaCommand, { kind: "announce" }>,
+): MetaApplied {
+  const known = memberOfId(state, nodeId);
+  if (known === undefined || known.nonce !== who.nonce) {
+    refused("unknown_member", `Node ${nodeId} is not a member`);
+  }
+  refuseTaken(state, { who: { ...who, name: known.name }, goneIds });
+  const { zone, peerAddress, apiUrl } = who;
+  const announced = { ...known, zone, peerAddress, apiUrl, logEnd: logEnd ?? known.logEnd };
+  return done(withMember(state, announced), nodeId);
+}
+
+function expect(state: MetaState, { who, goneIds }: Arrival, atMicros: number): MetaApplied {
+  if (memberOfName(state, who.name) !== undefined) {
+    refused("already_there", `A member named ${who.name} already exists`);
+  }
+  refuseTaken(state, { who, goneIds });
+  const nodeId = state.nextNodeId;
+  const member: Member = { ...who, nodeId, isExpected: true, isDraining: false };
+  const expecting = {
+    ...state,
+    members: sorted([...state.members, member]),
+    nextNodeId: nodeId + 1,
+  };
+  const reason = `expected as ${who.role} at ${who.peerAddress}`;
+  return done(withEvent(expecting, text("add", who.name, reason), atMicros), nodeId);
+}
+
+/** Refuses the address of another member. An expected member has no address yet. */
+function refuseTaken(state: MetaState, { who, goneIds }: Arrival): void {
+  const holder = state.members.find(({ nodeId, name, peerAddress, isExpected }) =>
+    peerAddress === who.peerAddress && name !== who.name && !isExpected &&
+    goneIds?.includes(nodeId) === false
+  );
+  if (holder === undefined) return;
+  refused("address_taken", `${holder.name} already uses the peer address ${who.peerAddress}`);
+}
+
+function changeMember(
+  state: MetaState,
+  command: Extract<MetaCommand, { kind: "remove" | "promote" | "drain" }>,
+  atMicros: number,
+): MetaApplied {
+  const member = memberOfId(state, command.nodeId);
+  if (member === undefined) {
+    refused("unknown_member", `Node ${command.nodeId} is not a member`);
+  }
+  const { name, nodeId } = member;
+  switch (command.kind) {
+    case "remove": {
+      const { behindId } = command;
+      if (behindId !== undefined && behindId !== lastRemovedId(state)) {
+        refused("changing", "Another member was removed meanwhile: try again in a moment");
+      }
+      const event = text("remove", name, command.reason);
+      return done(withEvent(withoutMember(state, member), event, atMicros), nodeId);
+    }
+    case "promote": {
+      if (member.role !== "learner") {
+        refused(
+          "already_there",
+          `${name} has the role ${member.role}, and only a learner can be promoted`,
+        );
+      }
+      const promoted = withPromoted(state, member, "data");
+      return done(withEvent(promoted, text("promote", name, command.reason), atMicros), nodeId);
+    }
+    case "drain": {
+      const { isDraining, isEmptying } = command;
+      const drained = membersCalled(state.members, name).map(({ isEmptying: _, ...kept }) => (
+        { ...kept, isDraining, ...isEmptying && { isEmptying } }
+      ));
+      const reason = `requested by an operator${isEmptying ? ", with its shards" : ""}`;
+      const event = text(isDraining ? "drain" : "undrain", name, reason);
+      return done(withEvent(drained.reduce(withMember, state), event, atMicros), nodeId);
+    }
+  }
+}
+
+function replace(
+  state: MetaState,
+  { nodeId, spareId, reason }: Extract<MetaCommand, { kind: "replace" }>,
+  atMicros: number,
+): MetaApplied {
+  const dead = memberOfId(state, nodeId);
+  const spare = memberOfId(state, spareId);
+  if (dead === undefined || spare?.role !== "learner") {
+    refused(
+      "unknown_member",
+      `Node ${nodeId} is not a member, or node ${spareId} is not a learner`,
+    );
+  }
+  const replaced = withPromoted(withoutMember(state, dead), spare, dead.role);
+  return done(withEvent(replaced, text("replace", dead.name, reason), atMicros), spareId);
+}
+
+function recover(
+  state: MetaState,
+  { clusterId, nodeId, shards, stale }: Extract<MetaCommand, { kind: "recover" }>,
+  atMicros: number,
+): MetaApplied {
+  if (state.clusterId === clusterId) return done(state);
+  const lost = state.members.filter((member) => member.nodeId !== nodeId);
+  const recovered: MetaState = {
+    ...state,
+    clusterId,
+    members: state.members.filter((member) => member.nodeId === nodeId),
+    removedIds: [...state.removedIds, ...lost.map((member) => member.nodeId)]
+      .slice(-removedCountMax),
+    // They may have commits that are lost here: other pasts begin.
+    archives: [],
+    ...shards && { shards },
+    // An unfinished one may name shards that this member does not have.
+    ...state.reconciliation && { reconciliation: { ...state.reconciliation, phase: "done" } },
+    ...stale && { reconciliation: startedReconciliation(state.reconciliation, stale) },
+  };
+  const names = lost.map(({ name }) => name).join(", ");
+  const reason = `a new cluster of one; given up: ${names === "" ? "nobody" : names}`;
+  const name = recovered.members.at(0)?.name ?? "";
+  return done(withEvent(recovered, text("recovered", name, reason), atMicros));
+}
+
+function giveUp(
+  before: MetaState,
+  { nodeIds, after, groupIds, term, stale }: Extract<MetaCommand, { kind: "give_up" }>,
+  atMicros: number,
+): MetaApplied {
+  let { shards } = before;
+  if (shards === undefined || stepOf(shards) !== after) {
+    refused("changing", "The shards have changed meanwhile: try again");
+  }
+  let state = before;
+  for (const member of before.members.filter(({ nodeId }) => nodeIds.includes(nodeId))) {
+    const event = text("remove", member.name, "given up by an operator");
+    state = withEvent(withoutMember(state, member), event, atMicros);
+  }
+  // Its targets may have lost their majority too.
+  const cancelled = withShardsChange(shards, { step: "cancel", reason: "nodes are lost" });
+  if (!("code" in cancelled)) {
+    shards = cancelled.shards;
+    state = withEvent(state, text(cancelled.event.kind, "", cancelled.event.reason), atMicros);
+  }
+  state = {
+    ...state,
+    // Nobody waits for their votes, or connects with them again.
+    leaving: state.leaving.filter(({ nodeId }) => !nodeIds.includes(nodeId)),
+    shards: withRecovery({ members: state.members, shards }, groupIds, { term }),
+    ...stale && { reconciliation: startedReconciliation(state.reconciliation, stale) },
+  };
+  if (groupIds.length === 0) return done(state);
+  const archives = state.archives.map((one) => ({ ...one, epoch: one.epoch + 1, isAhead: true }));
+  const reason = `shards without a majority are recovered: ${groupIds.map(shardIdOf).join(", ")}`;
+  return done(withEvent({ ...state, archives }, text("recovered", "", reason), atMicros));
+}
+
+function inherit(
+  state: MetaState,
+  { groupId, term, heir, reason }: Extract<MetaCommand, { kind: "inherit" }>,
+  atMicros: number,
+): MetaApplied {
+  const { members, shards: known } = state;
+  const { recovery } = known?.current.find((one) => one.groupId === groupId)?.placement ?? {};
+  if (known === undefined || recovery?.term !== term || recovery.heir !== undefined) {
+    refused("changing", "The recovery has advanced meanwhile");
+  }
+  const shards = withRecovery({ members, shards: known }, [groupId], { term, heir });
+  const event = { ...text("recovered", "", reason), groupId, term };
+  return done(withEvent({ ...state, shards }, event, atMicros));
+}
+
+function reconcile(state: MetaState, change: ReconciliationChange, atMicros: number): MetaApplied {
+  const reconciliation = withReconciliationChange(state.reconciliation, change);
+  if (reconciliation === undefined) {
+    refused("changing", "The reconciliation has advanced meanwhile");
+  }
+  const lines = reconciliation.report.slice(state.reconciliation?.report.length);
+  if (reconciliation.phase === "done") lines.push("finished: all shards have the same definitions");
+  return done(lines.reduce<MetaState>(
+    (before, line) => withEvent(before, text("reconciled", "", line), atMicros),
+    { ...state, reconciliation },
+  ));
+}
+
+/** Removes a member, and its further threads. */
+function withoutMember(state: MetaState, { name }: Member): MetaState {
+  const gone = membersCalled(state.members, name);
+  const leaving = [...state.leaving, ...gone];
+  return {
+    ...state,
+    members: state.members.filter((other) => !gone.includes(other)),
+    removedIds: [...state.removedIds, ...gone.map(({ nodeId }) => nodeId)].slice(-removedCountMax),
+    leaving: leaving.slice(leaving.some(isThread) ? -leavingThreadCountMax : -leavingCountMax),
+  };
+}
+
+/** Gives a learner another role. It has all shards, and keeps them until they are moved. */
+function withPromoted(state: MetaState, learner: Member, role: Member["role"]): MetaState {
+  const promoted = withMember(state, { ...learner, role });
+  if (state.shards?.replicaCount === undefined) return promoted;
+  return { ...promoted, shards: withHolder(state.shards, learner.nodeId) };
+}
+
+function withMember(state: MetaState, member: Member): MetaState {
+  const others = state.members.filter(({ nodeId }) => nodeId !== member.nodeId);
+  return { ...state, members: sorted([...others, member]) };
+}
+
+function withEvent(state: MetaState, event: EventText, atMicros: number): MetaState {
+  const told: ClusterEvent = { ...event, sequence: state.nextSequence, atMicros };
+  return {
+    ...state,
+    nextSequence: state.nextSequence + 1,
+    events: [...state.events, told].slice(-eventCountMax),
+  };
+}
+
+function text(kind: ClusterEvent["kind"], node: string, reason: string): EventText {
+  return { kind, node, groupId: 0, term: 0, reason };
+}
+
+function sorted(members: Member[]): Member[] {
+  return members.sort((left, right) => left.nodeId - right.nodeId);
+}
+
+function done(state: MetaState, nodeId?: NodeId): MetaApplied {
+  return { state, outcome: { isDone: true, nodeId } };
+}
+
+function refused(code: string, reason: string): never {
+  throw new MetaRefusedError(code, reason);
+}
+
+/** Thrown by a command that changes nothing. */
+class MetaRefusedError extends Error {
+  override readonly name = "MetaRefusedError";
+  readonly code: string;
+
+  constructor(code: string, reason: string) {
+    super(reason);
+    this.code = code;
+  }
+}

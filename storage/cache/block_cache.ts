@@ -1,0 +1,178 @@
+/**
+ * The block cache: decoded blocks of all tables of the node, up to a number of bytes.
+ *
+ * Each open table has a map of its cached blocks, so nothing here grows with the data. All blocks stand in a
+ * ring. To make space, a hand goes around and evicts each block that was not used since it passed.
+ * So the blocks of a scan, used once, leave before blocks that are used again.
+ *
+ * A full cache takes the block of a point read only if it was missed before, within a quarter as many
+ * misses as it holds blocks. Reads all over a large tree would otherwise evict blocks that are used as
+ * soon, and pay for it. A block that is read more often than those comes in after a few misses.
+ *
+ * It takes the block of a scan within as many misses as it holds blocks, so a repeated scan that fits
+ * is cached. The blocks of a longer scan die young, instead of piling up in V8's old generation.
+ *
+ * Invariants:
+ *
+ *  1. The sum of all charges is at most the capacity.
+ *  2. A block is in the ring if and only if it is in its table's slot.
+ *
+ * Source: the CLOCK policy (Corbató, 1968).
+ *
+ * @module
+ */
+import { buggify, invariant } from "../env/mod.ts";
+import type { Block } from "../sstable/block_reader.ts";
+import { MetadataCache } from "./metadata_cache.ts";
+
+/** The history of misses has a place for each so many bytes of capacity, within bounds. */
+const bytesPerMiss = 512;
+const missCountMin = 1_024;
+const missCountMax = 16_777_216;
+
+interface CachedBlock {
+  readonly block: Block;
+  readonly chargeBytes: number;
+  readonly table: CachedTable;
+  readonly index: number;
+  /** The place in the ring. */
+  readonly place: number;
+  isUsed: boolean;
+}
+
+/** The cached blocks of an open table. */
+export interface CachedTable {
+  /** By block. */
+  readonly slots: Map<number, CachedBlock>;
+  /** The id of its first block in the history of misses. */
+  readonly firstId: number;
+}
+
+/** Caches decoded blocks. Shared by all trees of a node. */
+export class BlockCache {
+  readonly capacityBytes: number;
+  /** The indexes and filters of the same tables, with a capacity of their own. */
+  readonly metadata: MetadataCache;
+  /** Pairs of a block id and the miss count at its last miss, modulo 2^32. A collision forgets the older miss. */
+  readonly #misses: Uint32Array;
+  #nextId = 0;
+  readonly #ring: (CachedBlock | undefined)[] = [];
+  /** The empty places of the ring. */
+  readonly #freePlaces: number[] = [];
+  #hand = 0;
+  /** True once a block had to leave for another. */
+  #isFull: boolean;
+  #sizeBytes = 0;
+  #hitCount = 0;
+  #missCount = 0;
+
+  /** @param capacityBytes 0 turns the cache off. */
+  constructor(capacityBytes: number, metadataCapacityBytes = Infinity) {
+    invariant(capacityBytes >= 0, () => `A capacity is at least 0: ${capacityBytes}`);
+    this.capacityBytes = capacityBytes;
+    this.metadata = new MetadataCache(metadataCapacityBytes);
+    const missCount = Math.min(Math.ceil(capacityBytes / bytesPerMiss), missCountMax);
+    this.#misses = new Uint32Array(2 * Math.max(missCount, missCountMin));
+    this.#isFull = capacityBytes === 0;
+  }
+
+  /** The memory of all cached blocks. */
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  /** Lookups that found their block. */
+  get hitCount(): number {
+    return this.#hitCount;
+  }
+
+  /** Lookups that did not find their block. */
+  get missCount(): number {
+    return this.#missCount;
+  }
+
+  /** Returns empty slots for a table. */
+  register(blockCount: number): CachedTable {
+    const firstId = this.#nextId;
+    this.#nextId = (firstId + blockCount) >>> 0;
+    return { slots: new Map(), firstId };
+  }
+
+  /** Returns true if a block is cached. Counts as neither a hit nor a miss. */
+  has(table: CachedTable, index: number): boolean {
+    return table.slots.has(index);
+  }
+
+  /** Returns a cached block, or undefined. */
+  get(table: CachedTable, index: number): Block | undefined {
+    const cached = table.slots.get(index);
+    if (cached === undefined || buggify("block_forgotten")) {
+      this.#missCount++;
+      return undefined;
+    }
+    this.#hitCount++;
+    cached.isUsed = true;
+    return cached.block;
+  }
+
+  /** Tells whether to keep a block that a read has just missed, and notes the miss. */
+  admits({ firstId }: CachedTable, index: number, isScan = false): boolean {
+    const now = this.#missCount >>> 0;
+    const misses = this.#misses;
+    const id = (firstId + index) >>> 0;
+    const at = 2 * id % misses.length;
+    const missesSince = misses[at] === id ? (now - misses[at + 1]) >>> 0 : now;
+    misses[at] = id;
+    misses[at + 1] = now;
+    const blockCount = this.#ring.length - this.#freePlaces.length;
+    return !this.#isFull || missesSince <= (isScan ? blockCount : Math.ceil(blockCount / 4));
+  }
+
+  /** Adds a block and evicts others for it. A block above the capacity is not cached. */
+  set(table: CachedTable, index: number, block: Block): void {
+    const chargeBytes = block.chargeBytes;
+    if (chargeBytes > this.capacityBytes) return;
+    const held = table.slots.get(index);
+    if (held !== undefined) this.#remove(held);
+    this.#makeRoom(chargeBytes);
+    const place = this.#freePlaces.pop() ?? this.#ring.length;
+    const cached = { block, chargeBytes, table, index, place, isUsed: false };
+    this.#ring[place] = cached;
+    table.slots.set(index, cached);
+    this.#sizeBytes += chargeBytes;
+    invariant(
+      this.#sizeBytes <= this.capacityBytes,
+      () => `A cache keeps its bound: ${this.#sizeBytes} of ${this.capacityBytes} bytes`,
+    );
+  }
+
+  /** Removes all blocks of a table. */
+  drop(table: CachedTable): void {
+    for (const cached of table.slots.values()) {
+      this.#remove(cached);
+      this.#isFull = false;
+    }
+  }
+
+  #makeRoom(chargeBytes: number): void {
+    const stepCountMax = 2 * this.#ring.length;
+    for (let step = 0; this.#sizeBytes + chargeBytes > this.capacityBytes; step++, this.#hand++) {
+      invariant(step <= stepCountMax, "Two rounds evict every block");
+      if (this.#hand >= this.#ring.length) this.#hand = 0;
+      const cached = this.#ring[this.#hand];
+      if (cached === undefined) continue;
+      if (cached.isUsed) cached.isUsed = false;
+      else {
+        this.#remove(cached);
+        this.#isFull = true;
+      }
+    }
+  }
+
+  #remove(cached: CachedBlock): void {
+    this.#ring[cached.place] = undefined;
+    this.#freePlaces.push(cached.place);
+    cached.table.slots.delete(cached.index);
+    this.#sizeBytes -= cached.chargeBytes;
+  }
+}

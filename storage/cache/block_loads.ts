@@ -1,0 +1,112 @@
+/**
+ * The asynchronous block reads of one table, and the blocks that requests have pinned.
+ *
+ * A load only fetches bytes. The read that uses them verifies, decodes and caches them, exactly as if it had read
+ * them itself. After a failed load it does read them itself, so errors have a single path.
+ *
+ * @module
+ */
+import type { DiskFile } from "../env/mod.ts";
+import { recycleBuffer, takeBuffer } from "./block_buffers.ts";
+import type { Block } from "../sstable/block_reader.ts";
+import type { TableIndex } from "../sstable/table_index.ts";
+
+/** The block number under which the filter and index of a table are loaded. */
+export const metadataBlock = -1;
+
+/** A block that stays in memory, whatever the block cache evicts. */
+export interface PinnedBlock {
+  readonly loads: BlockLoads;
+  readonly block: number;
+  holderCount: number;
+  /** Undefined once the load has ended. */
+  loading: Promise<void> | undefined;
+  /** The bytes as stored, from a successful load until their first use. */
+  stored: Uint8Array | undefined;
+  decoded: Block | undefined;
+  /** The memory of both, recycled at the last unpin. A reader that keeps a view of it must clear this. */
+  buffer: Uint8Array | undefined;
+}
+
+/** The pinned blocks of one table. */
+export class BlockLoads {
+  readonly #file: DiskFile;
+  readonly #pinned = new Map<number, PinnedBlock>();
+  #pendingCount = 0;
+  #drained: PromiseWithResolvers<void> | undefined;
+
+  constructor(file: DiskFile) {
+    this.#file = file;
+  }
+
+  get hasPins(): boolean {
+    return this.#pinned.size > 0;
+  }
+
+  /** Returns a block that is pinned, whether or not its load has ended. */
+  get(block: number): PinnedBlock | undefined {
+    return this.#pinned.get(block);
+  }
+
+  /** Starts one read for the blocks of [first, end), none of which is pinned. The caller must hold each. */
+  start(index: Pick<TableIndex, "handleOf">, first: number, end: number): PinnedBlock[] {
+    const pins: PinnedBlock[] = [];
+    for (let block = first; block < end; block++) {
+      const pin: PinnedBlock = {
+        loads: this,
+        block,
+        holderCount: 0,
+        loading: undefined,
+        stored: undefined,
+        decoded: undefined,
+        buffer: undefined,
+      };
+      this.#pinned.set(block, pin);
+      pins.push(pin);
+    }
+    const handles = pins.map(({ block }) => index.handleOf(block));
+    const { offset } = handles[0];
+    const last = handles[handles.length - 1];
+    const sizeBytes = last.offset + last.sizeBytes - offset;
+    const buffer = pins.length === 1 && first !== metadataBlock ? takeBuffer(sizeBytes) : undefined;
+    const bytes = buffer?.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes);
+    const finish = (readBytes: number) => {
+      pins.forEach((pin, slot) => {
+        pin.loading = undefined;
+        if (readBytes < bytes.length) return;
+        pin.buffer = buffer;
+        const start = handles[slot].offset - offset;
+        // A view in the block cache would keep its neighbors alive.
+        pin.stored = pins.length === 1
+          ? bytes
+          : bytes.slice(start, start + handles[slot].sizeBytes);
+      });
+      if (--this.#pendingCount === 0) this.#drained?.resolve();
+    };
+    this.#pendingCount++;
+    const loading = this.#file.read(bytes, offset).then(finish, () => finish(0));
+    for (const pin of pins) pin.loading = loading;
+    return pins;
+  }
+
+  /** Makes `drain` wait for another read of the file. */
+  track<Result>(read: Promise<Result>): Promise<Result> {
+    this.#pendingCount++;
+    return read.finally(() => {
+      if (--this.#pendingCount === 0) this.#drained?.resolve();
+    });
+  }
+
+  /** Ends one hold on a block. */
+  unpin(pin: PinnedBlock): void {
+    if (--pin.holderCount > 0) return;
+    this.#pinned.delete(pin.block);
+    if (pin.buffer !== undefined) recycleBuffer(pin.buffer);
+  }
+
+  /** Waits for the reads in flight, if there are any. No load may start afterwards. */
+  drain(): Promise<void> | undefined {
+    if (this.#pendingCount === 0) return undefined;
+    return (this.#drained ??= Promise.withResolvers<void>()).promise;
+  }
+}

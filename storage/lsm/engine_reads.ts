@@ -1,0 +1,172 @@
+/**
+ * Reads over the tables of a tree.
+ *
+ * Every version of a key in an upper table is above those in the tables below it. So level 0 is asked
+ * newest first and deeper levels after it, and the first entry that is found is the newest.
+ *
+ * @module
+ */
+import type { Drop } from "../model/catalog.ts";
+import { type Cursor, type FoundEntry, versionMax } from "../model/cursor.ts";
+import { CursorMover } from "../reads/cursor_mover.ts";
+import { MergeCursor } from "../reads/merge_cursor.ts";
+import { findTable, SstableCursor } from "../reads/sstable_cursor.ts";
+import { ReadAheadBuffer } from "../cache/read_ahead_buffer.ts";
+import type { SstableReader } from "../reads/sstable_reader.ts";
+import type { TableSet } from "./version_set.ts";
+import { hidesAll } from "../mvcc/drops.ts";
+import { LeapingCursor } from "../mvcc/leaping_cursor.ts";
+import type { TreeRange } from "../mvcc/retention.ts";
+import type { PendingReads } from "../cache/pending_reads.ts";
+import type { ContentEntry } from "../mvcc/range_content.ts";
+import type { Tree } from "./tree.ts";
+
+/**
+ * Returns the newest entry of a key at or below a version.
+ *
+ * @throws {StorageError} `corruption`, `io`.
+ */
+export function findInTables(
+  set: TableSet,
+  { key, version }: { key: string; version: number },
+): FoundEntry | undefined {
+  const { levels } = set;
+  for (const table of levels[0]) {
+    const found = table.get(key, version);
+    if (found !== undefined) return found;
+  }
+  for (let level = 1; level < levels.length; level++) {
+    const found = set.tableFor(level, key)?.get(key, version);
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
+/** Tables that share no key, in key order. */
+export interface TableRun {
+  readonly level: number;
+  readonly tables: readonly SstableReader[];
+}
+
+/** Returns the tables that reach into a range and above a version, as sorted runs, newest first. */
+export function runsInside({ levels }: TableSet, { start, end }: TreeRange, after = 0): TableRun[] {
+  const runs: TableRun[] = [];
+  for (let level = 0; level < levels.length; level++) {
+    const tables = levels[level].filter(({ meta }) =>
+      meta.largestKey >= start && (end === undefined || meta.smallestKey < end) &&
+      meta.newestVersion > after
+    );
+    // Tables of level 0 may overlap.
+    if (level === 0) runs.push(...tables.map((table) => ({ level, tables: [table] })));
+    else if (tables.length > 0) runs.push({ level, tables });
+  }
+  return runs;
+}
+
+/**
+ * Returns a cursor over all current entries of a range above a version. It may show other entries too, and may leave
+ * out those that the drops hide.
+ */
+export function openCursor(
+  { files, memtables }: Pick<Tree, "files" | "memtables">,
+  range: TreeRange,
+  { after = 0, drops = [], isFullScan = false }: {
+    readonly after?: number;
+    readonly drops?: readonly Drop[];
+    /** Uses large reads, and does not fill the block cache. */
+    readonly isFullScan?: boolean;
+  } = {},
+): { inner: Cursor; release: () => void } {
+  const set = files.current.hold();
+  const sources = memtables.cursors(drops.length === 0 ? undefined : { drops, range });
+  for (const { tables } of runsInside(set, range, after)) {
+    if (drops.length === 0) {
+      const buffer = isFullScan
+        ? new ReadAheadBuffer(fullScanReadBytes, { isReused: false })
+        : undefined;
+      sources.push(new SstableCursor(tables, { end: range.end, buffer, fillCache: !isFullScan }));
+      continue;
+    }
+    const shown = tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
+    if (shown.length === 0) continue;
+    const partOf = (key: string) => shown[findTable(shown, key)].meta;
+    const cursor = new SstableCursor(shown, { end: range.end });
+    sources.push(new LeapingCursor(cursor, { drops, range, partOf }));
+  }
+  const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
+  return { inner, release: () => set.release() };
+}
+
+/** The versions above `after`, up to `through`. */
+export interface VersionSpan {
+  readonly after: number;
+  readonly through: number;
+  /** The first key that is wanted; the first of the tree by default. */
+  readonly start?: string;
+  /** Makes the walk pause instead of blocking on a slow disk. */
+  readonly reads?: PendingReads;
+}
+
+const passedPerStep = 256;
+const fullScanReadBytes = 65_536;
+/** Versions of a key that are reversed in memory. More are read backwards, which costs two seeks in every run. */
+const reversedCountMax = 256;
+const reversedBytesMax = 1_048_576;
+
+/** See `Engine.entries`. @throws {StorageError} As the cursor. */
+export function* entriesIn(
+  cursor: Cursor,
+  { after, through, start = "", reads }: VersionSpan,
+): Generator<ContentEntry | undefined, void, undefined> {
+  const current = (): ContentEntry => {
+    const { key, version, kind, source, valueStart, valueEnd } = cursor;
+    return { key, version, kind, value: source.subarray(valueStart, valueEnd) };
+  };
+  const isWanted = (key: string) =>
+    cursor.isValid && cursor.key === key && cursor.version > after && cursor.version <= through;
+  let passedCount = 0;
+  using mover = new CursorMover(cursor, reads);
+  yield* mover.seek(start, versionMax);
+  while (cursor.isValid) {
+    const { key } = cursor;
+    const newest = isWanted(key) ? current() : undefined;
+    yield* mover.next();
+    if (newest === undefined) {
+      if (++passedCount % passedPerStep === 0) yield undefined;
+    } else if (!isWanted(key)) {
+      yield newest;
+    } else {
+      const versions = [newest];
+      let sizeBytes = newest.value.length;
+      while (isWanted(key) && versions.length < reversedCountMax && sizeBytes < reversedBytesMax) {
+        sizeBytes += cursor.valueEnd - cursor.valueStart;
+        versions.push(current());
+        yield* mover.next();
+      }
+      if (!isWanted(key)) {
+        yield* versions.reverse();
+        continue;
+      }
+      // A key may have more versions than fit into memory.
+      yield* mover.seekBefore(key, after);
+      for (; isWanted(key); yield* mover.previous()) yield current();
+      yield* mover.seek(`${key}\0`, versionMax);
+    }
+  }
+}
+
+/** See `Engine.versionsInSteps`. */
+export function* versionsInSteps(
+  tree: Pick<Tree, "files" | "memtables">,
+  { key, from, reads }: { key: string; from: number; reads: PendingReads },
+): Generator<FoundEntry | undefined, void, undefined> {
+  const range = { start: key, end: `${key}\0` };
+  const { inner, release } = openCursor(tree, range);
+  try {
+    using mover = new CursorMover(inner, reads, range);
+    yield* mover.seek(key, Math.min(from, tree.memtables.newestVersion));
+    for (; inner.isValid && inner.key === key; yield* mover.next()) yield inner;
+  } finally {
+    release();
+  }
+}

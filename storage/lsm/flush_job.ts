@@ -1,0 +1,107 @@
+/**
+ * One flush: writes the oldest frozen memtable to a new sstable and installs it with the state as of its
+ * freeze, which makes both durable.
+ *
+ * @module
+ */
+import { invariant } from "../env/mod.ts";
+import { isCorruption, StorageError, withWanted } from "../model/errors.ts";
+import type { Memtable } from "../memtable/memtable.ts";
+import { SstableWriter } from "../sstable/sstable_writer.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
+import type { Tree } from "./tree.ts";
+
+/** The longest that a slice may hold up requests: a write passes this thread several times. */
+const sliceMsMax = 1;
+
+/** The longest pause between two slices. */
+const pauseMsMax = 4;
+
+/** The job looks at the clock after so many entries, or so many bytes of keys and values. */
+const entriesPerLook = 128;
+const bytesPerLook = 65_536;
+
+/**
+ * Carries out one flush, if one is due.
+ *
+ * @returns Whether there was one.
+ * @throws {StorageError} `disk_full`, `io`: the memtable stays; `sync_failed`, `closed`.
+ */
+export async function flushOnce(tree: Tree): Promise<boolean> {
+  if (tree.memtables.frozen.length === 0) return false;
+  return await tree.memory.flushes.run(() => flushOldest(tree));
+}
+
+async function flushOldest(tree: Tree): Promise<boolean> {
+  const { files, counters, memtables, lifecycle } = tree;
+  const frozen = memtables.frozen.at(-1);
+  if (frozen === undefined || lifecycle.refusal !== undefined) return false;
+  const { applied } = frozen;
+  if (frozen.memtable.entryCount === 0) {
+    await files.install({ applied });
+  } else {
+    const meta = await writeTable(tree, frozen.memtable);
+    try {
+      await files.install({ applied, added: [{ level: 0, meta }] });
+    } catch (error) {
+      if (!isCorruption(error)) throw error;
+      // No data is damaged: the memtable has all, and the next attempt writes another file.
+      const message = `Cannot read back a new table: ${error.message}`;
+      throw new StorageError("io", message, { cause: error });
+    }
+    counters.flushCount++;
+    counters.flushedBytes += meta.sizeBytes;
+  }
+  memtables.dropOldest();
+  return true;
+}
+
+/** Writes all entries of a memtable to a new sstable and syncs it. Leaves no file if it fails. */
+async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
+  const { disk, clock, files, options, lifecycle } = tree;
+  const tableNumber = files.reserveTableNumbers(1);
+  const path = files.pathOf(tableNumber);
+  const pause = () => giveWay(tree);
+  let writer: SstableWriter | undefined;
+  try {
+    writer = new SstableWriter({ disk, path, tableNumber, options: options.table });
+    let sliceStartMs = clock.monotonicMs();
+    let count = 0;
+    let entriesSinceLook = 0;
+    let bytesSinceLook = 0;
+    const cursor = memtable.cursor();
+    for (cursor.seekToFirst(); cursor.isValid; cursor.next()) {
+      const { key, version, kind, source, valueStart, valueEnd } = cursor;
+      writer.add(key, version, kind, source, valueStart, valueEnd);
+      count++;
+      entriesSinceLook++;
+      bytesSinceLook += key.length + valueEnd - valueStart;
+      if (entriesSinceLook < entriesPerLook && bytesSinceLook < bytesPerLook) continue;
+      entriesSinceLook = 0;
+      bytesSinceLook = 0;
+      if (clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
+      await pause();
+      if (lifecycle.refusal !== undefined) {
+        throw new StorageError("closed", `Cannot finish ${path}: the engine is closing`);
+      }
+      sliceStartMs = clock.monotonicMs();
+    }
+    invariant(count === memtable.entryCount, () => `All ${memtable.entryCount} entries: ${count}`);
+    return await writer.finish({ pause });
+  } catch (error) {
+    writer?.abandon();
+    files.removeTables(tableNumber, 1);
+    throw withWanted(error, "flush a memtable", memtable.sizeBytes);
+  }
+}
+
+/**
+ * Lets others have the thread. While writes come in, there is time until the next memtable is half full: from
+ * then on writers would be slowed down. So the pauses are long at first, and shrink while it fills.
+ */
+function giveWay({ clock, memtables, memory }: Tree): Promise<void> {
+  const { active, fillFraction, frozen } = memtables;
+  const isUrgent = active.entryCount === 0 || frozen.length > 1 || memory.flushes.hasWaiting;
+  const pauseMs = isUrgent ? 0 : Math.round(pauseMsMax * (1 - 2 * fillFraction));
+  return pauseMs > 0 ? clock.sleep(pauseMs) : clock.yield();
+}

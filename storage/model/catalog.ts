@@ -1,0 +1,190 @@
+/**
+ * The catalog of a tree: its indexes, its partitioned prefixes, and its drops.
+ *
+ * It is a part of the horizons, so every flush records it and every merge knows it. The state machine changes it.
+ * All prefixes are those of tree keys.
+ *
+ * ```
+ * count varint, each index:        version varint | prefix | fields | u8 1 if unique, 2 if that has failed
+ *                                  (+ 64 if exact) | 2: two user keys | u8 fields with arrays
+ *                                  | whole version varint | if that is 0: first key without entries
+ * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
+ * count varint, each drop:         prefix | version varint
+ * count varint, each declaration:  version varint | text
+ * ```
+ *
+ * Each text is its length as a varint, then its bytes.
+ *
+ * @module
+ */
+import { type ByteReader, type ByteWriter, UnknownFormatError } from "../env/mod.ts";
+
+/** An index over fields of the keys under a prefix. */
+export interface DeclaredIndex {
+  /** The commit that has declared it. It names the index in its entries. */
+  readonly version: number;
+  readonly prefix: string;
+  /** The text of its fields, as the state machine reads it. */
+  readonly fields: string;
+  readonly isUnique: boolean;
+  /** Absent in a **legacy** index, which rounds numbers to doubles and ignores JSON with a BOM or a `+json` type. */
+  readonly isExact?: true;
+  /** Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then. */
+  readonly clash?: readonly [string, string];
+  /** Bit n is set once a key has had several values in field n. */
+  readonly arrayFields: number;
+  /** From this version on all keys have their entries; 0 while it is being built. */
+  readonly wholeVersion: number;
+  /** While it is being built: all keys before this one have their entries. Else empty. */
+  readonly position: string;
+}
+
+/** The parts into which a prefix can be cut. On disk: never renumber. */
+export const partitionUnits = ["hour", "day", "month", "year", "segment"] as const;
+
+/** A rule that cuts the keys under a prefix into local partitions. */
+export interface Partitioning {
+  readonly prefix: string;
+  readonly unit: typeof partitionUnits[number];
+  /** A partition is dropped once it has ended so long ago; 0 for never. */
+  readonly keepMicros: number;
+}
+
+/** Deletes, at its version, all that was written under a prefix until then. */
+export interface Drop {
+  readonly prefix: string;
+  readonly version: number;
+}
+
+/** A declaration of an index or of partitions, or its end. */
+export interface Declared {
+  readonly version: number;
+  /** Its bytes, as the state machine reads them. */
+  readonly text: string;
+}
+
+/** All that is declared for a tree. */
+export interface Catalog {
+  /** In the order of their versions. */
+  readonly indexes: readonly DeclaredIndex[];
+  /** In the order of their prefixes, each prefix once. */
+  readonly partitionings: readonly Partitioning[];
+  /** In the order of their prefixes, then of their versions. */
+  readonly drops: readonly Drop[];
+  /** The journal for archives, in the order of versions. Left out while it is empty. */
+  readonly declarations?: readonly Declared[];
+}
+
+/** The catalog of a tree for which nothing was ever declared. */
+export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: [] };
+
+/** Tells whether a declaration has the settings of links. Its first byte says so. */
+export function isOfLinks({ text }: Declared): boolean {
+  return (text.charCodeAt(0) & ~exactIndexFlag) === 6;
+}
+
+/** Tells whether a cluster has had a link. It stays so. */
+export function hasLinks(catalog: Pick<Catalog, "declarations"> | undefined): boolean {
+  return catalog?.declarations?.some(isOfLinks) === true;
+}
+
+/** Marks an exact index, and the first byte of a declaration about one. On disk: never change. */
+export const exactIndexFlag = 0x40;
+
+/** Returns whether a catalog or its journal has an exact index or exact links, which require peer protocol 14. */
+export function hasExactIndexes(catalog: Partial<Catalog> | undefined): boolean {
+  const { indexes = [], declarations = [] } = catalog ?? {};
+  return indexes.some(({ isExact }) => isExact) ||
+    declarations.some(({ text }) => (text.charCodeAt(0) & exactIndexFlag) !== 0);
+}
+
+/** Appends a catalog. */
+export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
+  const { indexes, partitionings, drops, declarations = [] } = catalog;
+  out.varint(indexes.length);
+  for (const index of indexes) {
+    out.varint(index.version);
+    out.latin1Prefixed(index.prefix);
+    out.latin1Prefixed(index.fields);
+    const uniqueness = index.clash !== undefined ? 2 : index.isUnique ? 1 : 0;
+    out.u8(uniqueness | (index.isExact ? exactIndexFlag : 0));
+    for (const key of index.clash ?? []) out.latin1Prefixed(key);
+    out.u8(index.arrayFields);
+    out.varint(index.wholeVersion);
+    if (index.wholeVersion === 0) out.latin1Prefixed(index.position);
+  }
+  out.varint(partitionings.length);
+  for (const { prefix, unit, keepMicros } of partitionings) {
+    out.latin1Prefixed(prefix);
+    out.u8(partitionUnits.indexOf(unit));
+    out.varint(keepMicros);
+  }
+  out.varint(drops.length);
+  for (const { prefix, version } of drops) {
+    out.latin1Prefixed(prefix);
+    out.varint(version);
+  }
+  out.varint(declarations.length);
+  for (const { version, text } of declarations) {
+    out.varint(version);
+    out.latin1Prefixed(text);
+  }
+}
+
+/** Reads a catalog. @throws {MalformedBytesError} */
+export function decodeCatalog(reader: ByteReader): Catalog {
+  const list = <Item>(decode: () => Item): Item[] => {
+    const items: Item[] = [];
+    // An item takes several bytes, so a wrong count ends where the bytes do.
+    for (let count = reader.varint(); count > 0; count--) items.push(decode());
+    return items;
+  };
+  const catalog = {
+    indexes: list(() => decodeIndex(reader)),
+    partitionings: list(() => ({
+      prefix: reader.latin1Prefixed(),
+      unit: decodePartitionUnit(reader),
+      keepMicros: reader.varint(),
+    })),
+    drops: list(() => ({ prefix: reader.latin1Prefixed(), version: reader.varint() })),
+  };
+  const declarations = list(() => ({ version: reader.varint(), text: reader.latin1Prefixed() }));
+  return declarations.length === 0 ? catalog : { ...catalog, declarations };
+}
+
+/** Sorts partitionings or drops in place, into the order of a catalog. */
+export function byPrefix<Item extends Partial<Drop> & { readonly prefix: string }>(
+  items: Item[],
+): Item[] {
+  return items.sort((left, right) =>
+    left.prefix === right.prefix
+      ? (left.version ?? 0) - (right.version ?? 0)
+      : left.prefix < right.prefix
+      ? -1
+      : 1
+  );
+}
+
+/** Reads the byte of a unit. @throws {MalformedBytesError} */
+export function decodePartitionUnit(reader: ByteReader): Partitioning["unit"] {
+  const code = reader.u8();
+  const unit = partitionUnits.at(code);
+  if (unit !== undefined) return unit;
+  throw new UnknownFormatError(`Partitions have unit ${code}, which requires a newer release`);
+}
+
+function decodeIndex(reader: ByteReader): DeclaredIndex {
+  const text = () => reader.latin1Prefixed();
+  const name = { version: reader.varint(), prefix: text(), fields: text() };
+  const flags = reader.u8();
+  const uniqueness = flags & ~exactIndexFlag;
+  const index = {
+    ...name,
+    isUnique: uniqueness > 0,
+    ...flags !== uniqueness && { isExact: true as const },
+    ...uniqueness === 2 && { clash: [text(), text()] as const },
+    arrayFields: reader.u8(),
+    wholeVersion: reader.varint(),
+  };
+  return { ...index, position: index.wholeVersion === 0 ? reader.latin1Prefixed() : "" };
+}

@@ -1,0 +1,247 @@
+/**
+ * Background work of an engine: a lane runs one job after the other, as long as there is one.
+ *
+ * A tree has two, one for flushes and one for compactions, because a memtable must not wait for the
+ * disk behind a merge that takes seconds. Failures of a job:
+ *
+ * | failure | what follows |
+ * | --- | --- |
+ * | `disk_full`, `io` | nothing was lost; the job is tried again, after a pause that doubles |
+ * | `corruption` | the lane halts: the damage stays, and reads of all that is sound go on |
+ * | `closed` | the lane halts: the engine is about to be closed |
+ * | anything else | `sync_failed` or a bug: the engine fails |
+ *
+ * @module
+ */
+import type { Clock, Logger, Timer } from "../env/mod.ts";
+import { StorageError } from "../model/errors.ts";
+import type { Lifecycle } from "../model/lifecycle.ts";
+import type { PendingReads } from "../cache/pending_reads.ts";
+
+const retryMsMin = 100;
+const retryMsMax = 5_000;
+/** The longest that a slice of a job may hold up requests. */
+const sliceMsMax = 2;
+/** The longest that a slice works. If more time has passed, the process stood still, or the job waited. */
+const workedMsMax = 50;
+
+/** Runs jobs one at a time. */
+export class WorkLane {
+  readonly #name: string;
+  readonly #step: () => Promise<boolean>;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #lifecycle: Lifecycle;
+  #running: Promise<void> | undefined;
+  #isWoken = false;
+  #isStopped = false;
+  #isPaused = false;
+  #failure: StorageError | undefined;
+  #retryMs = retryMsMin;
+  #retryTimer: Timer | undefined;
+  #failedAtMs = 0;
+
+  /**
+   * @param lane `name` is for log lines; `step` does one job and resolves to false if there is none.
+   * @param tree `lifecycle` is notified after every job.
+   */
+  constructor(
+    lane: { name: string; step: () => Promise<boolean> },
+    tree: { clock: Clock; logger: Logger; lifecycle: Lifecycle },
+  ) {
+    this.#name = lane.name;
+    this.#step = lane.step;
+    this.#clock = tree.clock;
+    this.#logger = tree.logger;
+    this.#lifecycle = tree.lifecycle;
+  }
+
+  /** The failure of the last job, while it holds up the lane. */
+  get failure(): StorageError | undefined {
+    return this.#failure;
+  }
+
+  /** True while a job is running or about to. */
+  get isBusy(): boolean {
+    return this.#running !== undefined;
+  }
+
+  /** Starts on a new job. A lane that waits after a failure goes on waiting. */
+  wake(): void {
+    this.#isWoken = true;
+    if (this.#failure === undefined) this.#start();
+  }
+
+  /** Tries a failed job again now, unless it failed a moment ago or met corruption. */
+  retry(): void {
+    if (this.#failure === undefined || this.#failure.code === "corruption") return;
+    if (this.#clock.monotonicMs() - this.#failedAtMs < retryMsMin) return;
+    this.#start();
+  }
+
+  /** Begins no more jobs until `resume`; resolves when the running one has ended. */
+  async pause(): Promise<void> {
+    this.#isPaused = true;
+    this.#retryTimer?.cancel();
+    await this.#running;
+  }
+
+  /** Goes on. @param options.isCleared Whether the reason of the last failure is gone. */
+  resume({ isCleared }: { isCleared: boolean }): void {
+    this.#isPaused = false;
+    if (isCleared) {
+      this.#failure = undefined;
+      this.#retryMs = retryMsMin;
+    }
+    if (this.#failure?.code !== "corruption") this.#start();
+  }
+
+  /** Begins no more jobs. */
+  halt(): void {
+    this.#isStopped = true;
+    this.#retryTimer?.cancel();
+  }
+
+  /** Begins no more jobs; resolves when the running one has ended. */
+  async stop(): Promise<void> {
+    this.halt();
+    await this.#running;
+  }
+
+  #start(): void {
+    if (this.#running !== undefined || !this.#isGoing) return;
+    this.#retryTimer?.cancel();
+    this.#running = this.#run();
+  }
+
+  /** Never rejects. */
+  async #run(): Promise<void> {
+    // The caller is in the middle of a request: let it finish first.
+    await this.#clock.yield();
+    try {
+      do {
+        this.#isWoken = false;
+        while (this.#isGoing && await this.#step()) this.#succeeded();
+      } while (this.#isWoken && this.#isGoing);
+      if (!this.#isPaused) this.#succeeded();
+    } catch (error) {
+      this.#failed(error);
+    }
+    this.#running = undefined;
+    this.#lifecycle.notify();
+  }
+
+  get #isGoing(): boolean {
+    return !this.#isStopped && !this.#isPaused;
+  }
+
+  #succeeded(): void {
+    this.#failure = undefined;
+    this.#retryMs = retryMsMin;
+    this.#lifecycle.notify();
+  }
+
+  #failed(error: unknown): void {
+    if (error instanceof StorageError && error.code === "closed") return this.halt();
+    if (!(error instanceof StorageError) || !isBearable(error)) {
+      this.halt();
+      this.#lifecycle.fail(error);
+      return;
+    }
+    // One line until the lane gets on, however often it tries.
+    if (this.#failure?.code !== error.code) {
+      const { code, message } = error;
+      this.#logger.log("error", `${this.#name}_failed`, { code, message });
+    }
+    this.#failure = error;
+    this.#failedAtMs = this.#clock.monotonicMs();
+    if (error.code === "corruption" || !this.#isGoing) return;
+    this.#retryTimer = this.#clock.setTimer(this.#retryMs, () => this.#start());
+    this.#retryMs = Math.min(this.#retryMs * 2, retryMsMax);
+  }
+}
+
+/** Tells whether nothing was lost, so that other work can go on. */
+export function isBearable(error: StorageError): boolean {
+  return error.code === "disk_full" || error.code === "io" || error.code === "corruption";
+}
+
+/**
+ * Carries out the steps of a long job, and lets requests in between.
+ *
+ * @param onPause Called before each pause and at the end.
+ * @param reads Awaited after each step.
+ */
+export async function runInSlices(
+  steps: Iterable<unknown>,
+  { clock, onPause = () => {}, reads }: {
+    clock: Clock;
+    onPause?: () => void;
+    reads?: PendingReads;
+  },
+): Promise<void> {
+  let sliceStartMs = clock.monotonicMs();
+  for (const _ of steps) {
+    if (reads?.isPending) await reads.wait();
+    if (clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
+    onPause();
+    await clock.yield();
+    sliceStartMs = clock.monotonicMs();
+  }
+  onPause();
+  // A small job is one slice; many of them are not.
+  await clock.yield();
+}
+
+/** Cuts a long job into slices, and lets requests in between. */
+export class Slices {
+  readonly #clock: Clock;
+  #threadShare: number;
+  readonly #signal: AbortSignal | undefined;
+  #startMs: number;
+
+  /**
+   * @param options `threadShare` is the part of the time that the job may take; all by default. `signal` ends the
+   * job.
+   */
+  constructor(
+    clock: Clock,
+    { threadShare = 1, signal }: {
+      readonly threadShare?: number;
+      readonly signal?: AbortSignal;
+    } = {},
+  ) {
+    this.#clock = clock;
+    this.#threadShare = threadShare;
+    this.#signal = signal;
+    this.#startMs = clock.monotonicMs();
+  }
+
+  /** Lifts the limit on the job's share of the thread. */
+  makeHaste(): void {
+    this.#threadShare = 1;
+  }
+
+  /** Waits for the disk, which does not count as work. */
+  async idle(wait: Promise<unknown> | undefined): Promise<void> {
+    if (wait === undefined) return;
+    const startMs = this.#clock.monotonicMs();
+    await wait;
+    this.#startMs += this.#clock.monotonicMs() - startMs;
+  }
+
+  /**
+   * Ends the slice if it has been long enough. Called after each step of less than a millisecond. Rejects with the
+   * reason of the signal, once that is aborted.
+   */
+  async next(): Promise<void> {
+    this.#signal?.throwIfAborted();
+    const clock = this.#clock;
+    const tookMs = clock.monotonicMs() - this.#startMs;
+    if (tookMs < sliceMsMax) return;
+    const workedMs = Math.min(tookMs, workedMsMax);
+    if (this.#threadShare === 1) await clock.yield();
+    else await clock.sleep(workedMs / this.#threadShare - workedMs);
+    this.#startMs = clock.monotonicMs();
+  }
+}

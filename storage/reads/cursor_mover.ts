@@ -1,0 +1,73 @@
+/**
+ * Non-blocking moves of a cursor over raw entries, for use in generators.
+ *
+ * @module
+ */
+import type { Cursor } from "../model/cursor.ts";
+import type { Steps } from "../env/mod.ts";
+import type { PendingReads } from "../cache/pending_reads.ts";
+import { blockMiss } from "../cache/block_pins.ts";
+import { ReadAhead, type ScanBounds } from "./read_ahead.ts";
+
+type Move = (cursor: Cursor) => void;
+
+const noPauses: readonly undefined[] = [];
+const next: Move = (cursor) => cursor.next();
+const previous: Move = (cursor) => cursor.previous();
+
+/** Moves a cursor. Each method returns the pauses of its move, which the caller must `yield*`. */
+export class CursorMover implements Disposable {
+  readonly cursor: Cursor;
+  readonly #reads: PendingReads | undefined;
+  readonly #forward: ReadAhead;
+  readonly #backward = new ReadAhead({ reverse: true });
+
+  /** @param reads Without it, moves read synchronously and never pause. */
+  constructor(cursor: Cursor, reads: PendingReads | undefined, bounds?: ScanBounds) {
+    this.cursor = cursor;
+    this.#reads = reads;
+    this.#forward = new ReadAhead(bounds);
+  }
+
+  seek(key: string, version: number): Iterable<undefined> {
+    this.#backward.release();
+    const seek: Move = (cursor) => cursor.seek(key, version);
+    return this.#tryMove(this.#forward, seek) ? noPauses : this.#retry(this.#forward, key, seek);
+  }
+
+  seekBefore(key: string, version: number): Iterable<undefined> {
+    const seek: Move = (cursor) => cursor.seekBefore(key, version);
+    return this.#tryMove(this.#backward, seek) ? noPauses : this.#retry(this.#backward, key, seek);
+  }
+
+  next(): Iterable<undefined> {
+    const { key, version } = this.cursor;
+    if (this.#tryMove(this.#forward, next)) return noPauses;
+    return this.#retry(this.#forward, key, (cursor) => cursor.seek(key, version - 1));
+  }
+
+  previous(): Iterable<undefined> {
+    const { key, version } = this.cursor;
+    if (this.#tryMove(this.#backward, previous)) return noPauses;
+    return this.#retry(this.#backward, key, (cursor) => cursor.seekBefore(key, version));
+  }
+
+  [Symbol.dispose](): void {
+    this.#forward.release();
+    this.#backward.release();
+  }
+
+  #tryMove(readAhead: ReadAhead, move: Move): boolean {
+    if (this.#reads !== undefined) return readAhead.attempt(move, this.cursor) !== blockMiss;
+    move(this.cursor);
+    return true;
+  }
+
+  *#retry(readAhead: ReadAhead, key: string, seek: Move): Steps {
+    for (let reachedKey: string | undefined = key;; reachedKey = undefined) {
+      this.#reads?.add(readAhead.load(reachedKey));
+      yield;
+      if (this.#tryMove(readAhead, seek)) return;
+    }
+  }
+}

@@ -1,0 +1,177 @@
+/**
+ * The size of a range of a tree as it is now, in a time that does not grow with the range.
+ *
+ * A small range is counted exactly. Of a larger one, each run of tables has the blocks at both ends read, and two
+ * between them, which stand for the others. Memtables are probed likewise. A tombstone takes back one entry.
+ *
+ * Limits of the estimate: a key with values in several runs counts in each, and values count until VACUUM takes
+ * them if they have expired, or are dropped and share a table with others.
+ *
+ * Source: MyRocks, whose estimates have forgotten the memtable, counted deletes, and missed ranges inside one block.
+ *
+ * @module
+ */
+import { EntryKind, versionMax } from "../model/cursor.ts";
+import { type Block, BlockCursor } from "../sstable/block_reader.ts";
+import type { Memtable } from "../memtable/memtable.ts";
+import { mapReads } from "./read_ahead.ts";
+import type { SstableReader } from "./sstable_reader.ts";
+import type { VisibleCursor } from "./visible_cursor.ts";
+
+/** The size of a range. */
+export interface RangeSize {
+  /** Live keys. */
+  readonly count: number;
+  /** Bytes in tables and memtables, about. */
+  readonly sizeBytes: number;
+}
+
+/** Tree keys from `start` up to before `end`. */
+export interface Bounds {
+  readonly start: string;
+  readonly end: string;
+}
+
+/** The part of a block in a range, and the bytes of the whole block. */
+type BlockSize = RangeSize & { readonly storedBytes: number };
+
+/** A range with up to so many live keys is counted exactly, unless far more dead ones lie between them. */
+export const exactCountMax = 100;
+/** Dead keys in a row at which the exact count gives up. */
+export const passedCountMax = 256;
+
+const probedBlockCount = 2;
+/** The sizes of cached blocks that lay wholly in a range. A planner asks for the same ones again and again. */
+const wholeSizes = new WeakMap<Block, BlockSize>();
+/** Places of keys in tables. Quotas ask for the same ones again and again. */
+const offsets = new WeakMap<SstableReader, Map<string, number>>();
+const offsetCountMax = 1_024;
+
+/**
+ * Returns the size of a range.
+ *
+ * @param parts.live A new cursor over the range. It is closed here.
+ * @param parts.runs Returns the runs of tables that reach into the range.
+ * @throws {StorageError} `corruption`, `io`.
+ */
+export function rangeSize(range: Bounds, parts: {
+  readonly live: VisibleCursor;
+  readonly memtables: readonly Memtable[];
+  runs(): readonly (readonly SstableReader[])[];
+}): RangeSize {
+  const { live, memtables, runs } = parts;
+  const first = { count: 0, sizeBytes: 0 };
+  try {
+    for (; live.isValid && first.count < exactCountMax; live.next()) {
+      first.count++;
+      first.sizeBytes += live.key.length + live.valueEnd - live.valueStart;
+    }
+    if (!live.isValid && !live.isPaused) return first;
+  } finally {
+    live.close();
+  }
+  const { count, sizeBytes } = sumOfSizes([
+    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),
+    ...mapReads(runs(), (tables) => sizeInRun(tables, range)),
+  ]);
+  return { count: Math.max(first.count, Math.round(count)), sizeBytes: Math.round(sizeBytes) };
+}
+
+/**
+ * Returns the bytes that a range takes in a table, dead entries too. The index tells them, but for the blocks at both
+ * ends: a small range must not pay for its neighbours. Those are read once.
+ *
+ * @throws {StorageError} `corruption`, `io`.
+ */
+export function bytesInTable(table: SstableReader, { start, end }: Bounds): number {
+  return offsetOf(table, end) - offsetOf(table, start);
+}
+
+/** Returns the bytes of a table before a key. */
+function offsetOf(table: SstableReader, key: string): number {
+  const { meta } = table;
+  if (key <= meta.smallestKey) return 0;
+  if (key > meta.largestKey) return table.dataEnd;
+  let known = offsets.get(table);
+  if (known === undefined || known.size > offsetCountMax) offsets.set(table, known = new Map());
+  let offset = known.get(key);
+  if (offset === undefined) {
+    const { index } = table;
+    const block = index.find(key, versionMax);
+    const before = sizeInBlock(table, block, { start: "", end: key });
+    known.set(key, offset = index.handleOf(block).offset + before.sizeBytes);
+  }
+  return offset;
+}
+
+/** Returns the sum of sizes. */
+export function sumOfSizes(sizes: readonly RangeSize[]): RangeSize {
+  const sum = { count: 0, sizeBytes: 0 };
+  for (const { count, sizeBytes } of sizes) {
+    sum.count += count;
+    sum.sizeBytes += sizeBytes;
+  }
+  return sum;
+}
+
+function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
+  let blockCount = 0;
+  let storedBytes = 0;
+  const pieces = tables.map((table) => {
+    const { first, count, sizeBytes } = table.blocksIn(range);
+    storedBytes += sizeBytes;
+    blockCount += count;
+    return { table, endBlock: first + count, endPlace: blockCount };
+  });
+  const read = (place: number) => {
+    const { table, endBlock, endPlace } = pieces.find((piece) => place < piece.endPlace) ??
+      pieces[0];
+    const isInner = place > 0 && place < blockCount - 1;
+    return sizeInBlock(table, endBlock + place - endPlace, isInner ? undefined : range);
+  };
+  if (blockCount <= 2 + probedBlockCount) {
+    return sumOfSizes(mapReads([...Array(blockCount).keys()], read));
+  }
+  const innerCount = blockCount - 2;
+  const probedPlaces = Array.from(
+    { length: probedBlockCount },
+    (_, place) => 1 + Math.floor(innerCount * (place + 0.5) / probedBlockCount),
+  );
+  const sizes = mapReads([0, blockCount - 1, ...probedPlaces], read);
+  const ends = sizes.slice(0, 2);
+  const probed = sumOfSizes(sizes.slice(2));
+  return sumOfSizes([...ends, {
+    count: probed.count * innerCount / probedBlockCount,
+    sizeBytes: storedBytes - ends[0].storedBytes - ends[1].storedBytes,
+  }]);
+}
+
+/** @param range Undefined for the whole block. */
+function sizeInBlock(table: SstableReader, block: number, range: Bounds | undefined): BlockSize {
+  const loaded = table.loadBlock(block, true);
+  const known = range === undefined ? wholeSizes.get(loaded) : undefined;
+  if (known !== undefined) return known;
+  const { start = "", end = "\uffff" } = range ?? {};
+  const cursor = new BlockCursor();
+  cursor.setBlock(loaded);
+  let count = 0;
+  let firstAt: number | undefined;
+  let lastAt = 0;
+  for (cursor.seek(start, versionMax); cursor.isValid && cursor.key < end;) {
+    const { key } = cursor;
+    firstAt ??= cursor.valueStart;
+    if (cursor.kind === EntryKind.value) count++;
+    let oldestKind = cursor.kind;
+    for (; cursor.isValid && cursor.key === key; cursor.next()) {
+      oldestKind = cursor.kind;
+      lastAt = cursor.valueEnd;
+    }
+    // It hides a value of an older run.
+    if (oldestKind === EntryKind.tombstone) count--;
+  }
+  const storedBytes = table.index.handleOf(block).sizeBytes;
+  const share = (lastAt - (firstAt ?? 0)) / loaded.entriesEnd;
+  const size = { count, sizeBytes: share * storedBytes, storedBytes };
+  if (range === undefined) wholeSizes.set(loaded, size);
+  return size;
+}

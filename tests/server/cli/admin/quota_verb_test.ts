@@ -1,0 +1,20 @@
+import { equal, match } from "node:assert/strict";
+import { withNode } from "../harness.ts";
+
+Deno.test("quota: writes stop at it, and go on after deletes and VACUUM", async () => {
+  await withNode(async (run) => {
+    equal((await run(["put", "a/1", "x".repeat(3_000)])).exitCode, 0);
+    match((await run(["quota", "set", "a/", "2KiB"])).stdout, /a\/ .* rejected/);
+    match((await run(["put", "a/2", "x"])).stderr, /^ankylo: quota_exceeded: .* 2KiB/);
+    equal((await run(["del", "a/1"])).exitCode, 0);
+    match((await run(["quota", "set", "a/", "2KiB"])).stdout, /rejected/);
+    equal((await run(["vacuum"])).exitCode, 0);
+    // Each change of a quota has all of them measured.
+    equal((await run(["quota", "set", "", "1GB"])).exitCode, 0);
+    match((await run(["quota"])).stdout, /all keys .* accepted[^]*a\/ .* accepted/);
+    equal((await run(["put", "a/2", "x"])).exitCode, 0);
+    equal((await run(["quota", "remove", "a/"])).stdout, "removed\n");
+    equal(JSON.parse((await run(["quota", "list", "-o", "json"])).stdout).quotas.length, 1);
+    equal((await run(["quota", "set", "a/", "much"])).exitCode, 2);
+  }, { retention: "0s" });
+});

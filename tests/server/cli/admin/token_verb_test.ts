@@ -1,0 +1,40 @@
+import { deepEqual, equal, match } from "node:assert/strict";
+import { cli, withNode } from "../harness.ts";
+
+Deno.test("token create, list, whoami, rotate and revoke manage the tokens of a node", async () => {
+  await withNode(async (run, { url }) => {
+    const token = (secret: string, line: string) =>
+      run(["token", ...line.split(" "), "--token", secret.trim()]);
+    const made = await token("root", "create shop --admin a/ --read b/ --read c/ --ttl 1h");
+    match(made.stdout, /^ank_\w+\n$/);
+    match(made.stderr, /expires at .* not be shown again/);
+    const till = await token(made.stdout, "create till --key-base64 --write YS// --ttl 60");
+    const { rights } = JSON.parse((await token(till.stdout, "whoami -o json")).stdout);
+    deepEqual(rights, [{ prefixBase64: "YS//", can: "write" }]);
+    match(
+      (await token("root", "list")).stdout,
+      /read b\/, read c\/, admin a\/.* token [^]*till .* write base64:YS\/\/ .* shop/,
+    );
+    const line = `ankylo token revoke --url ${url} --token root ti`;
+    equal((await cli(["complete", line])).stdout, "till\n");
+
+    const rotated = await token("root", "rotate shop --keep-old 1m");
+    const codes = () =>
+      Promise.all(
+        [made, rotated, till].map(async ({ stdout }) => (await token(stdout, "whoami")).exitCode),
+      );
+    deepEqual(await codes(), [0, 0, 0]);
+    match(
+      (await token("root", `revoke ${made.stdout.trim()} --made`)).stdout,
+      /^revoked \w+, \w+\n$/,
+    );
+    deepEqual(await codes(), [1, 1, 1]);
+    match((await token("root", "revoke shop")).stderr, /^ankylo: not_found: /);
+  }, { accessToken: "root" });
+});
+
+Deno.test("token create without rights is wrong usage", async () => {
+  const { exitCode, stderr } = await cli(["token", "create", "shop"]);
+  equal(exitCode, 2);
+  match(stderr, /specify --read, --write or --admin/);
+});

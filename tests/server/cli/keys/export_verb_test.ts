@@ -1,0 +1,68 @@
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { cli, withNode } from "../harness.ts";
+
+Deno.test("export writes a prefix to a file that is whole when it has its name", async () => {
+  await withNode(async (run, _server, folder) => {
+    for (const key of ["a/1", "a/2", "b"]) await run(["put", key, key]);
+    const outcome = await run(["export", "a/", "--file", `${folder}/a.ndjson`]);
+    deepEqual([outcome.exitCode, outcome.stdout], [0, ""]);
+    match(outcome.stderr, /exported 2 entries/);
+    equal((await Deno.readTextFile(`${folder}/a.ndjson`)).split("\n").length, 3);
+    await rejects(() => Deno.stat(`${folder}/a.ndjson.partial`));
+  });
+});
+
+Deno.test("export writes a file for its user alone, and not through a link that lies in its way", async () => {
+  await withNode(async (run, _server, folder) => {
+    await run(["put", "a", "precious"]);
+    await Deno.writeTextFile(`${folder}/other`, "as it was");
+    await Deno.symlink(`${folder}/other`, `${folder}/a.ndjson.partial`);
+    equal((await run(["export", "--file", `${folder}/a.ndjson`])).exitCode, 0);
+    equal(await Deno.readTextFile(`${folder}/other`), "as it was");
+    equal(((await Deno.lstat(`${folder}/a.ndjson`)).mode ?? 0) & 0o777, 0o600);
+  });
+});
+
+Deno.test("export fails where the stream ends with a problem", async () => {
+  const problem = { type: "/docs#stopping", code: "stopping", detail: "Cannot go on", status: 503 };
+  const server = Deno.serve(
+    { port: 0, hostname: "127.0.0.1", onListen() {} },
+    (request) =>
+      new URL(request.url).searchParams.has("count_only")
+        ? Response.json({ count: 1 })
+        : new Response(`{"key":"a","value":1}\n${JSON.stringify(problem)}\n`),
+  );
+  const outcome = await cli(["export", "--url", `http://127.0.0.1:${server.addr.port}`]);
+  await server.shutdown();
+  equal(outcome.exitCode, 1);
+  match(outcome.stderr, /ankylo: stopping: /);
+});
+
+Deno.test("export filters with --where, and writes fields as CSV columns that import reads back", () =>
+  withNode(async (run, _server, folder) => {
+    const documents = [
+      '{"n":9007199254740993,"zip":"1010","a":{"b":"say \\"hi\\""},"on":true}',
+      '{"n":1.50,"zip":"","a":{"b":null},"on":false}',
+      '{"n":-1,"zip":"=1+1"}',
+    ];
+    for (const [index, json] of documents.entries()) {
+      await run(["put", `c/${index}`, json, "-t", "application/json"]);
+    }
+    const file = `${folder}/out.csv`;
+    await run(["export", "c/", "--where", "n<0", "--file", file]);
+    match(await Deno.readTextFile(file), /^key,keyBase64,.*\r\nc\/2,.*\r\n$/);
+    const { stdout } = await run(["export", "c/", "--where", "n>0", "--columns", "n,zip,a.b,on"]);
+    equal(
+      stdout,
+      '"key","n","zip","a.b","on"\r\n"c/0",9007199254740993,"1010","say ""hi""",true\r\n"c/1",1.50,"",,false\r\n',
+    );
+    await run(["import", "-", "--key", "copy/{key}"], { stdin: stdout });
+    equal(
+      (await run(["export", "copy/", "--columns", "n,zip,a.b,on"])).stdout.replaceAll("copy/", ""),
+      stdout,
+    );
+    const guarded = await run(["export", "c/2", "--columns", "zip,typo"]);
+    match(guarded.stdout, /"c\/2","'=1\+1",\r\n/);
+    match(guarded.stderr, /fields: typo\n.*apostrophe to 1 cell/);
+    equal((await run(["export", "--columns", "n", "--format", "json"])).exitCode, 2);
+  }));

@@ -1,0 +1,26 @@
+/**
+ * Processes that may have few file descriptors.
+ *
+ * @module
+ */
+
+const root = new URL("../../", import.meta.url).pathname;
+
+/** Returns a command of Deno that may have so many files and connections at once. */
+export function limitedCommand(descriptorCountMax: number, args: readonly string[]): Deno.Command {
+  const script = `ulimit -n ${descriptorCountMax} && exec "$0" "$@"`;
+  return new Deno.Command("sh", {
+    args: ["-c", script, Deno.execPath(), "run", "-A", "--no-prompt", "--no-check", ...args],
+    cwd: root,
+    stdin: "null",
+    stdout: "piped",
+    stderr: "piped",
+  });
+}
+
+/** Runs a module that prints nothing but what went wrong. */
+export async function runLimited(descriptorCountMax: number, path: string): Promise<string> {
+  const { code, stdout, stderr } = await limitedCommand(descriptorCountMax, [path]).output();
+  const decoder = new TextDecoder();
+  return code === 0 ? decoder.decode(stdout) : `${code}: ${decoder.decode(stderr)}`;
+}

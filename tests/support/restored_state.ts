@@ -1,0 +1,55 @@
+/**
+ * Reads a past state out of an archive, without a data folder: for tests that restore very often.
+ *
+ * @module
+ */
+import { valueBodyStart, valueExpiry } from "../../sharding/shard/model/value.ts";
+import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
+import { followRoute } from "../../storage/archive/archive_route.ts";
+import type { ObjectStore } from "../../storage/archive/object_store.ts";
+import { PieceMerge } from "../../storage/archive/piece_merge.ts";
+import { openScratch } from "../../storage/archive/scratch.ts";
+import type { Clock } from "../../storage/env/mod.ts";
+import { EntryKind } from "../../storage/mod.ts";
+import { MemoryDisk } from "./storage/memory_disk.ts";
+
+/** A value that came back. */
+export interface RestoredValue {
+  readonly version: number;
+  readonly bytes: Uint8Array;
+}
+
+/** A state, by user key; or how far the archive leads. */
+export interface RestoredState {
+  readonly values: ReadonlyMap<string, RestoredValue>;
+  readonly reached: number;
+  /** Objects that were found damaged or missing, in words. */
+  readonly leftOut: readonly string[];
+}
+
+/** Restores the state at a version. Without values if the archive does not lead there. */
+export async function restoredState(
+  { store, folder, clock }: {
+    readonly store: ObjectStore;
+    /** The past, with a "/" at its end. */
+    readonly folder: string;
+    readonly clock: Clock;
+  },
+  to: number,
+): Promise<RestoredState> {
+  const scratch = openScratch({ disk: new MemoryDisk(), directory: "/restore" });
+  const route = await followRoute({ store, folder, from: 0, to }, { scratch });
+  const values = new Map<string, RestoredValue>();
+  if (route.reached < to) return { ...route, values };
+  const drops = route.changes?.drops;
+  const merge = await PieceMerge.open(route.steps, { scratch, clock, keeps: "newest", drops });
+  for (; merge.cursor !== undefined; merge.next()) {
+    const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+    if (merge.isDropped) continue;
+    if (kind !== EntryKind.value || valueExpiry(source, valueStart, valueEnd) <= to) continue;
+    const bytes = source.slice(valueBodyStart(source, valueStart, valueEnd), valueEnd);
+    values.set(userKeyOf(key), { version, bytes });
+  }
+  merge.close();
+  return { ...route, values };
+}

@@ -1,0 +1,71 @@
+/**
+ * A SeaweedFS server with its S3 gateway, on loopback. Unlike s3rver, it checks signatures and pages its listings.
+ *
+ * @module
+ */
+import { rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { AwsClient } from "npm:aws4fetch@1.0.20";
+import { until } from "../cluster/cluster_life.ts";
+import { freePorts } from "./free_ports.ts";
+import { findProgram } from "./programs.ts";
+import { RunningProcess } from "./running_process.ts";
+
+/** Undefined if it is not installed. `.ci/run` installs it. */
+export const weedProgram: string | undefined = findProgram("weed");
+
+/** A running server. */
+export interface SeaweedServer extends AsyncDisposable {
+  readonly endpoint: string;
+  readonly credentials: { readonly accessKeyId: string; readonly secretAccessKey: string };
+}
+
+/** Starts a server in a folder, and waits until a new bucket accepts objects. */
+export async function startSeaweed(folder: string, bucket: string): Promise<SeaweedServer> {
+  const [accessKey, secretKey] = ["test", crypto.randomUUID()];
+  const identities = [{
+    name: "test",
+    credentials: [{ accessKey, secretKey }],
+    actions: ["Admin"],
+  }];
+  Deno.mkdirSync(folder);
+  Deno.writeTextFileSync(`${folder}/s3.json`, JSON.stringify({ identities }));
+  const parts = ["s3", "master", "volume", "filer"];
+  const ports = freePorts(8);
+  const process = new RunningProcess([
+    ...["-logtostderr", "server", `-dir=${folder}`, "-ip=127.0.0.1", "-ip.bind=127.0.0.1"],
+    ...["-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=64"],
+    ...["-volume.max=32", "-volume.minFreeSpace=0", `-filer.localSocket=${folder}/filer.sock`],
+    ...["-s3", `-s3.config=${folder}/s3.json`, `-s3.localSocket=${folder}/s3.sock`],
+    "-s3.port.iceberg=0",
+    ...parts.flatMap((part, index) => [
+      `-${part}.port=${ports[index]}`,
+      `-${part}.port.grpc=${ports[index + 4]}`,
+    ]),
+  ], { program: weedProgram });
+  const stop = async (): Promise<void> => {
+    process.signal("SIGKILL");
+    await process.ended;
+    // No flag moves these.
+    for (const [index, part] of parts.entries()) {
+      rmSync(`${tmpdir()}/seaweedfs-${part}-grpc-${ports[index + 4]}.sock`, { force: true });
+    }
+  };
+  const endpoint = `http://127.0.0.1:${ports[0]}`;
+  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+  const client = new AwsClient({ ...credentials, service: "s3", region: "us-east-1", retries: 0 });
+  const put = async (path: string, body?: string): Promise<boolean> => {
+    const signal = AbortSignal.timeout(30_000);
+    const response = await client.fetch(`${endpoint}/${path}`, { method: "PUT", body, signal });
+    await response.bytes();
+    return response.ok;
+  };
+  try {
+    const isReady = () => put(bucket).then(() => put(`${bucket}/ready`, "x")).catch(() => false);
+    await until("SeaweedFS to store an object", isReady, { waitMsMax: 120_000, pollMs: 200 });
+  } catch (error) {
+    await stop();
+    throw new Error(process.lines.slice(-30).join("\n"), { cause: error });
+  }
+  return { endpoint, credentials, [Symbol.asyncDispose]: stop };
+}

@@ -1,0 +1,62 @@
+/**
+ * The application over a context, as a client meets it: by the short way, or through the fronts of `ANKYLO_FRONTS`.
+ *
+ * @module
+ */
+import type { Hono } from "npm:hono@4.13.19";
+import { buildApp } from "../../../server/app.ts";
+import type { AppContext } from "../../../server/http/context.ts";
+import type { Handler } from "../../../server/middleware/page_access.ts";
+import { RequestServer } from "../../../server/middleware/serve.ts";
+import { shortWay } from "../../../server/short_way.ts";
+import { commonMemory, Commons } from "../../../server/http/commons.ts";
+import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
+
+/** The ways that requests take: all of them through the router where `isShort` is not set. */
+export const ways = { isShort: true, frontCount: Number(Deno.env.get("ANKYLO_FRONTS")) || 0 };
+
+/** An application that listens nowhere. */
+export interface Application {
+  /** That of the main thread. */
+  readonly server: RequestServer;
+  /** Those of all threads. */
+  readonly servers: readonly RequestServer[];
+  readonly fronts: MemoryFronts | undefined;
+  readonly app: Hono;
+  readonly handle: Handler;
+}
+
+/** Returns a test with that many fronts. */
+export function withFronts(count: number, test: () => Promise<void>): () => Promise<void> {
+  return async () => {
+    const before = ways.frontCount;
+    ways.frontCount = count;
+    await test().finally(() => ways.frontCount = before);
+  };
+}
+
+/** Returns the number of threads that serve data. Requests go to them in turns, and each has its own cursors and turns. */
+export function servingCount(): number {
+  return Math.max(1, ways.frontCount);
+}
+
+/** Builds an application. */
+export function application(context: AppContext): Application {
+  const commons = ways.frontCount === 0 ? undefined : new Commons(commonMemory(ways.frontCount));
+  const server = new RequestServer({ ...context, commons });
+  const app = buildApp(server.context, server);
+  const handle = ways.isShort ? shortWay(app, server) : app.fetch;
+  if (commons === undefined) return { server, servers: [server], fronts: undefined, app, handle };
+  const fronts = new MemoryFronts(server, commons, app, handle);
+  const request = (given: string | Request, init?: RequestInit) =>
+    fronts.handle(
+      typeof given === "string" ? new Request(new URL(given, "http://localhost"), init) : given,
+    );
+  return {
+    server,
+    servers: [server, ...fronts.all.map(({ front }) => front.server)],
+    fronts,
+    app: Object.assign(Object.create(app), { fetch: fronts.handle, request }),
+    handle: fronts.handle,
+  };
+}
