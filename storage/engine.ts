@@ -15,7 +15,7 @@
  */
 import { type AdmissionOptions, admitWriter } from "./lsm/admission.ts";
 import type { AppliedState } from "./mvcc/applied_state.ts";
-import { Slices, WorkLane } from "./reads/background.ts";
+import { WorkLane } from "./reads/background.ts";
 import type { Drop } from "./model/catalog.ts";
 import { type CheckProgress, type CheckReport, checkTables } from "./lsm/check.ts";
 import { Compactor } from "./compaction/compactor.ts";
@@ -36,7 +36,7 @@ import {
 } from "./lsm/engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
-import { invariant } from "./env/mod.ts";
+import { invariant, Slices } from "./env/mod.ts";
 import { isSyncFailure, type StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";

@@ -7,7 +7,6 @@
  * @module
  */
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
-export { Slices } from "./reads/background.ts";
 export {
   type FollowedRoute,
   followRoute,

@@ -13,7 +13,7 @@ import {
   PeekingCommits,
   type VersionedChange,
 } from "../../sharding/shard/model/peeking_commits.ts";
-import type { Clock } from "../../storage/env/mod.ts";
+import { type Clock, Slices } from "../../storage/env/mod.ts";
 import {
   blockMiss,
   type CatalogChanges,
@@ -21,7 +21,6 @@ import {
   joinedChanges,
   PendingReads,
   type PieceWrite,
-  Slices,
 } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type Change, changesOf } from "../../sharding/shard/model/change_record.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
-import { PendingReads, Slices } from "../../storage/mod.ts";
+import { type Clock, Slices } from "../../storage/env/mod.ts";
+import { PendingReads } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import type { Router } from "../../sharding/router/router.ts";

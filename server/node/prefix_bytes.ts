@@ -5,8 +5,8 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
-import { readWithoutBlocking, Slices, StorageError } from "../../storage/mod.ts";
+import { type Clock, Slices } from "../../storage/env/mod.ts";
+import { readWithoutBlocking, StorageError } from "../../storage/mod.ts";
 import { prefixRange, treeRange } from "../../sharding/shard/model/key_codec.ts";
 import type { HashRange } from "../../sharding/shard/model/shard_map.ts";
 import type { ShardParts } from "./shard.ts";

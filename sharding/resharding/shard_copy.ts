@@ -19,7 +19,7 @@
  *
  * @module
  */
-import { buggify, type Clock, invariant } from "../../storage/env/mod.ts";
+import { buggify, type Clock, invariant, Slices } from "../../storage/env/mod.ts";
 import {
   changeSpace,
   type ContentEntry,
@@ -35,7 +35,6 @@ import {
   PendingReads,
   requestSpace,
   type RetentionRule,
-  Slices,
 } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";

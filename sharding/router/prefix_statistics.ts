@@ -3,8 +3,7 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
-import { Slices } from "../../storage/mod.ts";
+import { type Clock, Slices } from "../../storage/env/mod.ts";
 import { fieldsOf } from "../shard/indexes/entries.ts";
 import { treeKeyOf } from "../shard/model/key_codec.ts";
 import { fieldText } from "../shard/documents/language.ts";

@@ -12,8 +12,8 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
-import { blockMiss, dropsOf, PendingReads, Slices } from "../../storage/mod.ts";
+import { type Clock, InvariantError, type Logger, Slices } from "../../storage/env/mod.ts";
+import { blockMiss, dropsOf, PendingReads } from "../../storage/mod.ts";
 import { Lookups } from "../shard/model/lookups.ts";
 import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";

@@ -8,8 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { versionMax } from "../model/cursor.ts";
-import { Slices } from "../reads/background.ts";
-import { type Clock, DiskError } from "../env/mod.ts";
+import { type Clock, DiskError, Slices } from "../env/mod.ts";
 import { asStorageError, isCorruption } from "../model/errors.ts";
 import { archiveSpace } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";

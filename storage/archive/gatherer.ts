@@ -12,8 +12,7 @@
  *
  * @module
  */
-import { Slices } from "../reads/background.ts";
-import type { Clock } from "../env/mod.ts";
+import { type Clock, Slices } from "../env/mod.ts";
 import { listPast } from "./archive_route.ts";
 import { changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedPiece, fetchPiece, removePieces } from "./fetched_piece.ts";

@@ -9,11 +9,10 @@
  *
  * @module
  */
-import { Slices } from "../reads/background.ts";
 import type { Drop } from "../model/catalog.ts";
 import { RunMerge } from "../merge/run_merge.ts";
 import { type Cursor, versionMax } from "../model/cursor.ts";
-import type { Clock } from "../env/mod.ts";
+import { type Clock, Slices } from "../env/mod.ts";
 import { carriedKeys, lockSpace } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";

@@ -8,9 +8,8 @@
  * @module
  */
 import { EntryKind } from "../model/cursor.ts";
-import { Slices } from "../reads/background.ts";
 import { type RunCursor, RunMerge } from "../merge/run_merge.ts";
-import { type Clock, DiskError } from "../env/mod.ts";
+import { type Clock, DiskError, Slices } from "../env/mod.ts";
 import { attempt } from "../model/errors.ts";
 import { archiveSpace, type RetentionRule } from "../model/key_space.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";

@@ -18,11 +18,10 @@
  * @module
  */
 import type { AppliedState } from "../mvcc/applied_state.ts";
-import { Slices } from "../reads/background.ts";
 import type { Drop } from "../model/catalog.ts";
 import { levelFor } from "../merge/picker.ts";
 import { EntryKind, versionMax } from "../model/cursor.ts";
-import { type Clock, DiskError, noKeyId } from "../env/mod.ts";
+import { type Clock, DiskError, noKeyId, Slices } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../model/errors.ts";
 import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../model/key_space.ts";
 import { Manifest } from "../lsm/manifest.ts";

@@ -8,7 +8,6 @@
  *
  * @module
  */
-import { Slices } from "../reads/background.ts";
 import { StorageError } from "../model/errors.ts";
 import type { Horizons } from "../model/key_space.ts";
 import { findTable } from "../reads/sstable_cursor.ts";
@@ -16,6 +15,7 @@ import type { SstableReader } from "../reads/sstable_reader.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
 import type { TableSet } from "../lsm/version_set.ts";
 import type { Tree } from "../lsm/tree.ts";
+import { Slices } from "../env/mod.ts";
 import { estimateDead, governingRules, type ReclaimMemory } from "./dead_estimate.ts";
 import { hasExpiryEntries } from "./obsolete_expiries.ts";
 import {

@@ -14,10 +14,9 @@
  *
  * @module
  */
-import { Slices } from "../reads/background.ts";
 import { type FoundEntry, versionMax } from "../model/cursor.ts";
 import { findInTables } from "../lsm/engine_reads.ts";
-import { invariant } from "../env/mod.ts";
+import { invariant, Slices } from "../env/mod.ts";
 import { expirySpace, type Horizons } from "../model/key_space.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
 import { DeathCause } from "../sstable/death_sketch.ts";

@@ -59,6 +59,7 @@ export { PeriodicTask, type RunResult } from "./periodic_task.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom } from "./random_system.ts";
 export { Semaphore } from "./semaphore.ts";
+export { type SliceClock, Slices } from "./slices.ts";
 export {
   finishSteps,
   isSteps,

@@ -1,5 +1,5 @@
 /**
- * Cooperative time slicing of synchronous work.
+ * Synchronous work that can be paused.
  *
  * Long work is written as a generator that yields wherever it may be paused. Its result does not depend on whether
  * or where it is paused. Work that fits into one slice completes synchronously.
@@ -7,12 +7,12 @@
  * @module
  */
 import { buggify } from "./buggify.ts";
-import type { Clock } from "./clock.ts";
+import { type SliceClock, Slices } from "./slices.ts";
 
 /** Work that may be paused at each `yield`. Nothing happens until it is run. */
 export type Steps<Result = void> = Generator<undefined, Result, undefined>;
 
-const sliceMsMax = 5;
+const stepSlices = { sliceMs: 5 };
 /** A step covers 64 small items, or this many bytes. */
 const stepSizeBytes = 32_768;
 const itemSizeBytes = 512;
@@ -58,34 +58,26 @@ export function finishSteps<Result>(steps: Steps<Result>): Result {
 /** Runs steps in time slices, and yields to the event loop between them. Returns a promise only if it has to pause. */
 export function runSteps<Result>(
   steps: Steps<Result>,
-  clock: Pick<Clock, "monotonicMs" | "yield">,
+  clock: SliceClock,
 ): Result | Promise<Result> {
-  const endMs = clock.monotonicMs() + sliceMsMax;
+  const slices = new Slices(clock, stepSlices);
   for (;;) {
     const step = steps.next();
     if (step.done) return step.value;
-    const overrunMs = clock.monotonicMs() - endMs;
+    const { overrunMs } = slices;
     // A yield from an I/O callback resumes in the same event-loop iteration, before any timer or other I/O.
-    if (overrunMs > sliceMsMax) return clock.yield().then(() => runRest(steps, clock));
-    if (overrunMs >= 0 || buggify("apply_interrupted")) return runRest(steps, clock);
+    if (overrunMs > stepSlices.sliceMs) return clock.yield().then(() => runRest(steps, slices));
+    if (overrunMs >= 0 || buggify("apply_interrupted")) return runRest(steps, slices);
   }
 }
 
-async function runRest<Result>(
-  steps: Steps<Result>,
-  clock: Pick<Clock, "monotonicMs" | "yield">,
-): Promise<Result> {
+async function runRest<Result>(steps: Steps<Result>, slices: Slices): Promise<Result> {
+  await slices.pause();
   for (;;) {
-    await clock.yield();
-    const endMs = clock.monotonicMs() + sliceMsMax;
-    do {
-      const step = steps.next();
-      if (step.done) {
-        // The caller continues with a new slice.
-        await clock.yield();
-        return step.value;
-      }
-    } while (clock.monotonicMs() < endMs);
+    const step = steps.next();
+    // After the last step too: the caller continues with a new slice.
+    if (step.done || slices.isOver) await slices.pause();
+    if (step.done) return step.value;
   }
 }
 

@@ -16,10 +16,9 @@
  *
  * @module
  */
-import { Slices } from "../reads/background.ts";
 import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
 import { runsInside } from "./engine_reads.ts";
-import type { Random, Steps } from "../env/mod.ts";
+import { type Random, Slices, type Steps } from "../env/mod.ts";
 import { BlockCursor } from "../sstable/block_reader.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { readWithoutBlocking } from "../reads/read_ahead.ts";

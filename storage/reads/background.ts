@@ -13,17 +13,13 @@
  *
  * @module
  */
-import type { Clock, Logger, Timer } from "../env/mod.ts";
+import { type Clock, type Logger, Slices, type Timer } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import type { Lifecycle } from "../model/lifecycle.ts";
 import type { PendingReads } from "../cache/pending_reads.ts";
 
 const retryMsMin = 100;
 const retryMsMax = 5_000;
-/** The longest that a slice of a job may hold up requests. */
-const sliceMsMax = 2;
-/** The longest that a slice works. If more time has passed, the process stood still, or the job waited. */
-const workedMsMax = 50;
 
 /** Runs jobs one at a time. */
 export class WorkLane {
@@ -180,68 +176,14 @@ export async function runInSlices(
     reads?: PendingReads;
   },
 ): Promise<void> {
-  let sliceStartMs = clock.monotonicMs();
+  const slices = new Slices(clock);
   for (const _ of steps) {
     if (reads?.isPending) await reads.wait();
-    if (clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
+    if (!slices.isOver) continue;
     onPause();
-    await clock.yield();
-    sliceStartMs = clock.monotonicMs();
+    await slices.pause();
   }
   onPause();
   // A small job is one slice; many of them are not.
   await clock.yield();
-}
-
-/** Cuts a long job into slices, and lets requests in between. */
-export class Slices {
-  readonly #clock: Clock;
-  #threadShare: number;
-  readonly #signal: AbortSignal | undefined;
-  #startMs: number;
-
-  /**
-   * @param options `threadShare` is the part of the time that the job may take; all by default. `signal` ends the
-   * job.
-   */
-  constructor(
-    clock: Clock,
-    { threadShare = 1, signal }: {
-      readonly threadShare?: number;
-      readonly signal?: AbortSignal;
-    } = {},
-  ) {
-    this.#clock = clock;
-    this.#threadShare = threadShare;
-    this.#signal = signal;
-    this.#startMs = clock.monotonicMs();
-  }
-
-  /** Lifts the limit on the job's share of the thread. */
-  makeHaste(): void {
-    this.#threadShare = 1;
-  }
-
-  /** Waits for the disk, which does not count as work. */
-  async idle(wait: Promise<unknown> | undefined): Promise<void> {
-    if (wait === undefined) return;
-    const startMs = this.#clock.monotonicMs();
-    await wait;
-    this.#startMs += this.#clock.monotonicMs() - startMs;
-  }
-
-  /**
-   * Ends the slice if it has been long enough. Called after each step of less than a millisecond. Rejects with the
-   * reason of the signal, once that is aborted.
-   */
-  async next(): Promise<void> {
-    this.#signal?.throwIfAborted();
-    const clock = this.#clock;
-    const tookMs = clock.monotonicMs() - this.#startMs;
-    if (tookMs < sliceMsMax) return;
-    const workedMs = Math.min(tookMs, workedMsMax);
-    if (this.#threadShare === 1) await clock.yield();
-    else await clock.sleep(workedMs / this.#threadShare - workedMs);
-    this.#startMs = clock.monotonicMs();
-  }
 }

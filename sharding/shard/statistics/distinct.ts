@@ -9,8 +9,8 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
-import { type Engine, indexPrefix, PendingReads, type Slices } from "../../../storage/mod.ts";
+import type { Clock, Slices } from "../../../storage/env/mod.ts";
+import { type Engine, indexPrefix, PendingReads } from "../../../storage/mod.ts";
 import { numberEnd } from "../indexes/entries.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { Slices } from "../../../storage/mod.ts";
+import type { Slices } from "../../../storage/env/mod.ts";
 import { bytesOfText, compareValues, finite, type Scalar } from "../documents/fields.ts";
 import { fieldText } from "../documents/language.ts";
 import type { Sample, SampledEntry } from "./sample.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { runInSlices, Slices, WorkLane } from "../../../storage/reads/background.ts";
+import { runInSlices, WorkLane } from "../../../storage/reads/background.ts";
 import { InvariantError, silentLogger } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { Lifecycle } from "../../../storage/model/lifecycle.ts";
@@ -169,24 +169,4 @@ Deno.test("runInSlices() pauses every two milliseconds and at the end, and tells
   await runInSlices(steps, { clock, onPause: () => events.push("tell") });
   const pause = ["tell", "pause"];
   deepEqual(events, ["step 1", "step 2", ...pause, "step 3", ...pause]);
-});
-
-Deno.test("Slices.next() pauses after two milliseconds, for long enough to keep to its share", async () => {
-  const clock = new SimClock(new Scheduler());
-  let nowMs = 0;
-  clock.monotonicMs = () => nowMs;
-  const events: string[] = [];
-  clock.yield = () => Promise.resolve(void events.push("yield"));
-  clock.sleep = (delayMs) => Promise.resolve(void events.push(`sleep ${delayMs}`));
-  for (const threadShare of [1, 0.25]) {
-    const slices = new Slices(clock, { threadShare });
-    for (let step = 0; step < 5; step++) {
-      nowMs++;
-      await slices.next();
-    }
-    // The machine stood still.
-    nowMs += 3_600_000;
-    await slices.next();
-  }
-  deepEqual(events, ["yield", "yield", "yield", "sleep 6", "sleep 6", "sleep 150"]);
 });

@@ -1,7 +1,6 @@
 import { equal, ok } from "node:assert/strict";
 import { countDistinct, cutsOf, valuesIn } from "../../../../sharding/shard/statistics/distinct.ts";
-import { SystemClock } from "../../../../storage/env/mod.ts";
-import { Slices } from "../../../../storage/mod.ts";
+import { Slices, SystemClock } from "../../../../storage/env/mod.ts";
 import { indexOf, SampledTree } from "./sampled_tree.ts";
 
 const clock = new SystemClock();

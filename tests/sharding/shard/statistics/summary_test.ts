@@ -1,8 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Sample } from "../../../../sharding/shard/statistics/sample.ts";
 import { countSample, summarize } from "../../../../sharding/shard/statistics/summary.ts";
-import { SystemClock } from "../../../../storage/env/mod.ts";
-import { Slices } from "../../../../storage/mod.ts";
+import { Slices, SystemClock } from "../../../../storage/env/mod.ts";
 
 const slices = new Slices(new SystemClock());
 
