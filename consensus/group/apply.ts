@@ -18,7 +18,7 @@
  *
  * @module
  */
-import { buggify, invariant, type Steps, type Timer } from "../../storage/env/mod.ts";
+import { buggify, invariant, Slices, type Steps, type Timer } from "../../storage/env/mod.ts";
 import { isCorruption, StorageError } from "../../storage/log/mod.ts";
 import type { Entry } from "../raft/types.ts";
 import type { GroupProposals } from "./proposals.ts";
@@ -45,7 +45,8 @@ export class GroupApply<Result> {
   #onPaused: (() => void) | undefined;
   /** The entry that waits for its next slice. */
   #suspended: { readonly entry: Entry; readonly slices: Steps<Result[]> } | undefined;
-  #sliceEndMs: number | undefined;
+  /** The time slice of this run, from its first use. */
+  #slice: Slices | undefined;
   /** The refusal of the machine; undefined while it takes entries. */
   failure: StorageError | undefined;
   /** Number of commands' entries applied since the start. */
@@ -64,13 +65,13 @@ export class GroupApply<Result> {
     if (this.#isWaiting) return;
     const { machine, node, clock } = this.#group;
     const { proposals } = this.#waiting;
-    this.#sliceEndMs = undefined;
+    this.#slice = undefined;
     if (this.#suspended !== undefined) {
       const { entry, slices } = this.#suspended;
       // Its first slices may have found the disk slow.
       if (!this.#isPrefetched(entry)) return;
       this.#suspended = undefined;
-      this.#sliceEndMs = clock.monotonicMs() + this.#group.options.replaySliceMs;
+      this.#slice = this.#newSlice();
       if (!this.#applyOne(entry, slices)) return;
     }
     while (machine.appliedIndex < node.commitIndex && !this.#isStopped) {
@@ -129,9 +130,11 @@ export class GroupApply<Result> {
   }
 
   #isSliceOver(): boolean {
-    const nowMs = this.#group.clock.monotonicMs();
-    this.#sliceEndMs ??= nowMs + this.#group.options.replaySliceMs;
-    return nowMs >= this.#sliceEndMs;
+    return (this.#slice ??= this.#newSlice()).isOver;
+  }
+
+  #newSlice(): Slices {
+    return new Slices(this.#group.clock, { sliceMs: this.#group.options.replaySliceMs });
   }
 
   #rollBack(): void {

@@ -7,10 +7,10 @@
  *
  * @module
  */
+import { Slices } from "../../storage/env/mod.ts";
 import type { KeyRange, SnapshotHold, StoredEntry } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import { timeSlices } from "../middleware/time_slice.ts";
 import { orderSizeBytesMax } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
 import type { Call } from "./early_answer.ts";
@@ -119,7 +119,7 @@ async function scan(
   const found: KvEntry[] = [];
   let range: KeyRange = kv.storedRange(asked.start, asked.end);
   let at: number | undefined;
-  const pause = timeSlices(clock);
+  const slices = new Slices(clock);
   for (;;) {
     const wanted = limit - found.length;
     const options = { limit: wanted, sizeBytesMax: room.sizeBytes, reverse, deadlineMs };
@@ -136,7 +136,7 @@ async function scan(
     // Keys of other clients were among them.
     range = rest(range, entries[entries.length - 1], reverse);
     at = snapshot === undefined ? version : undefined;
-    await pause();
+    await slices.next();
   }
 }
 

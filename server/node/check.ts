@@ -17,6 +17,7 @@ import {
   type OpenMode,
   type OpenOptions,
   silentLogger,
+  Slices,
 } from "../../storage/env/mod.ts";
 import {
   type CheckProblem,
@@ -39,8 +40,6 @@ import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
 import { threadDirectory, threadsIn } from "../../sharding/cluster/bootstrap/thread_folders.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
-
-const sliceMsMax = 2;
 
 /** The result of a check. */
 export interface NodeCheckReport {
@@ -249,12 +248,12 @@ async function readEntries(
       const { base, lastIndex } = log.storedLog(groupId);
       next = Math.max(next, base.index + 1);
       if (next > lastIndex) return;
-      const sliceStartMs = clock.monotonicMs();
+      const slices = new Slices(clock);
       for (const { index, payload } of log.entriesOf(groupId, next)) {
         found.entryCount++;
         found.entryBytes += payload.length;
         next = index + 1;
-        if (clock.monotonicMs() - sliceStartMs >= sliceMsMax) break;
+        if (slices.isOver) break;
       }
       await clock.yield();
     }

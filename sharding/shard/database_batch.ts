@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError } from "../../storage/env/mod.ts";
+import { type Clock, InvariantError, Slices } from "../../storage/env/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -51,7 +51,7 @@ const readCountPerTurn = 256;
 const readCountAtOnce = 64;
 
 /** Operations start in time slices. The clock is read before each large one, and after a few small ones. */
-const sliceMsMax = 10;
+const startSlices = { sliceMs: 10 };
 const smallSizeBytes = 16_384;
 const startCountPerCheck = 8;
 
@@ -202,8 +202,7 @@ async function runInOrder(
   let oldest = 0;
   let sizeBytesInFlight = 0;
   let readSizeBytes = 0;
-  const { clock } = target;
-  let sliceEndMs = clock.monotonicMs() + sliceMsMax;
+  const slices = new Slices(target.clock, startSlices);
   for (const index of indexes) {
     const operation = operations[index];
     const sizeBytes = operation.op === "set"
@@ -219,14 +218,9 @@ async function runInOrder(
       sizeBytesInFlight -= pending[oldest].sizeBytes;
       oldest++;
     }
-    if (
-      (sizeBytes > smallSizeBytes ||
-        pending.length % startCountPerCheck === startCountPerCheck - 1) &&
-      clock.monotonicMs() >= sliceEndMs
-    ) {
-      await clock.yield();
-      sliceEndMs = clock.monotonicMs() + sliceMsMax;
-    }
+    const isCheckDue = sizeBytes > smallSizeBytes ||
+      pending.length % startCountPerCheck === startCountPerCheck - 1;
+    if (isCheckDue && slices.isOver) await slices.pause();
     if (operation.op === "get" && readSizeBytes > readsSizeBytesMax) {
       target.results[index] = { kind: "failed", error: answerFull() };
       continue;

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { invariant } from "../env/mod.ts";
+import { invariant, Slices } from "../env/mod.ts";
 import { isCorruption, StorageError, withWanted } from "../model/errors.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
@@ -12,7 +12,7 @@ import type { TableMeta } from "../sstable/table_footer.ts";
 import type { Tree } from "./tree.ts";
 
 /** The longest that a slice may hold up requests: a write passes this thread several times. */
-const sliceMsMax = 1;
+const flushSlices = { sliceMs: 1 };
 
 /** The longest pause between two slices. */
 const pauseMsMax = 4;
@@ -65,7 +65,7 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
   let writer: SstableWriter | undefined;
   try {
     writer = new SstableWriter({ disk, path, tableNumber, options: options.table });
-    let sliceStartMs = clock.monotonicMs();
+    const slices = new Slices(clock, flushSlices);
     let count = 0;
     let entriesSinceLook = 0;
     let bytesSinceLook = 0;
@@ -79,12 +79,12 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
       if (entriesSinceLook < entriesPerLook && bytesSinceLook < bytesPerLook) continue;
       entriesSinceLook = 0;
       bytesSinceLook = 0;
-      if (clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
+      if (!slices.isOver) continue;
       await pause();
       if (lifecycle.refusal !== undefined) {
         throw new StorageError("closed", `Cannot finish ${path}: the engine is closing`);
       }
-      sliceStartMs = clock.monotonicMs();
+      slices.restart();
     }
     invariant(count === memtable.entryCount, () => `All ${memtable.entryCount} entries: ${count}`);
     return await writer.finish({ pause });

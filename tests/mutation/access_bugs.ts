@@ -175,8 +175,8 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a loop of short reads keeps everybody waiting",
-    file: "server/middleware/time_slice.ts",
-    find: "await clock.yield();",
+    file: "storage/env/slices.ts",
+    find: "if (this.isOver) await this.pause();",
     replace: "",
     tests: ["tests/server/middleware/time_slice_test.ts"],
   },

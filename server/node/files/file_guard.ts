@@ -20,6 +20,7 @@ import {
   DiskError,
   type Logger,
   PeriodicTask,
+  Slices,
 } from "../../../storage/env/mod.ts";
 import type { CheckProblem } from "../../../storage/mod.ts";
 import { GuardedDisk } from "./guarded_disk.ts";
@@ -57,7 +58,6 @@ interface Fault {
 const scanMs = 1_000;
 /** Bounds of one slice of a scan, and the shortest pause after it. 10,000 files take four seconds. */
 export const sliceFileCountMax = 250;
-const sliceMsMax = 2;
 const pauseMsMin = 100;
 /** Files are rewritten once no more have vanished for this long, so as not to race with a running `rm -r`. */
 const settleMs = 1_000;
@@ -166,13 +166,13 @@ export class FileGuard {
       this.#probed.add(segment);
       if (this.loss === undefined) this.#node?.probeLog();
     }
-    const startMs = clock.monotonicMs();
+    const slices = new Slices(clock);
     const scan = this.#scan ??= files.keys();
     for (let count = 0; count < sliceFileCountMax; count++) {
       const path = scan.next().value;
       if (path === undefined) this.#scan = undefined;
       else if (!segments.has(path)) this.#inspect(path);
-      if (path === undefined || clock.monotonicMs() - startMs >= sliceMsMax) break;
+      if (path === undefined || slices.isOver) break;
     }
     if (this.#faults.size === 0) return;
     this.#publish();

@@ -14,11 +14,10 @@ import {
   rulePrefixSizeBytesMax,
   userKeyOf,
 } from "../../node/mod.ts";
-import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { latin1Bytes, Slices } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import { timeSlices } from "../../middleware/time_slice.ts";
 import {
   duration,
   integerText,
@@ -227,7 +226,7 @@ async function ruleObject(
   const range = prefixRange(rule.prefix);
   const version = await database.fresh({ deadlineMs });
   const snapshot = await database.hold({ kind: "read", owner }, { version, range });
-  const giveWay = timeSlices(clock);
+  const slices = new Slices(clock);
   const partitions = [];
   let more = false;
   try {
@@ -235,7 +234,7 @@ async function ruleObject(
       more = partitions.length === limit;
       if (more) break;
       partitions.push(partitionObject(rule, partition));
-      await giveWay();
+      await slices.next();
     }
   } finally {
     snapshot.release();

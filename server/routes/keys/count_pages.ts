@@ -6,9 +6,10 @@
  *
  * @module
  */
+import { Slices } from "../../../storage/env/mod.ts";
 import { readsOf } from "../../access/cut.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { clientCheck, timeSlices } from "../../middleware/time_slice.ts";
+import { clientCheck } from "../../middleware/client_check.ts";
 import { restOf, type ScanResult, ShardError, type SnapshotHold } from "../../node/mod.ts";
 import type { ListRequest } from "./range_stream.ts";
 
@@ -32,14 +33,14 @@ export async function countPage(
   const nowMs = clock.monotonicMs();
   const endMs = nowMs + Math.min(pageMsMax, (deadlineMs - nowMs) / 2);
   const reads = readsOf(exchange);
-  const pause = timeSlices(clock);
+  const slices = new Slices(clock);
   const onStep = clientCheck(exchange);
   const options = { keysOnly: true, reverse: isReverse, snapshot, at, freshness, onStep };
   let limit = scanKeyCountMin;
   let page = await reads.scan(range, { ...options, limit, deadlineMs });
   let count = page.entries.length;
   while (snapshot !== undefined && page.hasMore && clock.monotonicMs() < endMs) {
-    await pause();
+    await slices.next();
     limit = Math.min(2 * limit, scanKeyCountMax);
     const rest = restOf(range, { last: page.entries.at(-1)?.key, isReverse });
     try {

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { Slices } from "../../../storage/env/mod.ts";
 import {
   type Database,
   type Freshness,
@@ -15,7 +16,6 @@ import {
 } from "../../node/mod.ts";
 import { tupleOf } from "../../dashboard/core/key_names.js";
 import type { AppContext } from "../../http/context.ts";
-import { timeSlices } from "../../middleware/time_slice.ts";
 
 /** The part of a range that folders hide. */
 export interface FolderRequest {
@@ -62,7 +62,7 @@ export async function readFolders(
   const entries: StoredEntry[] = [];
   let { start } = range;
   let version = 0;
-  const pause = timeSlices(clock);
+  const slices = new Slices(clock);
   for (;;) {
     const scan = { ...options, limit: scanCountMax, keysOnly: true };
     const page = await database.scan({ start, end: range.end }, scan);
@@ -82,7 +82,7 @@ export async function readFolders(
     start = folder === undefined ? last && `${last.key}\0` : folder.end;
     const isOver = start === undefined || (range.end !== undefined && start >= range.end);
     if (!page.hasMore || isOver) return { folders, entries, next: undefined, version };
-    await pause();
+    await slices.next();
     options.onStep?.(0);
   }
 }

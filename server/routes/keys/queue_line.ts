@@ -17,6 +17,7 @@
  *
  * @module
  */
+import { Slices } from "../../../storage/env/mod.ts";
 import {
   type KeyRange,
   type Mutation,
@@ -29,7 +30,6 @@ import { submit } from "../../access/gate.ts";
 import type { AppContext, AppDatabase } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { timeSlices } from "../../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
 import { type ItemName, itemName, openItem, parseItemName } from "../../wire/queue_item.ts";
 import { timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
@@ -256,7 +256,7 @@ export class QueueLine {
     const items: Item[] = [];
     const end = `${this.#prefix}1`;
     let start = this.#prefix + this.#start;
-    const pause = timeSlices(clock);
+    const slices = new Slices(clock);
     for (;;) {
       const limit = this.#takers.length + 1;
       const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
@@ -274,7 +274,7 @@ export class QueueLine {
       const isOver = !hasMore || last === undefined || isEnough;
       if (isOver) return this.#seen({ items, version, nextDue: undefined });
       start = `${last.key}\0`;
-      await pause();
+      await slices.next();
     }
   }
 

@@ -21,7 +21,7 @@ import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
-import { clientCheck } from "../../middleware/time_slice.ts";
+import { clientCheck } from "../../middleware/client_check.ts";
 import {
   jsonOrMsgpack,
   keyWriteProblems,

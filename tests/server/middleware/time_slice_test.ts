@@ -1,6 +1,6 @@
 import { equal, ok, rejects } from "node:assert/strict";
 import type { Exchange } from "../../../server/middleware/exchange.ts";
-import { clientCheck } from "../../../server/middleware/time_slice.ts";
+import { clientCheck } from "../../../server/middleware/client_check.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
@@ -20,7 +20,7 @@ const loops = [
 ];
 
 for (const { prefix, method, path, body } of loops) {
-  Deno.test(`timeSlices() lets others run between the reads of ${path}`, async () => {
+  Deno.test(`Other work runs between the reads of ${path}`, async () => {
     const h = harness();
     for (let at = 0; at < 40; at++) await put(h, prefix + at, "1");
     const steps: string[] = [];
