@@ -25,7 +25,7 @@ const steps: readonly Step[] = [
     name: "examples",
     arguments: ["test", "--doc", "-A", "--no-prompt", "--permit-no-files", "mod.ts", ...rooms],
   },
-  { name: "long tests", arguments: ["task", "long", "--minutes", "9"] },
+  { name: "long tests", arguments: ["task", "long", "--tier", "ci"] },
   // The test command of the README.
   { name: "tests", arguments: ["task", "test"] },
 ];

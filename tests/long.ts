@@ -1,33 +1,29 @@
 /**
- * `deno task long [--minutes M]`: the long tests (`share.ts`), file after file on all cores.
+ * `deno task long [--tier TIER] [--reports FOLDER] [TEXT...]`: runs the files that have long or seeded tests, one
+ * on each core, and prints how long each took.
  *
- * All files together have M minutes: each gets an equal part of the time that is left, and a second at
- * least, so that none is left out. Files that cannot be cut short run first, and the commit draws the order
- * of the others. Without `--minutes` every test runs all of its cases.
+ * The tier (`support/run_settings.ts`) is `whole` by default. The commit hash gives the seed, unless
+ * `ANKYLO_TEST_SEED` is set. Texts select files by path. `--reports` saves a JUnit report for each file.
  *
  * @module
  */
+import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { crc32 } from "node:zlib";
-import { SeededRandom } from "../storage/env/mod.ts";
-import { commit } from "./support/share.ts";
-import { testFiles } from "./support/together.ts";
+import { sh } from "./support/programs.ts";
+import {
+  environmentOf,
+  readRunSettings,
+  type RunSettings,
+  variablesOf,
+} from "./support/run_settings.ts";
+import { testFilesImporting } from "./support/test_imports.ts";
 
-const root = new URL("../", import.meta.url).pathname;
+const root = new URL("../", import.meta.url);
 const encoder = new TextEncoder();
 
-function print(text: string): void {
-  Deno.stdout.writeSync(encoder.encode(`${text}\n`));
-}
-
-/** Long tests import one of these: the share of time, or the planted bugs, which take a share. */
-const longImport = /\/(share|mutant_runner)\.ts"/;
-
-/**
- * Files that take about a minute or more whatever time they are given, slowest first. If one ran late,
- * the others would already have spent its time, and a core would idle while it ends.
- */
+/** These run first, slowest first. If one ran late, the other cores would idle while it ends. */
 const slowFiles = [
   "tests/deploy/install_test.ts",
   "tests/server/threads/front_test.ts",
@@ -48,15 +44,31 @@ const slowFiles = [
   "tests/client/readme_test.ts",
 ];
 
+function print(text: string): void {
+  Deno.stdout.writeSync(encoder.encode(`${text}\n`));
+}
+
+/** A repeated run of a commit has the same seed, and the next commit another. Without Git it is random. */
+function variedSeed(): Promise<number> {
+  return sh("git rev-parse HEAD", { cwd: root }).then(crc32, () => randomInt(2 ** 32));
+}
+
 /** Runs the tests of a file and prints what they print. */
-async function runFile(path: string, seconds: number): Promise<boolean> {
+async function runFile(path: string, settings: RunSettings, reports?: string): Promise<boolean> {
+  const report = reports ? [`--junit-path=${reports}/${path.replaceAll("/", "-")}.xml`] : [];
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["test", "--lock=deno.lock", "--frozen", "-A", "--no-check", "--no-prompt", path],
+    args: [
+      "test",
+      "--lock=deno.lock",
+      "--frozen",
+      "-A",
+      "--no-check",
+      "--no-prompt",
+      ...report,
+      path,
+    ],
     cwd: root,
-    env: {
-      ANKYLO_TEST_SECONDS: String(seconds),
-      ANKYLO_FRONTS: Deno.env.get("ANKYLO_FRONTS") ?? "0",
-    },
+    env: { ...environmentOf(settings), ANKYLO_FRONTS: Deno.env.get("ANKYLO_FRONTS") ?? "0" },
   }).output();
   Deno.stdout.writeSync(stdout);
   Deno.stderr.writeSync(stderr);
@@ -64,23 +76,36 @@ async function runFile(path: string, seconds: number): Promise<boolean> {
 }
 
 if (import.meta.main) {
-  const { values } = parseArgs({ options: { minutes: { type: "string", default: "Infinity" } } });
-  const random = new SeededRandom(crc32(commit()));
-  const left = testFiles("tests").filter((path) =>
-    longImport.test(Deno.readTextFileSync(root + path)) && !slowFiles.includes(path)
+  const { values, positionals } = parseArgs({
+    options: { tier: { type: "string" }, reports: { type: "string" } },
+    allowPositionals: true,
+  });
+  const settings = readRunSettings(
+    new Map([
+      ["ANKYLO_TEST_TIER", values.tier ?? (Deno.env.get("ANKYLO_TEST_TIER") || "whole")],
+      ["ANKYLO_TEST_SEED", Deno.env.get("ANKYLO_TEST_SEED") || String(await variedSeed())],
+    ]),
   );
-  const slowLeft = [...slowFiles];
-  const endMs = performance.now() + Number(values.minutes) * 60_000;
-  const laneCount = availableParallelism();
-  const failed: string[] = [];
-  await Promise.all(Array.from({ length: laneCount }, async () => {
-    while (slowLeft.length + left.length > 0) {
-      const leftSeconds = (endMs - performance.now()) / 1_000;
-      const seconds = leftSeconds * Math.min(1, laneCount / (slowLeft.length + left.length));
-      const path = slowLeft.shift() ?? left.splice(random.below(left.length), 1)[0];
-      if (!await runFile(path, Math.max(1, seconds))) failed.push(path);
+  const variables = variablesOf(settings);
+  const files = new Set([...slowFiles, "tests/properties.ts", ...testFilesImporting("share.ts")]);
+  const left = [...files].filter((path) =>
+    positionals.length === 0 || positionals.some((text) => path.includes(text))
+  );
+  if (left.length === 0) throw new Error(`No file of long tests matches ${positionals.join(", ")}`);
+  print(`long: ${variables}`);
+  const results: { path: string; succeeded: boolean; seconds: number }[] = [];
+  await Promise.all(Array.from({ length: availableParallelism() }, async () => {
+    for (let path = left.shift(); path !== undefined; path = left.shift()) {
+      const startMs = performance.now();
+      const succeeded = await runFile(path, settings, values.reports);
+      results.push({ path, succeeded, seconds: (performance.now() - startMs) / 1_000 });
     }
   }));
-  for (const path of failed) print(`FAILED ${path}`);
+  for (const { path, seconds } of results.sort((a, b) => a.seconds - b.seconds)) {
+    print(`long: ${seconds.toFixed(1).padStart(6)} s ${path}`);
+  }
+  print(`long: ${results.length} files with ${variables}`);
+  const failed = results.filter(({ succeeded }) => !succeeded);
+  for (const { path } of failed) print(`FAILED ${path}. Again: ${variables} deno test -A ${path}`);
   if (failed.length > 0) Deno.exit(1);
 }

@@ -213,7 +213,8 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
 
 Deno.test(
   "a cluster of processes lives through",
-  withShare(isLongRun ? 1 : 0, async (share, context) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share, context) => {
     for (const [name, live] of share.of(Object.entries(lives))) {
       if (!await context.step(name, live)) throw new Error(`The cluster did not: ${name}`);
     }

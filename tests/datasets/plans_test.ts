@@ -1,6 +1,5 @@
 /**
  * The planner on 171,075 real places: the costs of its plans for 1,500 random queries, beside those of the best plans.
- * A long run with a time limit takes the first 300.
  *
  * An entry that is scanned costs 1, one that an index fetches 3, and less than 1,000 counts as 1,000. The planner's
  * plan runs on a node. The costs of all plans are computed from the places, and that of the planner's must agree.
@@ -13,11 +12,11 @@ import { bytesOfText } from "../../sharding/shard/documents/fields.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { withNode } from "../support/server/real_node.ts";
-import { isLongRun, isWholeRun } from "../support/share.ts";
+import { isLongRun } from "../support/share.ts";
 import { transaction } from "../support/sharding/entry_building.ts";
 import { jsonEntry } from "../sharding/shard/query/lanes.ts";
 
-const queryCount = isWholeRun ? 1_500 : 300;
+const queryCount = 1_500;
 const names = ["country", "admin1", "admin2"] as const;
 const range = prefixRange("city/");
 

@@ -8,6 +8,7 @@
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { defaultSeed, environmentOf } from "../support/run_settings.ts";
 import { isLongRun, withShare } from "../support/share.ts";
 
 /** A change of one place. */
@@ -65,12 +66,12 @@ export async function* plantEach(bugs: Iterable<PlantedBug>): AsyncGenerator<Mut
   }
 }
 
-/** Makes a long test in which each bug of a table must be caught. */
-export function testBugs(title: string, bugs: readonly PlantedBug[]): void {
+/** Makes a long test in which each bug of a table must be caught. CI plants `ci` of them. */
+export function testBugs(title: string, bugs: readonly PlantedBug[], { ci = 1 } = {}): void {
   Deno.test({
     name: `planted bugs of ${title} are caught`,
     ignore: !isLongRun,
-    fn: withShare(1, async (share) => {
+    fn: withShare({ few: 1, ci }, async (share) => {
       for await (const result of plantEach(share.of(bugs))) {
         if (result.outcome !== "caught") throw new Error(resultRow(result));
       }
@@ -103,7 +104,8 @@ async function plant(root: string, bug: PlantedBug): Promise<MutantResult> {
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["test", "-A", "--no-check", "--fail-fast", ...filter, ...bug.tests],
     cwd: root,
-    env: { NO_COLOR: "1", ANKYLO_TEST_SECONDS: "Infinity" },
+    // With a fixed seed, a bug is caught in every run or in none.
+    env: { NO_COLOR: "1", ...environmentOf({ tier: "whole", seed: defaultSeed, caseNumber: 0 }) },
     signal: AbortSignal.timeout(runMsMax),
   }).output();
   const seconds = (performance.now() - startMs) / 1_000;

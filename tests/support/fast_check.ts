@@ -1,13 +1,11 @@
 /**
- * `fast-check`, with inputs that the commit draws. So a run repeats itself, and a planted bug is caught in each
- * run or in none.
+ * `fast-check`, seeded like the sampled tests. The seed that it reports on a failure is `ANKYLO_TEST_SEED`.
  *
  * @module
  */
-import { crc32 } from "node:zlib";
 import { configureGlobal } from "fast-check";
-import { commit } from "./share.ts";
+import { readRunSettings } from "./run_settings.ts";
 
-configureGlobal({ seed: crc32(commit()) });
+configureGlobal({ seed: readRunSettings(Deno.env).seed });
 
 export * from "fast-check";

@@ -1,114 +1,137 @@
 /**
- * Long tests: those with more cases than every run has time for, such as the seeds of a simulation, the
- * points of a crash, or the planted bugs.
+ * Sampled tests: those with more cases than every run has time for, such as the seeds of a simulation, the
+ * points of a crash, or the mutants.
  *
- * `deno task test` runs a few cases of each. `deno task long` gives each file some seconds, and a test
- * goes on with further cases until they are up. The commit draws the cases, so that a run repeats itself
- * and the next commit runs others. A failure names the command that repeats its case.
+ * The tier fixes how many cases a test runs, and the seed selects them. Neither depends on the machine's
+ * speed, so a run can be repeated. A failure prints the command that does so.
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { SeededRandom } from "../../storage/env/mod.ts";
+import { readRunSettings, type RunSettings, variablesOf } from "./run_settings.ts";
 
-const environment = {
-  /** Seconds that the long tests of one file have together; `Infinity` runs all cases. */
-  seconds: Number(Deno.env.get("ANKYLO_TEST_SECONDS") ?? 0),
-  /** The number of the one case to run, as a failure has named it. */
-  caseNumber: Number(Deno.env.get("ANKYLO_TEST_CASE") ?? 0),
-};
+const settings = readRunSettings(Deno.env);
 
-/** False in `deno task test`, which leaves out tests of a minute that have a single case. */
-export const isLongRun = environment.seconds > 0 || environment.caseNumber > 0;
+/** False in the default suite, which ignores the slowest tests. */
+export const isLongRun = settings.tier !== "default";
 
-/** True only in `deno task long` without a limit, which also runs the slowest and largest tests. */
-export const isWholeRun = environment.seconds === Infinity;
+/** True if every case runs, and also the tests that need gigabytes of disk or wait for a minute. */
+export const isWholeRun = settings.tier === "whole";
 
-const startMs = performance.now();
-let testCount = 0;
-let drawCount = 0;
-let loadingPath: string | undefined;
-let commitId: string | undefined;
+/** The seed of this run. */
+export const testSeed = settings.seed;
 
-/** Notes that the next test file of an isolate is loaded, so that it draws its rows as it would alone. */
-export function beginFile(path: string): void {
-  loadingPath = path;
-  drawCount = 0;
+/** How many cases a test runs. A plain number stands for `{ few }`. */
+export interface CaseCounts {
+  /** In the default suite: about a second of cases, and at least one. */
+  readonly few: number;
+  /** In CI; `Infinity` for all. Twice `few` if omitted. */
+  readonly ci?: number;
 }
 
-/** The cases that one run of a long test takes. */
+/** The cases that one run of a test takes. */
 export class Share {
-  /** True once a loop has taken every case. Only then do counts over all cases mean anything. */
-  isWhole = false;
-  /** The case that is under way, from 1. */
+  /** The case in progress, from 1. It is 0 outside the loop. */
   caseNumber = 0;
-  readonly #few: number;
-  readonly #endMs: number;
+  /** Cases drawn so far. */
+  drawnCount = 0;
+  /** True if the test has left out a check because it ran only a sample. */
+  hasSkippedCheck = false;
+  #totalCount = Infinity;
+  readonly #countMax: number;
   readonly #name: string;
+  readonly #settings: RunSettings;
 
-  /**
-   * @param few Cases that every run takes, however little time there is.
-   * @param options.name Draws the cases, together with the commit.
-   */
-  constructor(few: number, options: { readonly name: string; readonly endMs: number }) {
-    this.#few = few;
+  /** @param options.name Selects the cases, together with the seed. */
+  constructor(
+    counts: number | CaseCounts,
+    options: { readonly name: string; readonly settings: RunSettings },
+  ) {
+    const { few, ci = 2 * few }: CaseCounts = typeof counts === "number" ? { few: counts } : counts;
+    const byTier = { default: few, long: few, ci, whole: Infinity };
+    this.#countMax = Math.max(1, few, byTier[options.settings.tier]);
     this.#name = options.name;
-    this.#endMs = options.endMs;
+    this.#settings = options.settings;
   }
 
-  /** Yields cases in the order of the draw until the time is up. Called once in a test. */
+  /** The fraction of all cases that were drawn, to scale an expected count. */
+  get fraction(): number {
+    return this.drawnCount / this.#totalCount;
+  }
+
+  /** Like `hasRun`, for a check that needs every case. */
+  get isWhole(): boolean {
+    return this.hasRun(Infinity);
+  }
+
+  /**
+   * Tells whether that many cases have run, or all of them. It guards a check that the cases reached their
+   * faults. If they are too few, the test reports the check as an ignored step.
+   */
+  hasRun(count: number): boolean {
+    const isEnough = this.drawnCount >= Math.min(count, this.#totalCount);
+    this.hasSkippedCheck ||= !isEnough;
+    return isEnough;
+  }
+
+  /** Yields the selected cases. Called once in a test. */
   *of<Case>(cases: readonly Case[]): Generator<Case, void> {
-    if (environment.caseNumber > 0) {
-      this.caseNumber = environment.caseNumber;
-      return yield cases[environment.caseNumber - 1];
-    }
-    const random = new SeededRandom(crc32(`${commit()} ${this.#name}`));
-    const left = numbersTo(cases.length);
-    for (let count = 0; left.length > 0; count++) {
-      if (count >= this.#few && performance.now() >= this.#endMs) return;
+    const { seed, caseNumber } = this.#settings;
+    ok(cases.length >= Math.max(1, caseNumber), `The test has ${cases.length} cases`);
+    this.#totalCount = cases.length;
+    const random = new SeededRandom(crc32(`${seed} ${this.#name}`));
+    const left = caseNumber > 0 ? [caseNumber] : numbersTo(cases.length);
+    while (left.length > 0 && this.drawnCount < this.#countMax) {
       [this.caseNumber] = left.splice(random.below(left.length), 1);
+      this.drawnCount++;
       yield cases[this.caseNumber - 1];
     }
-    this.isWhole = true;
+    this.caseNumber = 0;
   }
 }
 
 /**
- * Makes the function of a long test for `Deno.test`.
- *
- * @param few Cases that every run takes, about a second of them.
+ * Makes the function of a sampled test for `Deno.test`. It fails if it draws no case. To keep a slow test out
+ * of the default suite, declare it with `{ ignore: !isLongRun }`.
  */
 export function withShare(
-  few: number,
+  counts: number | CaseCounts,
   test: (share: Share, context: Deno.TestContext) => void | Promise<void>,
 ): (context: Deno.TestContext) => Promise<void> {
-  const place = ++testCount;
-  const loadedPath = loadingPath;
   return async (context) => {
     const { name, origin } = context;
-    const endMs = startMs + environment.seconds * 1_000 * place / testCount;
-    const share = new Share(few, { name, endMs });
+    const share = new Share(counts, { name, settings });
     try {
       await test(share, context);
-    } catch (error) {
-      if (share.caseNumber === 0) throw error;
-      const path = loadedPath ?? origin.slice(new URL("../../", import.meta.url).href.length);
-      const command = `deno test -A ${path} --filter ${JSON.stringify(name)}`;
+      ok(share.drawnCount > 0, "The test ran no case");
+    } catch (cause) {
+      const { caseNumber } = share;
+      const variables = variablesOf({ ...settings, caseNumber });
+      const path = origin.slice(new URL("../../", import.meta.url).href.length);
+      const filter = `'${name.replaceAll("'", "'\\''")}'`;
       throw new Error(
-        `Case ${share.caseNumber} failed. Again: ANKYLO_TEST_CASE=${share.caseNumber} ${command}`,
-        { cause: error },
+        `${caseNumber > 0 ? `Case ${caseNumber}` : "The test"} failed. ` +
+          `Again: ${variables} deno test -A ${path} --filter ${filter}`,
+        { cause },
       );
+    }
+    if (share.hasSkippedCheck) {
+      await context.step({ name: "checks that need more cases", ignore: true, fn() {} });
     }
   };
 }
 
 /**
- * Returns a few cases, which the commit draws, and all in a long run. It is for a table that a long run
- * must take whole, or whose rows are tests of their own.
+ * Returns a few cases, which the seed selects, and all in a long run. It is for a table that CI must run
+ * completely, or whose rows are tests of their own.
  */
 export function fewOf<Case>(few: number, cases: readonly Case[]): readonly Case[] {
+  ok(cases.length > 0, "The table is empty");
   if (isLongRun) return cases;
-  return [...new Share(few, { name: String(++drawCount), endMs: 0 }).of(cases)];
+  const options = { name: `${few} of ${cases.length}`, settings: { ...settings, caseNumber: 0 } };
+  return [...new Share(few, options).of(cases)];
 }
 
 /** Returns the numbers from 1 to a last one. */
@@ -125,20 +148,4 @@ export function combinations<Choice extends object>(
     chosen = chosen.flatMap((choice) => list.map((value) => ({ ...choice, [name]: value })));
   }
   return chosen as Choice[];
-}
-
-/** Returns the id of the commit that is checked out; an empty text outside of a repository. */
-export function commit(): string {
-  return commitId ??= readCommit();
-}
-
-function readCommit(): string {
-  const command = new Deno.Command("git", { args: ["rev-parse", "HEAD"], stderr: "null" });
-  try {
-    return new TextDecoder().decode(command.outputSync().stdout).trim();
-  } catch (error) {
-    // Git is not installed.
-    if (error instanceof Deno.errors.NotFound) return "";
-    throw error;
-  }
 }

@@ -8,7 +8,6 @@
  */
 import { crc32 } from "node:zlib";
 import { importTests } from "./attribution.ts";
-import { beginFile } from "./share.ts";
 
 const root = new URL("../../", import.meta.url);
 /** This file runs the tests of others again, in another way. `deno task test` gives it an isolate of its own. */
@@ -24,10 +23,7 @@ export function testFiles(folder: string): string[] {
 
 /** Registers the tests of several files in this isolate, each reported with its own path. */
 export async function loadTests(paths: readonly string[]): Promise<void> {
-  for (const path of paths) {
-    beginFile(path);
-    await importTests(new URL(path, root).href, path);
-  }
+  for (const path of paths) await importTests(new URL(path, root).href, path);
 }
 
 /**

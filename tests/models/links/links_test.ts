@@ -1,5 +1,5 @@
 import { ok, throws } from "node:assert/strict";
-import { fewOf, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
+import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { mistakes } from "./cluster.ts";
 import { runHistory } from "./history.ts";
 import { stories } from "./stories.ts";
@@ -33,7 +33,7 @@ Deno.test(
 
 Deno.test({
   name: "links: a million steps find nothing wrong",
-  ignore: !isWholeRun,
+  ignore: !isLongRun,
   fn() {
     for (let [seed, stepCount] = [1, 0]; stepCount < 1_000_000; seed++) {
       try {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { selectPendingLogs, withPendingLog, withSelectedLogs } from "../../../storage/mod.ts";
-import { numbersTo, withShare } from "../../support/share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 
 /** Returns the writes that a restore would find now. */
@@ -67,7 +67,8 @@ Deno.test("PendingShipping keeps the writes of two clones apart", async () => {
 
 Deno.test(
   "PendingShipping goes on while the timeline catches up with a backlog of several pieces",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const _ of share.of(numbersTo(1))) {
       await using cluster = await ArchivedCluster.open(["a"], { segmentSizeBytes: 4_194_304 });
       await cluster.shipping();

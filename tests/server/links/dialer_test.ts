@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { decodeMessage, encodeMessage } from "../../../server/links/message.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../support/share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("A link whose peer denies or is away is made, and asks again", async () => {
@@ -43,7 +43,8 @@ Deno.test("A token that a peer repeats is in no error, state or event", async ()
 
 Deno.test(
   "Each addition counts once, though messages are lost, damaged, and come again",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(8))) {
       const random = new SeededRandom(seed);
       const shape = { nodeCount: seed % 4 === 0 ? 3 : 1, shardCount: 1 + seed % 3 };

@@ -71,7 +71,8 @@ Deno.test(
 
 Deno.test(
   "A giver cuts only a commit that no command of the taker holds, and keeps to its rate",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const _ of share.of([1])) {
       const options = { raft: { proposalSizeBytesMax: 65_536 } };
       await using all = await LinkedClusters.open({ east: {}, west: { options } });

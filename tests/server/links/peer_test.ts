@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { decodeMessage } from "../../../server/links/message.ts";
-import { withShare } from "../../support/share.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("Pause and rate count for both ends, and a paused link shows what waits", async () => {
@@ -61,7 +61,8 @@ Deno.test("A one-way link takes nothing back", async () => {
 
 Deno.test(
   "A link whose pages keep failing is down on both ends, though heads pass",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     const faults = ["lost", "damaged", "too large"];
     const cases = faults.flatMap((fault) => ["east", "west"].map((giver) => [fault, giver]));
     for (const [fault, giver] of share.of(cases)) {

@@ -57,7 +57,8 @@ Deno.test("A taker applies nothing of a page that lies", async () => {
 
 Deno.test(
   "A link copies by itself once its log is gone, and resumes that copy after a restart",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const shardCount of share.of([1, 2])) {
       const options = { retentionMs: 1_000, upkeepMs: 500 };
       const shape = { shardCount, options, limits: { awayMs: 15_000 } };

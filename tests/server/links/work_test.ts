@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { changedPolicies } from "../../../server/links/policies.ts";
-import { withShare } from "../../support/share.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
 import { LinkedClusters, type Site } from "./linked_clusters.ts";
 
 async function settingsOf({ node: { linkData: { reads } }, soon }: Site) {
@@ -45,7 +45,8 @@ Deno.test("A link that runs keeps its hold, however short a peer may be away", a
 
 Deno.test(
   "A delete is forgotten once all have met it, and not before",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const direction of share.of(["both", "out"] as const)) {
       await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
       const a = all.site("a");

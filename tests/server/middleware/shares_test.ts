@@ -6,7 +6,7 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { until } from "../../cluster/cluster_life.ts";
-import { withShare } from "../../support/share.ts";
+import { isLongRun, withShare } from "../../support/share.ts";
 import { servingCount } from "../../support/server/application.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withNode } from "../cli/harness.ts";
@@ -176,7 +176,8 @@ Deno.test("unread answers to the writes of one token stop no reads of another", 
 // Guarantee: SEC-3
 Deno.test(
   "of 4,200 unfinished bodies of one token a node takes half, and answers another token",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const count of share.of([4_200])) {
       await withNode(async (_run, { url }) => {
         const body = JSON.stringify({ name: "other", rights: [{ prefix: "", can: "write" }] });

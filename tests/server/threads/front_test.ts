@@ -5,7 +5,8 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
-import { isLongRun, withShare } from "../../support/share.ts";
+import { environmentOf, variablesOf } from "../../support/run_settings.ts";
+import { isLongRun, testSeed, withShare } from "../../support/share.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
@@ -167,13 +168,13 @@ Deno.test(
 
 /** Runs test files with fronts. A failure shows the command, and all output but the tests that have passed. */
 async function passWithFronts(count: number, paths: readonly string[]): Promise<void> {
+  const settings = { tier: "default", seed: testSeed, caseNumber: 0 } as const;
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["test", "-A", "--no-check", "--no-prompt", ...paths],
     cwd: new URL("../../../", import.meta.url),
     env: {
       ANKYLO_FRONTS: String(count),
-      ANKYLO_TEST_SECONDS: "0",
-      ANKYLO_TEST_CASE: "0",
+      ...environmentOf(settings),
       NO_COLOR: "1",
       // Else glibc clears the shared memory of each application, of which a test touches a few pages.
       MALLOC_MMAP_THRESHOLD_: String(4 * 2 ** 20),
@@ -181,13 +182,14 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
   }).output();
   const [output, errors] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
   const left = output.replaceAll(/^.* \.\.\. (ok|ignored) \(.*\n/gm, "");
-  const command = `ANKYLO_FRONTS=${count} deno test -A ${paths.join(" ")}`;
+  const command = `ANKYLO_FRONTS=${count} ${variablesOf(settings)} deno test -A ${paths.join(" ")}`;
   ok(success, `Again: ${command}\n${errors}\n${left}`);
 }
 
 Deno.test(
   "the tests of the routes pass with one front and with three",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  { ignore: !isLongRun },
+  withShare({ few: 1, ci: Infinity }, async (share) => {
     const paths = ["tests/server/threads/route_tests.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
@@ -195,7 +197,8 @@ Deno.test(
 
 Deno.test(
   "the tests of the process and its listener pass with fronts",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  { ignore: !isLongRun },
+  withShare({ few: 1, ci: Infinity }, async (share) => {
     const paths = ["tests/server/main_test.ts", "tests/server/http/api_listener_test.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),

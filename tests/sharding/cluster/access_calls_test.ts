@@ -119,7 +119,8 @@ for (const row of fewOf(1, rarer)) test(...row);
 // Guarantee: SEC-2
 Deno.test(
   "revocation and rotation hold over failovers",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(30))) await simulateTokens(seed);
   }),
 );

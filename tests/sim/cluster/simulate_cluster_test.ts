@@ -46,7 +46,8 @@ Deno.test(
 
 Deno.test(
   "a seed of the cluster repeats its run, line for line",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(20))) {
       const { fingerprint } = await simulateCluster(seed);
       equal((await simulateCluster(seed)).fingerprint, fingerprint);

@@ -5,7 +5,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { numbersTo, withShare } from "../../support/share.ts";
+import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 
 // Guarantee: AVL-1
@@ -47,7 +47,8 @@ Deno.test(
 
 Deno.test(
   "the oracle's next leader does not wait out a window sized for one slow disk",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(4))) {
       // Odd seeds have several shards, and so an oracle.
       using cluster = new PlainCluster(2 * seed - 1);

@@ -42,7 +42,8 @@ async function letPass(stage: Stage, durationMs: number): Promise<void> {
 
 Deno.test(
   "after a day's absence with the log gone, only differences travel",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(5))) await stayAway(seed);
   }),
 );

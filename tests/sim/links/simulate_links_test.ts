@@ -24,7 +24,8 @@ Deno.test(
 
 Deno.test(
   "linked clusters come to hold the same",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(200))) await simulateLinks(seed);
   }),
 );

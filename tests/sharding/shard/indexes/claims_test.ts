@@ -7,7 +7,7 @@ import { stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
 import { Leader } from "../../../../sharding/shard/replica/leader.ts";
 import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../../support/share.ts";
+import { isLongRun, numbersTo, withShare } from "../../../support/share.ts";
 import { SimDisk } from "../../../sim/sim_disk.ts";
 import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { createIndex, identity, transaction } from "../../../support/sharding/entry_building.ts";
@@ -416,7 +416,8 @@ async function fight(seed: number): Promise<void> {
 // Guarantee: QRY-2
 Deno.test(
   "Writers at the same time leave no two holders, through a build, failovers and a split",
-  withShare(0, async (share) => {
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(300))) await fight(seed);
   }),
 );

@@ -12,7 +12,8 @@ const everyday: readonly string[] = [
 for (const [name, kind] of Object.entries(denseKinds)) {
   Deno.test(
     `shards keep their word in dense runs with ${name}`,
-    withShare(isLongRun || everyday.includes(name) ? 1 : 0, async (share) => {
+    { ignore: !isLongRun && !everyday.includes(name) },
+    withShare(1, async (share) => {
       for (const seed of share.of(numbersTo(seedCount))) await simulateDense(seed, { kind });
     }),
   );
