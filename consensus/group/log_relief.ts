@@ -14,7 +14,7 @@
  */
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { protocolSince } from "../peers/protocol.ts";
+import { peerSupports } from "../peers/protocol.ts";
 import { dataVotersOf } from "../raft/membership.ts";
 import type { GroupHostConfig, GroupState } from "./state.ts";
 
@@ -62,7 +62,7 @@ export class LogRelief {
     out.varint(index);
     const options = { deadlineMs: nowMs + repeatMs, isNotification: true };
     for (const id of voters) {
-      if (this.#channel.protocolOf(id) < protocolSince.flushRequests) continue;
+      if (!peerSupports(this.#channel, id, "flushRequests")) continue;
       // The log asks again while it stays pinned.
       this.#channel.call(id, callKind, out.view(), options).catch(() => {});
     }

@@ -16,7 +16,7 @@
  */
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { protocolSince } from "../peers/protocol.ts";
+import { peerSupports } from "../peers/protocol.ts";
 import type { NodeId } from "../raft/types.ts";
 import { type RaftGroupOptions, raftGroupOptions } from "./options.ts";
 import type { QuietHost, QuietMember, SentHeartbeat } from "./quiet_member.ts";
@@ -77,7 +77,7 @@ export class QuietHeartbeats implements QuietHost, Ticked {
   serves(followers: readonly { readonly nodeId: NodeId }[]): boolean {
     const { channel, groups } = this.#peers;
     for (const { nodeId } of followers) {
-      const isOlder = channel.protocolOf(nodeId) < protocolSince.batchedReads;
+      const isOlder = !peerSupports(channel, nodeId, "batchedReads");
       if (isOlder && channel.isConnected(nodeId)) return false;
     }
     return groups.size >= groupCountMin;

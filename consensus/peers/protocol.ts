@@ -3,7 +3,7 @@
  *
  * Two nodes use the highest version that both support; `--peer-protocol` lowers what a node offers. A version covers
  * replicated commands as well as the wire format. A replica stops applying its log at a command that it does not know,
- * so code checks the members' versions before it proposes a newer command.
+ * so code asks `sharding/cluster/features.ts` before it proposes a newer command.
  *
  * A released number never changes, and gains no features. Add a feature under the unreleased version, or raise
  * {@linkcode protocolVersionMax} and the `peerProtocol` setting.
@@ -84,3 +84,20 @@ export const protocolSince = {
   /** A node tells the random ID of its process, for the shard map of clients. */
   processIds: 15,
 } as const;
+
+/** The name of a protocol feature. */
+export type Feature = keyof typeof protocolSince;
+
+/** Tells whether a protocol version includes a feature. */
+export function versionSupports(version: number, feature: Feature): boolean {
+  return version >= protocolSince[feature];
+}
+
+/** Tells whether a node supported a feature when it was last connected. False if it never was. */
+export function peerSupports(
+  channel: { protocolOf(nodeId: number): number },
+  nodeId: number,
+  feature: Feature,
+): boolean {
+  return versionSupports(channel.protocolOf(nodeId), feature);
+}

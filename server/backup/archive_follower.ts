@@ -16,7 +16,7 @@
  *
  * @module
  */
-import { protocolSince } from "../../consensus/mod.ts";
+import type { Feature } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
@@ -127,8 +127,8 @@ export interface FollowerConfig {
   readonly progress: FollowerProgress;
   /** Returns the state as this node knows it now. */
   standby(): StandbyState | undefined;
-  /** Returns the name of a member that keeps to an older protocol; undefined if there is none. */
-  olderMember?(protocol: number): string | undefined;
+  /** Names a reachable member that lacks a feature. */
+  knownOlderMember?(feature: Feature): string | undefined;
   /** Called after each step. */
   onStep(): void;
   /** As in `ImportFeedConfig`. */
@@ -372,12 +372,12 @@ export class ArchiveFollower {
       replica.horizons.catalog !== undefined
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
-    const [protocol, lack] = hasExactIndexes(changes)
-      ? [protocolSince.exactJson, "links or indexes with exact numbers"]
+    const [feature, lack]: [Feature, string] = hasExactIndexes(changes)
+      ? ["exactJson", "links or indexes with exact numbers"]
       : hasLinks(changes)
-      ? [protocolSince.links, "links"]
-      : [protocolSince.catalog, "indexes and partitions"];
-    const older = this.#config.olderMember?.(protocol);
+      ? ["links", "links"]
+      : ["catalog", "indexes and partitions"];
+    const older = this.#config.knownOlderMember?.(feature);
     if (older !== undefined) {
       const found = `${older} runs an older version, which does not support ${lack}`;
       throw new ShardError("upgrading", `Cannot continue: ${found}`);

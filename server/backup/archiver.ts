@@ -12,13 +12,7 @@
  * @module
  */
 import { pause } from "../../sharding/shard/model/pause.ts";
-import {
-  ConsensusError,
-  type NodeId,
-  PeerCallError,
-  type PeerChannel,
-  protocolSince,
-} from "../../consensus/mod.ts";
+import { ConsensusError, type NodeId, PeerCallError, peerSupports } from "../../consensus/mod.ts";
 import {
   type Clock,
   type Disk,
@@ -30,13 +24,13 @@ import { crc32 } from "node:zlib";
 import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../storage/mod.ts";
 import { archiveOf, type ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
 import type { NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
-import type { Member } from "../../sharding/cluster/state/member.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
-import { type AdminGroup, knownMembers, type MetaProposer } from "../../sharding/cluster/parts.ts";
+import type { AdminGroup, MetaProposer } from "../../sharding/cluster/parts.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type GroupCalls, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ReadGate } from "../../sharding/shard/replica/read_gate.ts";
+import { type FeatureSources, knownOlderMember } from "../../sharding/cluster/features.ts";
 import type { ArchiveJobKind, JobFigures, JobProgress } from "./archive_admin.ts";
 import type { ArchiveTarget, ArchiveWork } from "./archive_work.ts";
 import { ConfigurationLog } from "./configuration_log.ts";
@@ -66,7 +60,7 @@ export interface ArchivingNode {
   readonly logger: Logger;
   readonly machine: MetaMachine;
   readonly metaGroup: AdminGroup;
-  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
+  readonly channel: FeatureSources["channel"];
   readonly calls: GroupCalls;
   readonly control: MetaProposer;
   readonly gate: Pick<ReadGate, "reach"> & {
@@ -172,26 +166,6 @@ export async function isArchiving(
     if (error instanceof ConsensusError || error instanceof PeerCallError) return false;
     throw error;
   }
-}
-
-/**
- * Returns a member whose program is older than a version of the peers' protocol: it would stop at what this one
- * writes. By default that is the version that knows archives. Undefined if there is none.
- * This node counts too, if it keeps to an older version.
- */
-export function olderMember(
-  { machine, channel, identity }: {
-    readonly identity: Pick<NodeIdentity, "nodeId" | "founders">;
-    readonly machine: Pick<MetaMachine, "state">;
-    readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
-  },
-  version: number = protocolSince.archives,
-): Member | undefined {
-  return knownMembers(machine, identity).find(({ nodeId }) =>
-    nodeId === identity.nodeId
-      ? channel.ownProtocol < version
-      : channel.isConnected(nodeId) && channel.protocolOf(nodeId) < version
-  );
 }
 
 /** Works for one archive, whenever the place is free. */
@@ -326,7 +300,7 @@ export class Archiver {
       await isArchiving(node, known.archiverId, target);
     if (isTaken) {
       this.#freeSinceMs = Infinity;
-      if (node.channel.protocolOf(known.archiverId) < protocolSince.configurationImport) {
+      if (!peerSupports(node.channel, known.archiverId, "configurationImport")) {
         this.#writeRevocations(known);
       }
       await this.#tidy();
@@ -351,13 +325,12 @@ export class Archiver {
     if (nowMs - this.#freeSinceMs < waitMs) return false;
     this.#freeSinceMs = Infinity;
     // An older program would stop at the first archive.
-    const older = state.archives.length > 0 ? undefined : olderMember(node);
-    if (older?.name !== this.#olderName && older !== undefined) {
-      const reason =
-        `${older.name} runs a version that does not support archives: upgrade it first`;
+    const older = state.archives.length > 0 ? undefined : knownOlderMember(node, "archives");
+    if (older !== this.#olderName && older !== undefined) {
+      const reason = `${older} runs a version that does not support archives: upgrade it first`;
       logger.log("warn", "archive_waits", { target, reason });
     }
-    this.#olderName = older?.name;
+    this.#olderName = older;
     return older === undefined;
   }
 

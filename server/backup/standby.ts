@@ -6,7 +6,6 @@
  *
  * @module
  */
-import { type PeerChannel, protocolSince } from "../../consensus/mod.ts";
 import { type Clock, type Disk, InvariantError, type Logger } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
@@ -37,6 +36,7 @@ import type { VersionGiver } from "../../sharding/shard/replica/given_versions.t
 import { type GroupCalls, type GroupView, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ShardMap } from "../../sharding/shard/model/shard_map.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
+import { type FeatureSources, knownOlderMember } from "../../sharding/cluster/features.ts";
 import {
   ArchiveFollower,
   catchUp,
@@ -45,7 +45,6 @@ import {
 } from "./archive_follower.ts";
 import { neverArchived } from "./archived_configuration.ts";
 import { versionOfWallTime } from "./archived_offsets.ts";
-import { olderMember } from "./archiver.ts";
 import { endingStore, unlessAborted } from "./ending_store.ts";
 import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
@@ -78,8 +77,8 @@ export interface StandbyConfig {
   readonly replica: ReplicaView;
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
-  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
-  readonly identity: Pick<NodeIdentity, "nodeId" | "clusterId" | "founders">;
+  readonly channel: FeatureSources["channel"];
+  readonly identity: Pick<NodeIdentity, "nodeId" | "nodeName" | "clusterId" | "founders">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;
@@ -267,22 +266,22 @@ export class Standby {
     if (withTokens && this.#config.hasRootToken !== true) {
       return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
     }
-    const older = olderMember(this.#config, renewsTtl ? protocolSince.ttlRenewal : undefined);
+    const older = knownOlderMember(this.#config, renewsTtl ? "ttlRenewal" : "archives");
     if (older !== undefined) {
       const lack = renewsTtl ? "cannot renew TTLs" : "does not support archives";
-      return refused("older_version", `${older.name} runs an older version, which ${lack}`);
+      return refused("older_version", `${older} runs an older version, which ${lack}`);
     }
     try {
       const archive = await open(request.from);
       const found = await this.#findSource(archive, request);
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
-      const outdated = olderMember(this.#config, protocolSince.configurationImport);
+      const outdated = knownOlderMember(this.#config, "configurationImport");
       if (outdated !== undefined && (withTokens || found.pendingLog !== undefined)) {
         const lack = withTokens ? "restore API tokens" : "read a pending log";
         return refused(
           "older_version",
-          `${outdated.name} runs an older version, which cannot ${lack}`,
+          `${outdated} runs an older version, which cannot ${lack}`,
         );
       }
       let followed: FollowRequest = { from, delayMs, ...found, ...withTokens && { withTokens } };
@@ -435,7 +434,7 @@ export class Standby {
       progress: this.#progress,
       standby: () => machine.state.standby,
       clusterId: this.#config.identity.clusterId,
-      olderMember: (protocol) => olderMember(this.#config, protocol)?.name,
+      knownOlderMember: (feature) => knownOlderMember(this.#config, feature),
       onStep: () => this.#waiting = undefined,
       onAttempt: (failure) => this.#importFailure = failure,
       end: async (reason, position) => {

@@ -4,7 +4,6 @@
  *
  * @module
  */
-import { protocolSince } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore, selectPendingLogs } from "../../storage/mod.ts";
 import { emptyAccess, type MadeToken } from "../../sharding/cluster/state/access_state.ts";
@@ -17,6 +16,11 @@ import type { MetaCommand } from "../../sharding/cluster/state/meta_state.ts";
 import { isStandby, type StandbyState } from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
+import {
+  type FeatureSources,
+  isConfirmed,
+  knownOlderMember,
+} from "../../sharding/cluster/features.ts";
 import { timeOf } from "./archive_event.ts";
 import {
   type ArchivedConfiguration,
@@ -24,11 +28,10 @@ import {
   readConfiguration,
   tokenReport,
 } from "./archived_configuration.ts";
-import { olderMember } from "./archiver.ts";
 import { storeWithin, unlessAborted } from "./ending_store.ts";
 
 /** Dependencies of {@linkcode StandbyMetadata}. */
-export type StandbyMetadataConfig = Parameters<typeof olderMember>[0] & {
+export type StandbyMetadataConfig = FeatureSources & {
   readonly standby: StandbyState;
   readonly store: ObjectStore;
   readonly clock: Clock;
@@ -92,10 +95,8 @@ export class StandbyMetadata {
       // After the base, this standby may have applied the writes of another cluster.
       const log = selected.find(({ base }) => position <= base);
       // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.
-      if (
-        log !== undefined &&
-        olderMember(this.#config, protocolSince.configurationImport) === undefined
-      ) {
+      const older = knownOlderMember(this.#config, "configurationImport");
+      if (log !== undefined && older === undefined) {
         await commit({ kind: "import", pendingLog: log.name });
         return true;
       }
@@ -120,7 +121,7 @@ export class StandbyMetadata {
    */
   async finish(position: number): Promise<readonly string[] | undefined> {
     const { machine, standby } = this.#config;
-    if (olderMember(this.#config, protocolSince.configurationImport) !== undefined) {
+    if (knownOlderMember(this.#config, "configurationImport") !== undefined) {
       return undefined;
     }
     let archived: ArchivedConfiguration;
@@ -155,12 +156,11 @@ export class StandbyMetadata {
 
   /** The first import waits for absent members, which may be older. Later ones carry revocations, and do not. */
   get #isUpgraded(): boolean {
-    const { machine: { state }, channel, identity } = this.#config;
+    const { state } = this.#config.machine;
     return state.standby?.imported !== undefined ||
       state.members.every(({ nodeId, isExpected }) =>
         isExpected ||
-        (nodeId === identity.nodeId ? channel.ownProtocol : channel.protocolOf(nodeId)) >=
-          protocolSince.configurationImport
+        isConfirmed(this.#config, nodeId, "configurationImport")
       );
   }
 

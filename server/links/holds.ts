@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { protocolSince } from "../../consensus/mod.ts";
+import type { Feature } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { WrittenBytes, type WrittenSources } from "../backup/written_bytes.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
@@ -22,8 +22,8 @@ export interface LinkHoldsConfig extends WrittenSources {
   readonly control: MetaProposer;
   readonly replica: Pick<ReplicaView, "versionNow" | "watermark">;
   readonly clock: Pick<Clock, "monotonicMs">;
-  /** Names a member whose program is older than a version of the peers' protocol. */
-  olderMember(version: number): string | undefined;
+  /** Names a reachable member that lacks a feature. */
+  knownOlderMember(feature: Feature): string | undefined;
   /** Returns the free bytes of the data disk. */
   roomBytes(): number;
   /** Tells whether the disk of any shard is full. */
@@ -77,7 +77,7 @@ export class LinkHolds {
     wanted: readonly WantedHold[],
     options: HoldLimits & LinkDeadline,
   ): Promise<ReadonlyMap<string, string>> {
-    const { machine, control, clock, olderMember } = this.#config;
+    const { machine, control, clock, knownOlderMember } = this.#config;
     const { links: before = [] } = machine.state;
     const nowMs = clock.monotonicMs();
     if (this.#shift === undefined || nowMs - this.#calledAtMs > restMs) {
@@ -108,7 +108,7 @@ export class LinkHolds {
         one.sizeBytes - old.sizeBytes < options.logSizeBytesMax / 64
       );
     // An older program would stop at the command.
-    if (isEnough || (before.length === 0 && olderMember(protocolSince.links) !== undefined)) {
+    if (isEnough || (before.length === 0 && knownOlderMember("links") !== undefined)) {
       return reasons;
     }
     await control.propose({ kind: "links", positions }, options).catch((error) => {

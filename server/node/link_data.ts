@@ -4,8 +4,8 @@
  * @module
  */
 import { hasLinks } from "../../storage/mod.ts";
-import { olderMember } from "../backup/archiver.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
+import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
@@ -44,7 +44,7 @@ export function openLinkData(
       roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
       isFull: () =>
         others.isFull || parts.shards.some(({ engine }) => engine.failure?.code === "disk_full"),
-      olderMember: (version) => olderMember(parts, version)?.name,
+      knownOlderMember: (feature) => knownOlderMember(parts, feature),
     }),
   };
 }

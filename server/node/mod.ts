@@ -24,7 +24,7 @@ export {
 } from "../backup/restored_folder.ts";
 export { archivedJournal } from "../backup/archived_journal.ts";
 export { pausedText } from "../backup/restored_catalog.ts";
-export { type NodeId, type PeerChannel, protocolSince } from "../../consensus/mod.ts";
+export { type NodeId, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
 export { auditDirectory, groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
 export { readIdentity } from "../../sharding/cluster/directory/identity.ts";
 export { readSeals } from "../../sharding/cluster/directory/meta_machine.ts";

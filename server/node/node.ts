@@ -19,9 +19,9 @@ import {
   type VacuumReport,
 } from "../../storage/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
-import { type PeerChannel, protocolSince } from "../../consensus/mod.ts";
+import type { PeerChannel } from "../../consensus/mod.ts";
+import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
-import { olderMember } from "../backup/archiver.ts";
 import type { ClusterAdmin, Standings } from "../../sharding/cluster/state/member.ts";
 import type { LinkAdmin } from "../links/link_admin.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
@@ -53,7 +53,6 @@ import {
 import type { Comparison } from "../../sharding/shard/maintenance/state_comparison.ts";
 import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
 import { sumOf } from "./figures.ts";
-import { whyUnknown } from "../../sharding/cluster/parts.ts";
 import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
 
 export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
@@ -102,8 +101,8 @@ export class Node {
     const damaged = () =>
       parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards.at(0);
     const whyInexact = () => {
-      const reason = whyUnknown(parts, protocolSince.exactJson);
-      if (reason === undefined || olderMember(parts, protocolSince.exactJson)) return reason;
+      const reason = whyUnconfirmed(parts, "exactJson");
+      if (reason === undefined || knownOlderMember(parts, "exactJson")) return reason;
       // Once exact numbers are in use, an unreachable member needs them anyway.
       const isInUse = router.placed.usesExactJson ||
         parts.shards.some(({ replica }) => replica.usesExactJson);
@@ -126,13 +125,11 @@ export class Node {
       nodeName: config.nodeName,
       watches,
       identify: (touched) => router.identify(touched),
-      olderMember: (version) => olderMember(parts, version)?.name,
+      knownOlderMember: (feature) => knownOlderMember(parts, feature),
       whyInexact,
       retentionMode: () => {
         if (parts.control.shardMap.count === 1) return "one_shard";
-        return whyUnknown(parts, protocolSince.reconciliation) === undefined
-          ? "atomic"
-          : "shard_by_shard";
+        return whyUnconfirmed(parts, "reconciliation") === undefined ? "atomic" : "shard_by_shard";
       },
       standbyReason: () => parts.standby?.reason,
       placed: router.placed.reads,

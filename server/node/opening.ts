@@ -14,17 +14,11 @@
  *
  * @module
  */
-import {
-  ClusterTime,
-  ConsensusError,
-  PeerChannel,
-  protocolSince,
-  type Transport,
-} from "../../consensus/mod.ts";
+import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
 import { type Engine, hasLinks } from "../../storage/mod.ts";
+import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
-import { olderMember } from "../backup/archiver.ts";
 import { Archives } from "../backup/archives.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "./admin/control.ts";
@@ -55,7 +49,7 @@ import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import { keeps } from "../../sharding/cluster/state/placement_state.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { mapOf, type ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
-import { knownMembers, proposeMeta, whyUnknown } from "../../sharding/cluster/parts.ts";
+import { knownMembers, proposeMeta } from "../../sharding/cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
 import { Router } from "../../sharding/router/router.ts";
@@ -381,8 +375,8 @@ function openShards(
     calls,
     clock,
     random: config.random.fork("router"),
-    whyUnknown: (version) =>
-      whyUnknown({ machine, channel: given.channel, identity, metaGroup }, version),
+    whyUnconfirmed: (feature) =>
+      whyUnconfirmed({ machine, channel: given.channel, identity, metaGroup }, feature),
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });
@@ -515,7 +509,7 @@ function openShards(
       shards.serving.some(({ replica }) => replica.usesExactJson),
     mayHaveDeclaredRules: (): boolean =>
       control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
-      olderMember({ ...given, machine }, protocolSince.reconciliation) === undefined,
+      knownOlderMember({ ...given, machine }, "reconciliation") === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

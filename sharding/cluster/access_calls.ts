@@ -14,13 +14,13 @@
  *
  * @module
  */
-import { protocolSince } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { type AccessChange, isOfSecrets } from "./state/access_state.ts";
 import type { AdminOutcome } from "./state/member.ts";
 import { memberOfId } from "./state/meta_state.ts";
-import { type ClusterParts, proposeMeta, whyUnknown } from "./parts.ts";
+import { type ClusterParts, proposeMeta } from "./parts.ts";
+import { whyUnconfirmed } from "./features.ts";
 
 const indexKind = jsonKind<null, number>("access-index");
 const keepKind = jsonKind<number, void>("access-keep", { isForMembers: true });
@@ -40,9 +40,7 @@ export async function changeAccess(
   const { access } = machine.state;
   const isFirst = change.step === "create" && access?.isClosed !== true;
   // After the first change no older member joins. A token must be revoked also while a member is away.
-  const reason = access === undefined || isFirst
-    ? whyUnknown(parts, protocolSince.access)
-    : undefined;
+  const reason = access === undefined || isFirst ? whyUnconfirmed(parts, "access") : undefined;
   if (reason !== undefined) return { isDone: false, code: "member_missing", reason };
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
   if (!outcome.isDone || !isOfSecrets(change)) return outcome;

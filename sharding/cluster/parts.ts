@@ -195,36 +195,6 @@ export function knownMembers(
   return members.length > 0 ? members : founders;
 }
 
-interface ProtocolParts extends Pick<ClusterParts, "machine" | "channel" | "identity"> {
-  readonly metaGroup: Pick<AdminGroup, "membership">;
-}
-
-/** Names a member that is away or runs a program before a version of the peers' protocol; undefined if none does. */
-export function whyUnknown(
-  { machine, channel, identity, metaGroup }: ProtocolParts,
-  version: number,
-): string | undefined {
-  // A lone node has nobody else who would hold it to that.
-  if (channel.ownProtocol < version) {
-    return `${identity.nodeName} runs with an older --peer-protocol`;
-  }
-  let members: readonly Pick<Member, "nodeId" | "name" | "isExpected">[] = machine.state.members;
-  if (members.length === 0) {
-    // The log, which is not applied yet, may have members that joined after this node.
-    const { voters, votersOutgoing, learners } = metaGroup.membership;
-    const logged = [...voters, ...votersOutgoing, ...learners]
-      .map((nodeId) => ({ nodeId, name: `node ${nodeId}`, isExpected: false }));
-    members = [...identity.founders, ...logged];
-  }
-  // One that is away may be older too, and would stop at the first entry that it does not know.
-  const unknown = members.find(({ nodeId, isExpected }) =>
-    !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < version
-  );
-  if (unknown === undefined) return undefined;
-  const found = channel.isConnected(unknown.nodeId) ? "runs an older version" : "is unreachable";
-  return `${unknown.name} ${found}`;
-}
-
 /** Submits commands to the meta group from any node. */
 export interface MetaProposer {
   /** Proposes a command at the leader, once. @throws {ShardError} @throws {PeerCallError} */

@@ -18,11 +18,12 @@
  *
  * @module
  */
-import { type NodeId, protocolSince } from "../../consensus/mod.ts";
+import type { NodeId } from "../../consensus/mod.ts";
 import { isThread } from "../cluster/state/machines.ts";
 import type { AdminOutcome, ShardView } from "../cluster/state/member.ts";
 import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
-import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
+import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
+import { whyUnconfirmed } from "../cluster/features.ts";
 import { beginMoves, planMoves } from "./placement_orders.ts";
 import { dataMembers, firstHolders } from "../cluster/state/placement_state.ts";
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
@@ -146,7 +147,7 @@ export class Balancer {
     const splits = splitSizeBytesOf(state) + (state.settings.splitWritesPerSecond ?? 0) > 0;
     const balances = state.shards?.replicaCount !== undefined ||
       (dataMembers(state.members).length > 1 && shardsOf(this.#parts).current.length > 1);
-    return !(splits || balances) || whyUnknown(this.#parts, protocolSince.placement) !== undefined;
+    return !(splits || balances) || whyUnconfirmed(this.#parts, "placement") !== undefined;
   }
 
   /** Tells whether threads may still be on their way. */
@@ -171,7 +172,7 @@ export class Balancer {
     return placedCount === undefined &&
       (members.some(isThread) || dataMembers(members).length > replicaCount) &&
       current.length > 1 && job === undefined && !isStandby(standby) &&
-      whyUnknown(this.#parts, protocolSince.placement) === undefined &&
+      whyUnconfirmed(this.#parts, "placement") === undefined &&
       (await this.#shards(options)).some(({ sizeBytes = 0 }) => sizeBytes > 0);
   }
 

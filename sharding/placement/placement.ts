@@ -71,7 +71,7 @@ export function place(input: PlacementInput): readonly ShardNodes[] {
  * Returns the node that is to lead each shard, by its group. All nodes lead as many, as far as their shards allow.
  * Shards that are not placed are left out, unless they were given a leader.
  *
- * @param options.isLegacy Gives the result of releases before `protocolSince.evenLeaders`.
+ * @param options.isLegacy Gives the result of releases before the feature `evenLeaders`.
  */
 export function leadersOf(
   { members, shards }: PlacedState,

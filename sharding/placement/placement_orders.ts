@@ -6,11 +6,12 @@
  *
  * @module
  */
-import { type NodeId, protocolSince } from "../../consensus/mod.ts";
+import type { NodeId } from "../../consensus/mod.ts";
 import { machineOf, oneOnEach } from "../cluster/state/machines.ts";
 import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/state/member.ts";
 import { applyMeta, memberOfId, memberOfName } from "../cluster/state/meta_state.ts";
-import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
+import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
+import { whyUnconfirmed } from "../cluster/features.ts";
 import { place } from "./placement.ts";
 import type { ShardLoads } from "./shard_loads.ts";
 import {
@@ -208,7 +209,7 @@ function planRebalance(
     const reason = "The cluster has only its initial shard, which is on all nodes: split it first";
     return { code: "one_shard", reason };
   }
-  const unknown = known === undefined ? whyUnknown(parts, protocolSince.placement) : undefined;
+  const unknown = known === undefined ? whyUnconfirmed(parts, "placement") : undefined;
   if (unknown !== undefined) {
     return {
       code: "member_missing",

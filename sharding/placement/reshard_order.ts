@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { protocolSince } from "../../consensus/mod.ts";
 import { type AdminCommand, type AdminOutcome, refused } from "../cluster/state/member.ts";
 import { applyMeta } from "../cluster/state/meta_state.ts";
-import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
+import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
 import { olderShardCountMax, planMerge, planSplit } from "../cluster/state/shards_state.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
+import { whyUnconfirmed } from "../cluster/features.ts";
 
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
@@ -26,12 +26,12 @@ export async function reshard(
     ? planSplit(state, command)
     : planMerge(state, command.shards);
   if ("code" in job) return refused(job.code, job.reason);
-  const unknown = whyUnknown(parts, protocolSince.resumableResharding);
+  const unknown = whyUnconfirmed(parts, "resumableResharding");
   if (unknown !== undefined) {
     return refused("member_missing", `${unknown}, and all members are needed to create shards`);
   }
   const older = command.kind === "split" && state.current.length >= olderShardCountMax
-    ? whyUnknown(parts, protocolSince.manyShards)
+    ? whyUnconfirmed(parts, "manyShards")
     : undefined;
   if (older !== undefined) {
     return refused("too_many_shards", `${older}, which supports ${olderShardCountMax} shards`);

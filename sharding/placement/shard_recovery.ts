@@ -20,7 +20,7 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError, protocolSince } from "../../consensus/mod.ts";
+import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/state/member.ts";
@@ -35,6 +35,7 @@ import {
   stepOf,
 } from "../cluster/state/shards_state.ts";
 import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/state/survivors.ts";
+import { isConfirmed } from "../cluster/features.ts";
 
 interface Deadline {
   readonly deadlineMs: number;
@@ -106,11 +107,9 @@ export async function giveUp(
     recoveries.push({ shard, from, lastVersion: data?.lastVersion ?? 0 });
     stale.push({ groupId: record.groupId, lastVersion: data?.lastVersion ?? 0 });
   }
-  const { channel, identity } = parts;
   const older = state.members.find(({ nodeId, isExpected }) =>
     !isExpected && !nodeIds.includes(nodeId) &&
-    (nodeId === identity.nodeId ? channel.ownProtocol : channel.protocolOf(nodeId)) <
-      protocolSince.reconciliation
+    !isConfirmed(parts, nodeId, "reconciliation")
   );
   const mayDiffer = stale.length > 0 && state.shards.current.length > 1;
   const reconciles = mayDiffer && older === undefined;

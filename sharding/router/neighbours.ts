@@ -15,8 +15,13 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import type { Membership, NodeId, PeerChannel } from "../../consensus/mod.ts";
-import { ConsensusError, protocolSince } from "../../consensus/mod.ts";
+import {
+  type Membership,
+  type NodeId,
+  type PeerChannel,
+  peerSupports,
+} from "../../consensus/mod.ts";
+import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
@@ -283,9 +288,7 @@ export class Neighbours {
     const { brief = [], complete = [] } = Object.groupBy(
       dataNodes(),
       (nodeId) =>
-        isKnown && channel.protocolOf(nodeId) >= protocolSince.unchangedReports
-          ? "brief"
-          : "complete",
+        isKnown && peerSupports(channel, nodeId, "unchangedReports") ? "brief" : "complete",
     );
     this.#send(complete, full, true);
     if (brief.length > 0) this.#send(brief, this.#encode({ isUnchanged: true }), true);

@@ -36,7 +36,8 @@ import type { RoutedShard } from "./routed_shard.ts";
 import { Transactions, type TransactionsConfig } from "./transactions.ts";
 
 /** Dependencies of a {@linkcode Router}. */
-export interface RouterConfig extends PlacedShardsConfig, Pick<TransactionsConfig, "whyUnknown"> {
+export interface RouterConfig
+  extends PlacedShardsConfig, Pick<TransactionsConfig, "whyUnconfirmed"> {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
   readonly replicas: readonly Replica[];

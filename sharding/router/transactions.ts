@@ -47,7 +47,7 @@ import {
   type Random,
 } from "../../storage/env/mod.ts";
 import { BlockPins } from "../../storage/mod.ts";
-import { ConsensusError, protocolSince } from "../../consensus/mod.ts";
+import { ConsensusError, type Feature } from "../../consensus/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import {
   decodeCommand,
@@ -125,8 +125,8 @@ export interface TransactionsConfig {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Names a member that may not know a version of the peers' protocol; undefined if there is none. */
-  whyUnknown?(version: number): string | undefined;
+  /** Says which member is not known to support a feature; undefined if all are. */
+  whyUnconfirmed?(feature: Feature): string | undefined;
 }
 
 /** Counts of transactions over several shards that this node has coordinated. They only rise. */
@@ -306,7 +306,7 @@ export class Transactions implements AcrossShards {
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;
       // Perhaps a key has expired. The first attempt goes without: to tell all expiries costs room in the log.
       const mayOutlast = result === contended && plan.touched.range !== undefined &&
-        this.#config.whyUnknown?.(protocolSince.outlastingParts) === undefined;
+        this.#config.whyUnconfirmed?.("outlastingParts") === undefined;
       if (mayOutlast) {
         plan = { ...plan, parts: this.#plan(command, { outlastsExpiry: true }).parts };
       }

@@ -6,12 +6,12 @@
  *
  * @module
  */
-import { protocolSince } from "../../consensus/mod.ts";
+import type { Feature } from "../../consensus/mod.ts";
 import { type ByteWriter, type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
 import { blockMiss, BlockPins, type Catalog, hasExactIndexes } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
-import { protocolFor } from "./commands/mutation.ts";
+import { featureFor } from "./commands/mutation.ts";
 import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
   BatchOperation,
@@ -106,8 +106,8 @@ export interface LocalDatabaseConfig {
   readonly placed?: PlacedExecutor;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
-  /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
-  olderMember?(version: number): string | undefined;
+  /** Names a reachable member that lacks a feature. */
+  knownOlderMember?(feature: Feature): string | undefined;
   /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
   whyInexact?(): string | undefined;
   /** Tells whether there are several shards, and whether all members are known to support `set_retention`. */
@@ -230,7 +230,7 @@ export class LocalDatabase implements Database, ShardReader {
       };
       try {
         const { query } = options;
-        const isLegacy = this.#config.olderMember?.(protocolSince.exactJson) !== undefined &&
+        const isLegacy = this.#config.knownOlderMember?.("exactJson") !== undefined &&
           !hasExactIndexes(this.#replica.horizons.catalog);
         if (isLegacy) return await run({ ...query, where: query.where.map(roundedCondition) });
         const found = await run({ ...query, rules: "exact" });
@@ -452,8 +452,8 @@ export class LocalDatabase implements Database, ShardReader {
     const { valueSizeBytesMax, leader, gate } = this.#config;
     const refusal = refusalOf(command, valueSizeBytesMax);
     if (refusal !== undefined) return Promise.resolve(refusal);
-    const protocol = protocolOf(command);
-    const older = protocol > 0 ? this.#config.olderMember?.(protocol) : undefined;
+    const feature = featureOf(command);
+    const older = feature && this.#config.knownOlderMember?.(feature);
     if (older !== undefined) {
       const message =
         `Cannot write: ${older} runs an older version that does not support this operation; upgrade it first`;
@@ -490,7 +490,7 @@ export class LocalDatabase implements Database, ShardReader {
   /** Returns the range of the request that a deletion is a part of, if all members can go by it. */
   #withinOf(command: Command): KeyRange | undefined {
     if (command.kind !== "delete_range") return undefined;
-    return this.#config.olderMember?.(protocolSince.rangeDeleteWithin) === undefined
+    return this.#config.knownOlderMember?.("rangeDeleteWithin") === undefined
       ? command.within
       : undefined;
   }
@@ -678,15 +678,14 @@ export class LocalDatabase implements Database, ShardReader {
   }
 }
 
-/** Returns the version of the peers' protocol that all members need for a command; 0 for any. */
-function protocolOf(command: Command): number {
-  if (command.kind === "link") return protocolSince.links;
+/** Returns the protocol feature that all members need for a command, if any. */
+function featureOf(command: Command): Feature | undefined {
+  if (command.kind === "link" || command.kind === "resolve") return "links";
   if (command.kind === "declare") {
-    if (isExactDeclaration(command.declaration)) return protocolSince.exactJson;
-    return command.declaration.action === "set_links" ? protocolSince.links : protocolSince.catalog;
+    if (isExactDeclaration(command.declaration)) return "exactJson";
+    return command.declaration.action === "set_links" ? "links" : "catalog";
   }
-  if (command.kind === "resolve") return protocolSince.links;
-  return command.kind === "transaction" ? protocolFor(command.mutations) : 0;
+  return command.kind === "transaction" ? featureFor(command.mutations) : undefined;
 }
 
 /** Place of a command among those on its key. */

@@ -7,6 +7,7 @@
  *  - `ankylo/throw-error`: what is thrown is an error.
  *  - `ankylo/floating-promise`: an asynchronous function of the same file is awaited, returned or
  *    handed on.
+ *  - `ankylo/protocol-gate`: only the peer transport compares protocol versions.
  *
  * What needs more than one file is in `source_rules.ts`.
  *
@@ -180,6 +181,20 @@ const floatingPromise: Deno.lint.Rule = {
   },
 };
 
+const protocolGate: Deno.lint.Rule = {
+  create(context) {
+    if (/^(consensus\/peers|tests)\//.test(relativePath(context.filename))) return {};
+    return {
+      ImportSpecifier(node) {
+        if (keyName(node.imported) !== "protocolSince") return;
+        const message = "Cannot compare protocol versions here: use peerSupports() or " +
+          "sharding/cluster/features.ts";
+        context.report({ node, message });
+      },
+    };
+  },
+};
+
 /** A bare `name()` or `this.name()`; any other callee belongs to an object we cannot know. */
 function calleeName(callee: Deno.lint.Node): string | undefined {
   if (callee.type === "Identifier") return callee.name;
@@ -235,6 +250,7 @@ const plugin: Deno.lint.Plugin = {
     "file-name": fileName,
     "throw-error": throwError,
     "floating-promise": floatingPromise,
+    "protocol-gate": protocolGate,
   },
 };
 

@@ -38,6 +38,12 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     want: ["ankylo/layers"],
   },
   {
+    name: "a protocol version compared outside the transport",
+    path: "sharding/router/router.ts",
+    source: 'import { protocolSince } from "../../consensus/mod.ts";\nprotocolSince.relay;',
+    want: ["ankylo/protocol-gate"],
+  },
+  {
     name: "wall time below the server",
     path: "storage/engine.ts",
     source: "export const now = (): number => Date.now();",

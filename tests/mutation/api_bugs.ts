@@ -76,8 +76,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a member with an older program gets a command that it stops at",
     file: "sharding/shard/commands/mutation.ts",
-    find: "Math.max(version, knownSince[op])",
-    replace: "Math.min(version, knownSince[op])",
+    find: "basicOps.includes(op)",
+    replace: "op !== undefined",
     tests: ["tests/server/node/node_test.ts"],
   },
   {

@@ -263,8 +263,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   },
   {
     name: "a node that joins before the members table is written gets the id of a founder",
-    file: "server/node/admin/control.ts",
-    find: "Promise<MembershipGrant> {\n    this.#checkTable();",
+    file: "server/node/admin/joins.ts",
+    find: "Promise<MembershipGrant> {\n  checkMembersTable(parts);",
     replace: "Promise<MembershipGrant> {",
     tests: ["tests/server/node/admin/control_test.ts"],
   },

@@ -146,9 +146,9 @@ export const indexBugs: readonly PlantedBug[] = [
   },
   {
     name: "an older node joins a cluster with an index",
-    file: "server/node/admin/control.ts",
-    find: "?? 0) < protocolSince.catalog",
-    replace: "?? 0) < 0",
+    file: "server/node/admin/joins.ts",
+    find: "parts.hasCatalog?.()",
+    replace: "false",
     tests: ["tests/server/routes/admin/indexes_test.ts"],
   },
   {

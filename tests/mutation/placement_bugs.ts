@@ -292,7 +292,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...orders,
     name: "shards are placed beside an older program",
-    find: "known === undefined ? whyUnknown(parts, protocolSince.placement) : undefined",
+    find: 'known === undefined ? whyUnconfirmed(parts, "placement") : undefined',
     replace: "undefined",
   },
   {

@@ -30,7 +30,6 @@ import {
   type Membership,
   type MembershipTarget,
   type NodeId,
-  protocolSince,
   slowSyncMs,
 } from "../../../consensus/mod.ts";
 import { buggify, PeriodicTask } from "../../../storage/env/mod.ts";
@@ -55,6 +54,7 @@ import { leadersOf } from "../../../sharding/placement/placement.ts";
 import type { ShardLoads } from "../../../sharding/placement/shard_loads.ts";
 import { keepRecoveries } from "../../../sharding/placement/shard_recovery.ts";
 import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/state/shards_state.ts";
+import { isKnownOlder } from "../../../sharding/cluster/features.ts";
 
 const lookMs = 200;
 const groupsPerLook = 128;
@@ -322,11 +322,8 @@ export class ClusterKeeper {
     if (this.#spreadCount >= spreadPart * dataGroups.length) return;
     const { voters } = group.membership;
     const leaders = voters.filter((nodeId) => memberOfId(state, nodeId)?.role === "data");
-    const isLegacy = channel.ownProtocol < protocolSince.evenLeaders ||
-      voters.some((id) =>
-        id !== identity.nodeId && channel.isConnected(id) &&
-        channel.protocolOf(id) < protocolSince.evenLeaders
-      );
+    const isLegacy = [identity.nodeId, ...voters]
+      .some((id) => isKnownOlder(this.#parts, id, "evenLeaders"));
     const chosen = leadersOf(state, { isLegacy }).get(group.groupId);
     const target = chosen ?? leaders.at(dataGroups.indexOf(group) % leaders.length);
     if (target === undefined || target === identity.nodeId || !voters.includes(target)) return;

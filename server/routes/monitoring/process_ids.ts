@@ -9,7 +9,7 @@
  */
 import { randomBytes } from "node:crypto";
 import type { AppContext } from "../../http/context.ts";
-import { protocolSince } from "../../node/mod.ts";
+import { peerSupports } from "../../node/mod.ts";
 
 /** On the wire: never rename. */
 const callKind = "process_id";
@@ -32,7 +32,7 @@ export class ProcessIds {
   async of(nodeId: number): Promise<string | undefined> {
     const { clock, cluster, peers } = this.#context;
     if (nodeId === cluster.identity.nodeId) return this.own;
-    if (!peers.isConnected(nodeId) || peers.protocolOf(nodeId) < protocolSince.processIds) return;
+    if (!peers.isConnected(nodeId) || !peerSupports(peers, nodeId, "processIds")) return;
     const atMs = clock.monotonicMs();
     const last = this.#asked.get(nodeId);
     if (last !== undefined && atMs - last.atMs < refreshMs) return await last.id;

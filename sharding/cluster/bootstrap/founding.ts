@@ -395,7 +395,7 @@ class Coordinator {
   }
 }
 
-/** Answers the asks `who` and `claim` as a member. `control.ts` answers `join`, and `claim` by the newest table. */
+/** Answers the asks `who` and `claim` as a member. `joins.ts` answers `join`, and `control.ts` `claim` by the newest table. */
 function answerAsMember(config: FoundingConfig, identity: NodeIdentity): void {
   const { nodeName: name, nodeId, clusterId } = identity;
   const members = () => membersIn(config.disk, config.directory);

@@ -25,7 +25,7 @@ import {
   type NodeId,
   PeerCallError,
   type PeerChannel,
-  protocolSince,
+  peerSupports,
 } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
@@ -104,7 +104,7 @@ export class LogEnds {
   }
 
   #isPolled(nodeId: NodeId): boolean {
-    return this.#config.channel.protocolOf(nodeId) < protocolSince.pushedLogEnds;
+    return !peerSupports(this.#config.channel, nodeId, "pushedLogEnds");
   }
 
   /** Tells a member how far its log reached, and remembers its answer. */

@@ -13,14 +13,14 @@
  * ```
  *
  * A program that does not know a code stops at it. So codes from 7 on are only written while no
- * member is known to be that old: see `protocolFor`.
+ * member is known to be that old: see `featureFor`.
  *
  * Evaluation is pure and the same on every replica: numbers are read and written as JSON text, whose
  * rounding the language fixes. On disk since format 1: never renumber.
  *
  * @module
  */
-import { protocolSince } from "../../../consensus/mod.ts";
+import type { Feature } from "../../../consensus/mod.ts";
 import {
   type ByteReader,
   ByteWriter,
@@ -118,15 +118,8 @@ const valueOperationNames = {
   10: "kv_max",
   11: "set_stamped",
 } as const;
-/** Version of the peers' protocol from which on a program knows each code; 0 if all do. */
-const knownSince: Readonly<Record<Mutation["op"], number>> = {
-  ...{ set: 0, delete: 0, append: 0, add: 0, min: 0, max: 0 },
-  touch: protocolSince.extendedMutations,
-  kv_sum: protocolSince.extendedMutations,
-  kv_min: protocolSince.extendedMutations,
-  kv_max: protocolSince.extendedMutations,
-  set_stamped: protocolSince.extendedMutations,
-};
+/** The operations that every protocol version has. */
+const basicOps: readonly Mutation["op"][] = ["set", "delete", "append", "add", "min", "max"];
 const operationMask = 0x0f;
 const flagTtl = 0x10;
 const flagWindow = 0x20;
@@ -136,9 +129,9 @@ const flagHighest = 0x20;
 const flagClamped = 0x40;
 const sumFlags = flagLowest | flagHighest | flagClamped;
 
-/** Returns the version of the peers' protocol that all members need for some mutations; 0 for any. */
-export function protocolFor(mutations: readonly Pick<Mutation, "op">[]): number {
-  return mutations.reduce((version, { op }) => Math.max(version, knownSince[op]), 0);
+/** Returns the protocol feature that all members need for some mutations, if any. */
+export function featureFor(mutations: readonly Pick<Mutation, "op">[]): Feature | undefined {
+  return mutations.every(({ op }) => basicOps.includes(op)) ? undefined : "extendedMutations";
 }
 
 /** Tells whether the answer to a transaction has a number for a mutation. */

@@ -13,7 +13,7 @@
  *
  * @module
  */
-import { type NodeId, type PeerChannel, protocolSince } from "../../../consensus/mod.ts";
+import { type NodeId, type PeerChannel, peerSupports } from "../../../consensus/mod.ts";
 import { ByteReader, ByteWriter, type Clock, InvariantError } from "../../../storage/env/mod.ts";
 import type { ClosedMark, IndexQuestion, LeaderReads } from "./leader_reads.ts";
 import type { DataGroup } from "./leadership.ts";
@@ -108,7 +108,7 @@ export class ReadIndexBatcher {
 
   #open(batches: Map<NodeId, OpenBatch>, nodeId: NodeId): OpenBatch | undefined {
     const { channel, clock } = this.#config;
-    if (channel.protocolOf(nodeId) < protocolSince.batchedReads) return undefined;
+    if (!peerSupports(channel, nodeId, "batchedReads")) return undefined;
     const { promise: response, resolve } = Promise.withResolvers<BatchResponse>();
     const batch: OpenBatch = { count: 0, deadlineMs: Infinity, out: new ByteWriter(512), response };
     batches.set(nodeId, batch);

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { olderMember } from "../../../server/backup/archiver.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../support/faulty_store.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
@@ -7,7 +6,6 @@ import type { DiskImage } from "../../sim/disk_image.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
-import { FakeCluster } from "../../sharding/cluster/admin_fixture.ts";
 import { ArchivedCluster, target } from "./archive_fixture.ts";
 
 const names = ["a", "b", "c"];
@@ -232,10 +230,3 @@ Deno.test(
     for (const seed of share.of(numbersTo(1_000))) await weather(seed);
   }),
 );
-
-Deno.test("olderMember() names this node if it keeps to an older protocol", async () => {
-  const { parts: { machine, identity } } = await FakeCluster.open();
-  const channel = { isConnected: () => false, protocolOf: () => 0, ownProtocol: 9 };
-  equal(olderMember({ machine, identity, channel }, 10)?.nodeId, identity.nodeId);
-  equal(olderMember({ machine, identity, channel }, 9), undefined);
-});

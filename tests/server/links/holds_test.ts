@@ -28,7 +28,7 @@ function world() {
         newestVersion: () => it.versionNow,
         roomBytes: () => it.room,
         isFull: () => it.isFull,
-        olderMember: () => it.older,
+        knownOlderMember: () => it.older,
       }),
     held: (): string[] => (it.state.links ?? []).map((one) => `${one.target} ${one.position}`),
   };

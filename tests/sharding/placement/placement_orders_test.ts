@@ -4,6 +4,7 @@ import {
   orderMoves,
   planMoves,
 } from "../../../sharding/placement/placement_orders.ts";
+import { whyUnconfirmed } from "../../../sharding/cluster/features.ts";
 import { FakeCluster } from "../cluster/admin_fixture.ts";
 import { member } from "../cluster/member_fixture.ts";
 import {
@@ -15,7 +16,6 @@ import {
   placedCluster,
   placementOf,
 } from "./placement_fixture.ts";
-import { whyUnknown } from "../../../sharding/cluster/parts.ts";
 import { reshard } from "../../../sharding/placement/reshard_order.ts";
 
 type Order = Parameters<typeof orderMoves>[1];
@@ -75,10 +75,10 @@ Deno.test("orderMoves() begins a placement only with a number, several shards an
   equal(codeOf(await order(cluster, { kind: "rebalance" })), "not_placed");
   cluster.channel.protocols.set(3, 8);
   equal(codeOf(await order(cluster, rebalance)), "member_missing");
-  equal(whyUnknown(cluster.parts, 9), "n3 runs an older version");
-  equal(whyUnknown(cluster.parts, 8), undefined);
+  equal(whyUnconfirmed(cluster.parts, "placement"), "n3 runs an older version");
+  equal(whyUnconfirmed(cluster.parts, "ttlRenewal"), undefined);
   cluster.channel.connected.delete(3);
-  equal(whyUnknown(cluster.parts, 8), "n3 is unreachable");
+  equal(whyUnconfirmed(cluster.parts, "ttlRenewal"), "n3 is unreachable");
 });
 
 Deno.test("cancelMoves() has shards go back to where they were before all moves", async () => {

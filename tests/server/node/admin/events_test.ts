@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { ElectionEventLimit } from "../../../../server/node/admin/election_events.ts";
+import { ElectionEventLimit } from "../../../../server/node/admin/events.ts";
 
 Deno.test("ElectionEventLimit allows 64 events per minute", () => {
   const limit = new ElectionEventLimit();

@@ -1,0 +1,174 @@
+/**
+ * What a node knows about the cluster and its own replicas.
+ *
+ * @module
+ */
+import { type NodeId, slowSyncMs } from "../../../consensus/mod.ts";
+import type { LeaderView } from "../../../sharding/shard/rpc/group_calls.ts";
+import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
+import { whyLeaderless } from "../../../sharding/cluster/journal.ts";
+import { JoinProgress } from "./join_progress.ts";
+import type {
+  ClusterAdmin,
+  ClusterEvent,
+  Member,
+  ShardView,
+  Standings,
+} from "../../../sharding/cluster/state/member.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  groupsOf,
+  shardGroupsOf,
+  shardsOf,
+} from "../../../sharding/cluster/parts.ts";
+import {
+  mapOf,
+  shardIdOf,
+  type ShardsState,
+} from "../../../sharding/cluster/state/shards_state.ts";
+import { type CopyReport, shardsView } from "../../../sharding/placement/shards_view.ts";
+import { LagMeter } from "./view.ts";
+
+/** The read-only part of a {@linkcode ClusterAdmin}. */
+export class ClusterStatus {
+  /** Of each replica, by its group. */
+  protected readonly lags = new Map<AdminGroup, LagMeter>();
+  readonly #parts: ClusterParts;
+  readonly #joining: JoinProgress;
+  #moves: { readonly of: ShardsState; readonly isMoving: boolean } | undefined;
+  #map: { readonly of: ShardsState | undefined; readonly map: ShardMap } | undefined;
+
+  constructor(parts: ClusterParts) {
+    this.#parts = parts;
+    this.#joining = new JoinProgress(parts, (group) => this.lags.get(group)?.lagMs);
+  }
+
+  get shardMap(): ShardMap {
+    const { machine: { state: { shards } }, identity } = this.#parts;
+    if (this.#map === undefined || this.#map.of !== shards) {
+      this.#map = { of: shards, map: mapOf(shardsOf(this.#parts).current, identity) };
+    }
+    return this.#map.map;
+  }
+
+  get resharding(): ClusterAdmin["resharding"] {
+    const { shards } = this.#parts.machine.state;
+    if (shards === undefined) return undefined;
+    if (shards.job !== undefined) return "split_or_merge";
+    if (this.#moves?.of !== shards) {
+      const isMoving = shards.current.some(({ placement }) => placement?.before !== undefined);
+      this.#moves = { of: shards, isMoving };
+    }
+    return this.#moves.isMoving ? "move" : undefined;
+  }
+
+  /** Returns the part of this node in each shard. It asks nobody. */
+  standings(): Standings {
+    const { dataGroups, holdsData, identity: { nodeId } } = this.#parts;
+    const map = this.shardMap;
+    const held = dataGroups.filter(({ membership: { voters, learners } }) =>
+      holdsData && (voters.includes(nodeId) || learners.includes(nodeId))
+    );
+    return {
+      shards: Array.from(
+        { length: map.count },
+        (_, shard) => ({ id: map.idOf(shard), start: map.hashesOf(shard).start }),
+      ),
+      rule: map.rule,
+      led: held.filter(({ isLeader }) => isLeader).map(({ groupId }) => shardIdOf(groupId)),
+      held: held.map(({ groupId }) => shardIdOf(groupId)),
+    };
+  }
+
+  get identity(): ClusterAdmin["identity"] {
+    return this.#parts.identity;
+  }
+
+  shardLeaders(): readonly (NodeId | undefined)[] {
+    const leaders = new Map(shardGroupsOf(this.#parts).map((one) => [one.groupId, one.leaderId]));
+    if (leaders.size === 0) return [];
+    return shardsOf(this.#parts).current.map(({ groupId }) => leaders.get(groupId));
+  }
+
+  get leader(): LeaderView {
+    return shardGroupsOf(this.#parts).at(0) ?? this.#parts.metaGroup;
+  }
+
+  nowMicros(): number {
+    return this.#parts.time.wallMicros();
+  }
+
+  get isMetaLeader(): boolean {
+    return this.#parts.metaGroup.isLeader;
+  }
+
+  get reachesMetaLeader(): boolean {
+    const { metaGroup: { isLeader, leaderId }, channel } = this.#parts;
+    return isLeader || (leaderId !== undefined && channel.isConnected(leaderId));
+  }
+
+  get isDataLeader(): boolean {
+    const groups = shardGroupsOf(this.#parts);
+    return groups.length > 0 && groups.every(({ isLeader }) => isLeader);
+  }
+
+  get holdsData(): boolean {
+    return this.#parts.holdsData;
+  }
+
+  get lagMs(): number | undefined {
+    const { dataGroups, placedGroups, identity: { nodeId } } = this.#parts;
+    // Nobody reads a replica that is still on its way here.
+    const read = dataGroups.filter(({ membership: { voters, learners } }) =>
+      placedGroups === undefined || voters.includes(nodeId) || learners.includes(nodeId)
+    );
+    if (placedGroups !== undefined && read.length === 0) {
+      return this.#parts.metaGroup.leaderId === undefined ? undefined : 0;
+    }
+    const lags = read.map((group) => this.lags.get(group)?.lagMs);
+    const known = lags.filter((lagMs) => lagMs !== undefined);
+    return known.length === 0 || known.length < lags.length ? undefined : Math.max(...known);
+  }
+
+  get whyJoining(): string | undefined {
+    return this.#joining.check();
+  }
+
+  get leaderless(): string | undefined {
+    return whyLeaderless(this.#parts);
+  }
+
+  members(): readonly Member[] {
+    return this.#parts.machine.state.members;
+  }
+
+  shards({ deadlineMs }: { readonly deadlineMs: number }): Promise<readonly ShardView[]> {
+    return shardsView(this.#parts, { copies: this.copies(), deadlineMs });
+  }
+
+  /** Returns what this node knows of its copies; nothing without data. */
+  protected copies(): readonly CopyReport[] {
+    const { holdsData, replicaFigures } = this.#parts;
+    return (holdsData ? groupsOf(this.#parts).slice(1) : []).map((group) => {
+      const { groupId, leaderId, term } = group;
+      const lagMs = this.lags.get(group)?.lagMs;
+      return { groupId, leaderId, term, lagMs, ...replicaFigures(groupId) };
+    });
+  }
+
+  events({ limit, after = 0 }: { limit: number; after?: number }): readonly ClusterEvent[] {
+    const { events } = this.#parts.machine.state;
+    const later = events.filter(({ sequence }) => sequence > after);
+    return after > 0 ? later.slice(0, limit) : later.slice(-limit);
+  }
+
+  get slowSyncMs(): number | undefined {
+    const { syncMs } = this.#parts.metaGroup;
+    return syncMs >= slowSyncMs ? syncMs : undefined;
+  }
+
+  get clockProblem(): string | undefined {
+    return this.#parts.time.view().problem;
+  }
+}
