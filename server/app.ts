@@ -7,13 +7,13 @@
  *
  * @module
  */
-import { Hono } from "npm:hono@4.13.19";
-import { RegExpRouter } from "npm:hono@4.13.19/router/reg-exp-router";
+import type { Hono } from "npm:hono@4.13.19";
 import { KeyRotation } from "./access/key_rotation.ts";
 import type { AppContext } from "./http/context.ts";
 import { RequestError } from "./wire/errors.ts";
-import type { Connection, Exchange } from "./middleware/exchange.ts";
-import { patternFinder, type Route } from "./middleware/route.ts";
+import type { Exchange } from "./middleware/exchange.ts";
+import type { Route } from "./middleware/route.ts";
+import { honoHandler, PathRouter, routedApp } from "./middleware/router.ts";
 import { traits } from "./middleware/route_traits.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { Archivers } from "./forwarding/archivers.ts";
@@ -48,7 +48,6 @@ import { tokenRoutes } from "./routes/admin/tokens.ts";
 import { transactionRoutes } from "./routes/keys/transaction.ts";
 import { vacuumRoutes } from "./routes/admin/vacuum.ts";
 import { watchRoutes } from "./routes/keys/watch.ts";
-import { splitUrl } from "./wire/url.ts";
 
 /** Routes that no document describes. */
 const plain = { method: "GET", summary: "", query: "any", forms: ["json"] } as const;
@@ -100,16 +99,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
   ];
   const kvConnect = kvConnectRoutes(context, timeouts);
   const routes = [...built, ...documentRoutes(built), ...kvConnect];
-  const patternOf = patternFinder(routes);
-  const app = new Hono({
-    router: new RegExpRouter(),
-    // Routes read the bytes of the path themselves. Hono gets the pattern in its place, and finds the
-    // route with one look into a table.
-    getPath: (request) => patternOf(splitUrl(request.url).path),
-  });
-  for (const route of routes) {
-    app.on(route.method, route.path, (c) => server.serve(route, c.req.raw, c.env as Connection));
-  }
+  const router = new PathRouter<never>([]);
   const unknown: Route = {
     ...plain,
     path: "",
@@ -117,11 +107,14 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     traits: traits.localRead,
     access: "token",
     handle(exchange) {
-      const pattern = patternOf(exchange.path);
+      const pattern = router.find(exchange.path)?.path;
       return answerUnknown(exchange, routes.filter(({ path }) => path === pattern));
     },
   };
-  app.notFound((c) => server.serve(unknown, c.req.raw, c.env as Connection));
+  const app = routedApp(router, context.logger, server.handlerOf(unknown));
+  for (const route of routes) {
+    app.on(route.method, route.path, honoHandler(server.handlerOf(route)));
+  }
   server.routes = routes;
   server.answer = (request) => app.fetch(request);
   return app;

@@ -3,7 +3,7 @@
  *
  * ```
  * SystemClock, MeteredDisk(DenoDisk), SeededRandom, ConsoleLogger, WorkerCompactionExecutor
- *      └─▶ Node.open ─▶ Database ─▶ RequestServer, buildApp, shortWay ─▶ handle ─▶ Deno.serve (api_listener.ts)
+ *      └─▶ Node.open ─▶ Database ─▶ RequestServer, buildApp ─▶ handle ─▶ Deno.serve (api_listener.ts)
  * ```
  *
  * Tests replace adapters: they start a real server over a disk that fails.
@@ -61,7 +61,6 @@ import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./h
 import type { PlusMeaning } from "./wire/query_encoding.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
-import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
 import { ThreadMeter } from "./telemetry/thread_meter.ts";
 import { commonMemory, Commons } from "./http/commons.ts";
@@ -380,7 +379,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const forThreads = (given: Credentials) => (
     { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }
   );
-  const handle = allowPages(config.text("corsOrigin"), shortWay(app, requests));
+  const handle = allowPages(config.text("corsOrigin"), app.fetch);
   const serve = (port: Port) =>
     serveDatabase(port, {
       ...context,

@@ -98,25 +98,3 @@ export const keyWriteProblems: readonly ProblemCode[] = [
 export function route<Query extends Fields>(declared: Route<Query>): Route {
   return declared;
 }
-
-/** Returns a function that finds the pattern of the routes for a path; the path if there is none. */
-export function patternFinder(routes: readonly Pick<Route, "path">[]): (path: string) => string {
-  const patterns = new Set(routes.map(({ path }) => path));
-  // A longer pattern stands before a shorter one that covers it.
-  const open = [...patterns].filter((pattern) => pattern.includes("{"))
-    .map((pattern) => {
-      const [prefix, suffix] = pattern.split(/\{.*\}/);
-      return { pattern, prefix, suffix };
-    })
-    .sort((left, right) =>
-      right.prefix.length - left.prefix.length || right.suffix.length - left.suffix.length
-    );
-  return (path) => {
-    if (patterns.has(path)) return path;
-    for (const { pattern, prefix, suffix } of open) {
-      const isLong = path.length >= prefix.length + suffix.length;
-      if (isLong && path.startsWith(prefix) && path.endsWith(suffix)) return pattern;
-    }
-    return path;
-  };
-}

@@ -33,6 +33,7 @@ import { checkWriteHeaders } from "./write_headers.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
 import { AnswerMemory } from "./answer_memory.ts";
 import { BodyReader } from "./body.ts";
+import type { Handler } from "./page_access.ts";
 import { PageGuard } from "./page_guard.ts";
 import { ReadTurns } from "./read_turns.ts";
 import { Shares } from "./shares.ts";
@@ -156,6 +157,11 @@ export class RequestServer implements ExchangeHost {
 
   nextRequestId(): string {
     return `${this.#idPrefix}-${(this.#idCount++).toString(36)}`;
+  }
+
+  /** Returns the handler of a route. */
+  handlerOf(route: Route): Handler {
+    return (request, connection) => this.serve(route, request, connection);
   }
 
   /** Answers a request by its route: at once where the route does. Never throws, never rejects. */

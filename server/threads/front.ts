@@ -14,20 +14,21 @@
  *
  * @module
  */
+import type { Hono } from "npm:hono@4.13.19";
 import { type ClusterAdmin, ShardMap } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import type { AppContext, NodeView } from "../http/context.ts";
 import { problemOf } from "../wire/errors.ts";
 import { isSpreadable } from "../forwarding/proxy.ts";
 import { kvConnectRoutes } from "../kv_connect/routes.ts";
-import type { Connection } from "../middleware/exchange.ts";
 import { allowPages, type Handler } from "../middleware/page_access.ts";
-import { patternFinder, type Route } from "../middleware/route.ts";
+import type { Route } from "../middleware/route.ts";
+import { honoHandler, PathRouter, routedApp } from "../middleware/router.ts";
 import { RequestServer } from "../middleware/serve.ts";
 import { batchRoutes } from "../routes/keys/batch.ts";
 import { dashboardRoutes } from "../routes/monitoring/dashboard.ts";
 import { historyRoutes } from "../routes/keys/history.ts";
-import { keyPathPrefix, keyRoutes } from "../routes/keys/key.ts";
+import { keyRoutes } from "../routes/keys/key.ts";
 import { rangeRoutes } from "../routes/keys/range.ts";
 import { transactionRoutes } from "../routes/keys/transaction.ts";
 import { watchRoutes } from "../routes/keys/watch.ts";
@@ -60,9 +61,7 @@ export class Front {
   readonly #commons: Commons;
   readonly #closing = new AbortController();
   readonly #pass: ReturnType<typeof passRequests>;
-  readonly #patternOf: (path: string) => string;
-  /** By pattern and method. */
-  readonly #routes = new Map<string, Map<string, { route: Route; handle: Handler }>>();
+  readonly #app: Hono;
   readonly #passing = new Set<Promise<unknown>>();
   readonly #onAccess: (() => void)[] = [];
   /** Nobody gets in before the first note. */
@@ -85,7 +84,6 @@ export class Front {
     this.#commons = new Commons(memory, number);
     this.#commons.aheadMs = -Infinity;
     this.#pass = passRequests(port);
-    this.#patternOf = patternFinder(paths.map((path) => ({ path })));
     const database = new FrontDatabase({ ports, number, clock });
     this.ready = Promise.all([holdsData && database.ready, this.#told.promise]);
     const cluster: Partial<ClusterAdmin> = Object.assign(this.#cluster, {
@@ -128,6 +126,7 @@ export class Front {
         traits.servedBy !== "receiver"
       ),
     ];
+    this.#app = routedApp(new PathRouter(paths), context.logger, this.#passOn);
     for (const route of [...holdsData ? dataRoutes : [], ...dashboardRoutes]) this.#add(route);
     port.handle("state", (note: StateNote) => this.#hear(note));
     port.handle("tell_figures", () => this.tellFigures());
@@ -142,9 +141,9 @@ export class Front {
   /** Answers a request. Never rejects. */
   readonly handle: Handler = (request, connection) => {
     if (this.#commons.changeCount === this.#state.changeCount) {
-      return this.#route(request, connection);
+      return this.#app.fetch(request, connection);
     }
-    return this.#whenTold().then(() => this.#route(request, connection));
+    return this.#whenTold().then(() => this.#app.fetch(request, connection));
   };
 
   /** Tells the main thread what was counted since the last time. */
@@ -158,28 +157,21 @@ export class Front {
   }
 
   #add(route: Route): void {
-    const handle = allowPages(
-      this.#setup.config.pageOrigin || undefined,
-      (request, connection) => this.server.serve(route, request, connection),
-    );
-    const byMethod = this.#routes.get(route.path) ?? new Map();
-    for (const method of route.method === "GET" ? ["GET", "HEAD"] : [route.method]) {
-      this.#routes.set(route.path, byMethod.set(method, { route, handle }));
-    }
+    const { pageOrigin, readPolicy } = this.#setup.config;
+    const serve = allowPages(pageOrigin || undefined, this.server.handlerOf(route));
+    const handle: Handler = (request, connection) => {
+      const isOwn = !this.#port.isClosed &&
+        (readPolicy === "local" || !isSpreadable(route.traits, splitUrl(request.url)));
+      return isOwn ? serve(request, connection) : this.#passOn(request, connection);
+    };
+    this.#app.on(route.method, route.path, honoHandler(handle));
   }
 
-  #route(request: Request, connection?: Connection): Response | Promise<Response> {
-    const { path, query } = splitUrl(request.url);
-    const pattern = path.startsWith(keyPathPrefix) ? keyRoutes[0].path : this.#patternOf(path);
-    const found = this.#routes.get(pattern)?.get(request.method);
-    const isOwn = found !== undefined && !this.#port.isClosed &&
-      (this.#setup.config.readPolicy === "local" ||
-        !isSpreadable(found.route.traits, { query }));
-    if (isOwn) return found.handle(request, connection);
+  readonly #passOn: Handler = (request, connection) => {
     const passing = this.#pass(request, connection).catch(answerFailure);
     this.#passing.add(passing);
     return passing.finally(() => this.#passing.delete(passing));
-  }
+  };
 
   /** Waits for the state that is the newest now. */
   async #whenTold(): Promise<void> {

@@ -2,20 +2,17 @@
  * Mutated requests to a real node in memory. Every answer is one that the API describes, and none blames
  * the server for a mistake of the client.
  *
- * Requests for one key also go to two nodes, to one of them through the router. The answers are the same.
- *
  * A request that once failed goes into `http_corpus.json`.
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { equal, ok } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { appConfig } from "../../server/http/context.ts";
 import { packMessage } from "../../server/wire/message_pack.ts";
 import { openScratch } from "../../server/node/mod.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { application } from "../support/server/application.ts";
-import { type Harness, harness, ways } from "../support/server/harness.ts";
 import { withNode } from "../support/server/real_node.ts";
 import { numbersTo, withShare } from "../support/share.ts";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
@@ -317,61 +314,6 @@ Deno.test(
     if (!share.isWhole) return;
     for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422]) {
       ok(statuses.has(status), `no request met ${status}`);
-    }
-  }),
-);
-
-/** Returns an answer as it can be compared: each node has names of its own for requests. */
-async function comparable(response: Response): Promise<unknown> {
-  const given = [...response.headers].map(([name, value]) =>
-    name === "x-request-id" ? [name, value.replace(/^[0-9a-f]{12}-/, "")] : [name, value]
-  );
-  return [response.status, given, await response.text()];
-}
-
-/** Returns a node whose requests take one of the two ways. */
-function nodeOf(isShort: boolean, settings: Parameters<typeof harness>[0]): Harness {
-  ways.isShort = isShort;
-  try {
-    return harness(settings);
-  } finally {
-    ways.isShort = true;
-  }
-}
-
-Deno.test(
-  "requests for one key are answered the same with and without the router",
-  withShare(3, async (share) => {
-    const keyTargets = targets.filter(([, path]) => path.startsWith("/v1/kv/"));
-    for (const seed of share.of(numbersTo(60))) {
-      const random = new SeededRandom(seed);
-      const tokens = [{ name: "one", token: "t1" }, { name: "two", token: "x" }];
-      const settings = { tokens: seed % 3 === 0 ? tokens : [], isAccessLogged: true };
-      const nodes = [true, false].map((isShort) => nodeOf(isShort, settings));
-      for (let count = 0; count < 300; count++) {
-        const { method, path, headers: made, body } = makeRequest(random, keyTargets);
-        const headers = { authorization: "Bearer t1", ...made };
-        const answers = await Promise.all(nodes.map(async ({ send }) => {
-          try {
-            return await comparable(await send(method, path, { headers, body }));
-          } catch (error) {
-            // No client library can express it.
-            return String(error);
-          }
-        }));
-        deepEqual(answers[0], answers[1]);
-        const pauseMs = random.below(8) === 0 ? random.below(900) : 0;
-        for (const { clock } of nodes) clock.advance(pauseMs);
-      }
-      const traces = await Promise.all(nodes.map(async ({ send, lines, fatal, database }) => {
-        const authorization = "Bearer t1";
-        const answer = await send("GET", "/metrics", { headers: { authorization } });
-        const metrics = (await answer.text()).match(/^ankylo_(?:request|body|answer).*$/gm);
-        const events = lines.map(({ event, fields }) => [event, fields.operation, fields.status]);
-        return { metrics, events, fatal, lastVersion: database.lastVersion };
-      }));
-      deepEqual(traces[0], traces[1]);
-      for (const { closing } of nodes) closing.abort();
     }
   }),
 );

@@ -10,8 +10,6 @@ import { crc32 } from "node:zlib";
 import { importTests } from "./attribution.ts";
 
 const root = new URL("../../", import.meta.url);
-/** This file runs the tests of others again, in another way. `deno task test` gives it an isolate of its own. */
-const alone = "tests/server/short_way_test.ts";
 
 /** Returns the test files below a folder, in order. Paths begin at the root of the project. */
 export function testFiles(folder: string): string[] {
@@ -35,5 +33,5 @@ export function loadPart(url: string): Promise<void> {
   const parts = [...Deno.readDirSync(new URL("tests/runner/", root))].map(({ name }) => name)
     .filter((name) => name.endsWith(".ts")).sort();
   const isOwn = (path: string) => url.endsWith(`/${parts[crc32(path) % parts.length]}`);
-  return loadTests(testFiles("tests").filter((path) => path !== alone && isOwn(path)));
+  return loadTests(testFiles("tests").filter(isOwn));
 }

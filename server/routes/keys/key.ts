@@ -38,7 +38,7 @@ import { committedOf, identityOf, runCommand } from "./commands.ts";
 import { whenNewer } from "./key_wait.ts";
 
 /** Beginning of the paths of keys. */
-export const keyPathPrefix = "/v1/kv/";
+const keyPathPrefix = "/v1/kv/";
 
 /** Routes of one key. */
 export const keyRoutes: readonly Route[] = [

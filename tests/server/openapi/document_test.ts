@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { z } from "zod";
-import { patternFinder } from "../../../server/middleware/route.ts";
+import { PathRouter } from "../../../server/middleware/router.ts";
 import { examples } from "../../../server/openapi/examples.ts";
 import { withNode } from "../cli/harness.ts";
 import { harness } from "../../support/server/harness.ts";
@@ -69,13 +69,13 @@ Deno.test("every operation has a tag, parameter descriptions and response header
 Deno.test("every operation has an example that fits its path and schemas", async () => {
   const { document, operations, validate } = await readDocument();
   deepEqual(Object.keys(examples).sort(), operations.map((one) => one.operationId).sort());
-  const patternOf = patternFinder(operations);
+  const router = new PathRouter(operations.map(({ path }) => path));
   deepEqual(document.servers, [{ url: "/" }]);
   for (const { operationId, path, parameters, requestBody, responses } of operations) {
     for (const { schema, example } of parameters) {
       if (example !== undefined) validate(schema, example);
     }
-    equal(patternOf(examples[operationId].url.split("?")[0]), path);
+    equal(router.find(examples[operationId].url.split("?")[0])?.path, path);
     for (const message of [requestBody, responses[202] ?? responses[200]]) {
       const { schema, example } = message?.content?.["application/json"] ?? {};
       if (schema !== undefined) validate(schema, example);

@@ -1,5 +1,5 @@
 /**
- * The application over a context, as a client meets it: by the short way, or through the fronts of `ANKYLO_FRONTS`.
+ * The application over a context, as a client meets it: directly, or through the fronts of `ANKYLO_FRONTS`.
  *
  * @module
  */
@@ -8,12 +8,11 @@ import { buildApp } from "../../../server/app.ts";
 import type { AppContext } from "../../../server/http/context.ts";
 import type { Handler } from "../../../server/middleware/page_access.ts";
 import { RequestServer } from "../../../server/middleware/serve.ts";
-import { shortWay } from "../../../server/short_way.ts";
 import { commonMemory, Commons } from "../../../server/http/commons.ts";
 import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
 
-/** The ways that requests take: all of them through the router where `isShort` is not set. */
-export const ways = { isShort: true, frontCount: Number(Deno.env.get("ANKYLO_FRONTS")) || 0 };
+/** The number of HTTP workers that requests go through. */
+export const ways = { frontCount: Number(Deno.env.get("ANKYLO_FRONTS")) || 0 };
 
 /** An application that listens nowhere. */
 export interface Application {
@@ -45,7 +44,7 @@ export function application(context: AppContext): Application {
   const commons = ways.frontCount === 0 ? undefined : new Commons(commonMemory(ways.frontCount));
   const server = new RequestServer({ ...context, commons });
   const app = buildApp(server.context, server);
-  const handle = ways.isShort ? shortWay(app, server) : app.fetch;
+  const handle = app.fetch;
   if (commons === undefined) return { server, servers: [server], fronts: undefined, app, handle };
   const fronts = new MemoryFronts(server, commons, app, handle);
   const request = (given: string | Request, init?: RequestInit) =>

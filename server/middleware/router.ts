@@ -1,0 +1,78 @@
+/**
+ * Finds the route of a request, in the main thread and in HTTP workers.
+ *
+ * Hono's own routers match decoded text by segments, whereas a key is any bytes, slashes included. So Hono gets
+ * a router that compares only the ends of the raw path.
+ *
+ * @module
+ */
+import { type Context, Hono } from "npm:hono@4.13.19";
+import type { Result, Router } from "npm:hono@4.13.19/router";
+import type { Logger } from "../../storage/env/mod.ts";
+import { splitUrl } from "../wire/url.ts";
+import type { Connection } from "./exchange.ts";
+import type { Handler } from "./page_access.ts";
+
+interface Pattern<Target> {
+  readonly path: string;
+  readonly prefix: string;
+  /** The text after the name in braces. Undefined for an exact path. */
+  readonly suffix: string | undefined;
+  readonly methods: { readonly method: string; readonly result: Result<Target> }[];
+}
+
+/** Matches paths as `Route.path` describes. An exact path wins, then the longest prefix, then the longest suffix. */
+export class PathRouter<Target> implements Router<Target> {
+  readonly name = "PathRouter";
+  /** In the order of their declaration, except that each precedes those that it wins over. */
+  readonly #patterns: Pattern<Target>[] = [];
+
+  /** @param paths Patterns that take part in matching even without a handler, the busiest first. */
+  constructor(paths: readonly string[]) {
+    for (const path of paths) this.#declare(path);
+  }
+
+  add(method: string, path: string, target: Target): void {
+    this.#declare(path).methods.push({ method, result: [[[target, {}]]] });
+  }
+
+  match(method: string, path: string): Result<Target> {
+    return this.find(path)?.methods.find((one) => one.method === method)?.result ?? [[]];
+  }
+
+  /** Returns the pattern of a path. A map would be slower: it would hash each new path. */
+  find(path: string): Pattern<Target> | undefined {
+    return this.#patterns.find(({ prefix, suffix }) =>
+      suffix === undefined ? path === prefix : path.startsWith(prefix) &&
+        (suffix === "" || (path.length >= prefix.length + suffix.length && path.endsWith(suffix)))
+    );
+  }
+
+  #declare(path: string): Pattern<Target> {
+    const known = this.#patterns.find((pattern) => pattern.path === path);
+    if (known !== undefined) return known;
+    const [prefix, suffix] = path.split(/\{.*\}/) as [string, string?];
+    const pattern = { path, prefix, suffix, methods: [] };
+    const loser = this.#patterns.findIndex((other) =>
+      other.suffix !== undefined && prefix.startsWith(other.prefix) &&
+      (suffix === undefined || prefix !== other.prefix || suffix.length > other.suffix.length)
+    );
+    this.#patterns.splice(loser < 0 ? this.#patterns.length : loser, 0, pattern);
+    return pattern;
+  }
+}
+
+/** Returns an application without routes. `fallback` answers the requests that match none. */
+export function routedApp(router: Hono["router"], logger: Logger, fallback: Handler): Hono {
+  return new Hono({ router, getPath: (request) => splitUrl(request.url).path })
+    .notFound(honoHandler(fallback))
+    .onError((error) => {
+      logger.log("error", "handler_failed", { error: String(error) });
+      return new Response(null, { status: 500 });
+    });
+}
+
+/** Adapts a handler to Hono. */
+export function honoHandler(handle: Handler): (c: Context) => Response | Promise<Response> {
+  return (c) => handle(c.req.raw, c.env as Connection);
+}
