@@ -129,7 +129,7 @@ function answerUnknown(exchange: Exchange, samePath: readonly Route[]): Response
   const methods = samePath.flatMap(({ method }) => method === "GET" ? ["GET", "HEAD"] : method);
   const allowed = [...methods, "OPTIONS"];
   const response = method === "OPTIONS"
-    ? exchange.answerEmpty(204)
+    ? exchange.response.empty(204)
     : exchange.problem("method_not_allowed", `This path does not support ${method}`, { allowed });
   response.headers.append("allow", allowed.join(", "));
   return response;

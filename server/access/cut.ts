@@ -36,7 +36,7 @@ export function cutRange(exchange: Exchange, range: KeyRange): KeyRange {
   if (rights.isAll || rights.covers("read", range)) return range;
   const parts = rights.cut(range);
   if (parts.length === 0) throw nothingLeft(range);
-  exchange.isCut = true;
+  exchange.response.isCut = true;
   return hullOf(parts);
 }
 

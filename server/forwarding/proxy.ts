@@ -122,11 +122,11 @@ export class Proxy {
     }
     const { request, deadlineMs } = exchange;
     const { clock, closing } = this.#config.context;
-    const isRead = request.method === "GET" || exchange.isHead;
-    const body = isRead || request.body === null ? null : await exchange.readBody(limits);
-    if (body !== null && exchange.hasRate) {
+    const isRead = request.method === "GET" || exchange.method === "HEAD";
+    const body = isRead || request.body === null ? null : await exchange.resources.readBody(limits);
+    if (body !== null && exchange.resources.hasRate) {
       const parsed = async () => (await parseLargeMessage(exchange, body)).value;
-      exchange.countOperations(await operationCountOf(traits, body, parsed));
+      exchange.resources.countOperations(await operationCountOf(traits, body, parsed));
     }
     const name = exchange.header("idempotency-key") ??
       (traits.retry === "generated_key" ? crypto.randomUUID() : undefined);
@@ -143,7 +143,9 @@ export class Proxy {
         return waitMs > 0 ? this.#attemptLongPoll(passed) : this.#attempt(passed);
       }, { effect, deadlineMs, clock, isClosing });
     try {
-      return await (waitMs > 0 ? exchange.wait(() => untilRevoked(exchange, run())) : run());
+      return await (waitMs > 0
+        ? exchange.resources.wait(() => untilRevoked(exchange, run()))
+        : run());
     } catch (error) {
       this.#counts.failedCount++;
       throw problemOf(error, passed);

@@ -82,7 +82,7 @@ export const writeCall: Call = async (exchange) => {
     () => ({ scope: [exchange.path], content: [], body: write.body }),
   );
   const counted = (command: Transaction, request: RequestIdentity) => () => {
-    exchange.countOperations(write.mutations.length + write.enqueues.length);
+    exchange.resources.countOperations(write.mutations.length + write.enqueues.length);
     return commit(exchange, command, request);
   };
   if (named === undefined) {

@@ -67,9 +67,9 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
 
   async start(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
     const { context: { logger, onFatal }, requestId } = this.#exchange;
-    const giveBack = this.#exchange.keepPlace();
+    const giveBack = this.#exchange.resources.keepPlace();
     const { promise, resolve: tellStatus } = Promise.withResolvers<number>();
-    this.#exchange.isUnsheddable = true;
+    this.#exchange.resources.isUnsheddable = true;
     this.#exchange.lateStatus = promise;
     this.#exchange.isPartlyRefused = true;
     let status = 200;
@@ -118,7 +118,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
         const bytes = await run();
         if (this.#isGone) return;
         if (bytes.length <= answerSizeBytesSmall) controller.enqueue(bytes);
-        else this.#pieces = exchange.held(bytes).getReader();
+        else this.#pieces = exchange.resources.held(bytes).getReader();
         return;
       } catch (error) {
         const isOver = this.#isGone || closing.aborted || !isTrouble(problemOf(error).problem);

@@ -20,7 +20,7 @@ export async function readMessage<Message>(
   read: (bytes: Uint8Array) => Message,
   sizeBytesMax: number,
 ): Promise<Message> {
-  const bytes = await exchange.readBody({ sizeBytesMax, code: "request_too_large" });
+  const bytes = await exchange.resources.readBody({ sizeBytesMax, code: "request_too_large" });
   try {
     return read(bytes);
   } catch (error) {

@@ -145,7 +145,7 @@ async function answerMetadata(exchange: Exchange): Promise<Response> {
 /** Returns the newest version that client and server know. @throws {RequestError} */
 async function negotiate(exchange: Exchange): Promise<number> {
   const limits = { sizeBytesMax: orderSizeBytesMax, code: "request_too_large" } as const;
-  const body = await exchange.readBody(limits);
+  const body = await exchange.resources.readBody(limits);
   // A client without a body knows the first version only.
   if (body.length === 0) return 1;
   let supported: unknown;

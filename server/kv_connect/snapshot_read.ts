@@ -36,12 +36,12 @@ export const readCall: Call = async (exchange) => {
     if (typeof read === "string") rights.checkKey("read", read);
     else rights.checkRange("read", read);
   }
-  exchange.isPostedRead = true;
+  exchange.resources.isPostedRead = true;
   return async () => {
-    exchange.countOperations(ranges.length);
-    exchange.admitAnswer();
+    exchange.resources.countOperations(ranges.length);
+    exchange.resources.admitAnswer();
     const count = ranges.reduce((sum, { limit }) => sum + limit, 0);
-    const found = await exchange.inTurn(
+    const found = await exchange.resources.inTurn(
       { count, sizeBytesMax: answerSizeBytesMax },
       async () => await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges),
     );

@@ -50,7 +50,7 @@ export async function answerWatch(
   const touched = exchange.touched = keys.map((key) => kv.storedKey(key));
   for (const key of touched) exchange.caller.rights.checkKey("read", key);
   // Each key takes a watch of the database.
-  exchange.admitStream("watches", keys.length);
+  exchange.resources.admitStream("watches", keys.length);
   const stream = new WatchFrames(exchange, { ...parts, kv, keys });
   await stream.begin();
   return new ReadableStream(stream, { highWaterMark: 0 });
@@ -95,7 +95,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
 
   /** Reads the first frame. @throws {ShardError} */
   async begin(): Promise<void> {
-    this.#countedOut = this.#exchange.countStream("watches", this.#keys.length);
+    this.#countedOut = this.#exchange.resources.countStream("watches", this.#keys.length);
     try {
       this.#frame = await this.#look({ kind: "linearizable" }, this.#exchange.deadlineMs);
     } catch (error) {

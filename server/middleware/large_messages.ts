@@ -10,7 +10,8 @@ import { finishSteps, joinInSteps, runSteps, type Steps } from "../../storage/en
 import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
 import { packInSteps, unpackInSteps } from "../wire/message_pack.ts";
-import type { Exchange, Message } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+import type { Message } from "./request_parsing.ts";
 import { parseExactJsonInSteps } from "../wire/exact_json.ts";
 
 /** Largest message that is processed in one turn of the event loop. */
@@ -24,7 +25,7 @@ const queues = new WeakMap<object, Promise<unknown>>();
 
 /** As `Exchange.readMessage`, for a body that may be large. */
 export async function readLargeMessage(exchange: Exchange, sizeBytesMax: number): Promise<Message> {
-  const bytes = await exchange.readBody({ sizeBytesMax, code: "request_too_large" });
+  const bytes = await exchange.resources.readBody({ sizeBytesMax, code: "request_too_large" });
   return parseLargeMessage(exchange, bytes);
 }
 
@@ -85,7 +86,7 @@ export function answerInSlices<Item>(
   const { context } = exchange;
   const response = Promise.resolve(queues.get(context)).then(async () => {
     await context.clock.yield();
-    if (isRead) exchange.admitAnswer();
+    if (isRead) exchange.resources.admitAnswer();
     return await runSteps(build(true), context.clock);
   });
   queues.set(context, response.then(() => {}, () => {}));

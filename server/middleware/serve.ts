@@ -88,8 +88,7 @@ export class RequestServer implements ExchangeHost {
   readonly dataCounts = { readCount: 0, writeCount: 0 };
   /** Set in the main thread of a node with fronts. */
   fronts: FrontsView | undefined;
-  /** Places for requests in work. */
-  readonly #places: Shares;
+  readonly places: Shares;
   /** Passes requests on to other nodes. */
   readonly proxy: Proxy;
   /** Set if requests have to be passed on because of what they ask for. */
@@ -117,7 +116,7 @@ export class RequestServer implements ExchangeHost {
     );
     const isShared = () => this.authenticator.isShared;
     const share = (max: number) => new Shares(max, isShared, commons?.supply());
-    this.#places = share(config.requestCountMax);
+    this.places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
     this.queries = share(config.querySizeBytesInFlightMax);
@@ -183,15 +182,19 @@ export class RequestServer implements ExchangeHost {
     this.#inWorkCount++;
     let answer: Response | Promise<Response>;
     try {
-      exchange.hasPlace = this.#admit(route, exchange);
+      this.#admit(route, exchange);
       exchange.readCommonHeaders();
       if (route.method !== "GET") checkWriteHeaders(route, exchange);
       if (route.traits.spansAllShards && exchange.hasDefaultTimeout) {
         exchange.deadlineMs += timeoutMsPerShard * (this.context.cluster.shardMap.count - 1);
       }
       const { workload, body } = route;
-      exchange.workload = typeof workload === "function" ? workload(exchange.query) : workload;
-      const waiting = body === undefined ? exchange.admit(0, exchange.startedAtMs) : undefined;
+      exchange.resources.workload = typeof workload === "function"
+        ? workload(exchange.query)
+        : workload;
+      const waiting = body === undefined
+        ? exchange.resources.admit(0, exchange.startedAtMs)
+        : undefined;
       answer = waiting?.then(() => this.#run(route, exchange)) ?? this.#run(route, exchange);
     } catch (error) {
       answer = this.#refuse(route, exchange, error);
@@ -214,13 +217,12 @@ export class RequestServer implements ExchangeHost {
   #ended(route: Route, exchange: Exchange, response: Response): Response {
     const { clock, config, meter: thread } = this.context;
     if (thread !== undefined) thread.requestCount++;
-    if (exchange.reservedSizeBytes > 0) this.bodies.release(exchange);
     if (exchange.warning !== undefined) response.headers.append("ankylo-warning", exchange.warning);
     const { status } = response;
     const nowMs = clock.monotonicMs();
-    this.giveBack(exchange, status, nowMs);
+    exchange.resources.release(status, nowMs);
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
-    const durationMs = nowMs - exchange.startedAtMs - exchange.waitedMs;
+    const durationMs = nowMs - exchange.startedAtMs - exchange.resources.waitedMs;
     let meter = this.#meters.get(route.operation);
     if (meter === undefined) {
       this.#meters.set(route.operation, meter = new RouteMeter(rankOf(route)));
@@ -230,17 +232,10 @@ export class RequestServer implements ExchangeHost {
       this.audit.saw({ route, exchange, rank: meter.auditRank, status });
     }
     // Under overload every request waits, and a line for each would add to the load.
-    if (durationMs - exchange.queuedMs >= config.slowRequestMs || config.isAccessLogged) {
+    if (durationMs - exchange.resources.queuedMs >= config.slowRequestMs || config.isAccessLogged) {
       this.#log(exchange, { operation: route.operation, status, durationMs });
     }
     return response;
-  }
-
-  giveBack(exchange: Exchange, status?: number, nowMs = this.context.clock.monotonicMs()): void {
-    if (!exchange.hasPlace) return;
-    this.#places.give(exchange.caller.tenant);
-    this.admission.release(exchange, nowMs, status);
-    exchange.hasPlace = false;
   }
 
   /** Returns the requests of a latency series, by the buckets of their durations. */
@@ -341,17 +336,13 @@ export class RequestServer implements ExchangeHost {
     };
   }
 
-  /**
-   * Lets a request in. Open routes report the node's health: no load and no removal stops them.
-   *
-   * @returns `true` if the request has taken a place.
-   */
-  #admit(route: Route, exchange: Exchange): boolean {
+  /** Lets a request in. Open routes report the node's health: no load and no removal stops them. */
+  #admit(route: Route, exchange: Exchange): void {
     const { access, isAboutNode } = route;
     if (hasPathInHost(exchange.origin, exchange.header("host"))) {
       throw new RequestError("invalid_request", "Cannot use a host that has / ? or # in it");
     }
-    if (access === "open") return false;
+    if (access === "open") return;
     const { cluster } = this.context;
     const { authenticator } = this;
     const isFree = !this.#needsToken(route);
@@ -374,7 +365,7 @@ export class RequestServer implements ExchangeHost {
           "name it in the body of /v1/txn",
       );
     }
-    if (!this.#places.hasRoom(exchange.caller.tenant)) {
+    if (!this.places.hasRoom(exchange.caller.tenant)) {
       this.admission.counts.shedCount++;
       throw new RequestError("overloaded", "Too many requests are in flight; retry later");
     }
@@ -385,13 +376,10 @@ export class RequestServer implements ExchangeHost {
       );
     }
     const { made } = exchange.caller;
-    if ((made?.requestsPerSecond ?? made?.makerRates) !== undefined) {
-      exchange.hasRate = !(exchange.request instanceof PassedRequest) &&
-        route.traits.isRateLimited;
-      exchange.countOperations(1);
-    }
-    this.#places.take(exchange.caller.tenant);
-    return true;
+    exchange.resources.enter(
+      (made?.requestsPerSecond ?? made?.makerRates) !== undefined &&
+        !(exchange.request instanceof PassedRequest) && route.traits.isRateLimited,
+    );
   }
 
   #needsToken({ access }: Route): boolean {
@@ -427,7 +415,7 @@ export class RequestServer implements ExchangeHost {
       durationMs: Math.round(seen.durationMs * 1_000) / 1_000,
       token: exchange.caller.id,
     };
-    if (seen.durationMs - exchange.queuedMs >= config.slowRequestMs) {
+    if (seen.durationMs - exchange.resources.queuedMs >= config.slowRequestMs) {
       logger.log("warn", "slow_request", fields);
     }
     if (config.isAccessLogged) logger.log("debug", "request", fields);
@@ -445,7 +433,7 @@ async function forwardOrAnswer(
 function answerHere(route: Route, exchange: Exchange): Response | Promise<Response> {
   const { forms, query } = route;
   if (forms.length > 1) {
-    exchange.isNegotiated = route.method === "GET";
+    exchange.response.isNegotiated = route.method === "GET";
     exchange.form = negotiate(exchange.header("accept"), forms);
   }
   return exchange.query === "" || query === "any"

@@ -28,18 +28,18 @@ export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): St
     for (let at = 1; at < cuts.length; at++) {
       const where = `in the elements after byte ${cuts[at - 1]}`;
       const some = (yield* parse(
-        `[${decode(bytes.subarray(cuts[at - 1] + 1, cuts[at]))}]`,
+        `[${decodeBody(bytes.subarray(cuts[at - 1] + 1, cuts[at]))}]`,
         where,
       )) as unknown[];
       if (some.length === 0 && cuts.length > 2) throw malformed(where, "one is missing");
       for (const item of some) items.push(item);
       yield;
     }
-    outline += decode(bytes.subarray(position, cuts[0] + 1)) + (arrays.push(items) - 1);
+    outline += decodeBody(bytes.subarray(position, cuts[0] + 1)) + (arrays.push(items) - 1);
     position = cuts[cuts.length - 1];
   }
   const body = yield* parse(
-    outline + decode(bytes.subarray(position)),
+    outline + decodeBody(bytes.subarray(position)),
     "outside its complete arrays",
   );
   if (arrays.length === 0) return body;
@@ -85,7 +85,8 @@ class ArrayScanner {
   }
 }
 
-function decode(bytes: Uint8Array): string {
+/** Returns the text of a body. @throws {RequestError} `invalid_request`. */
+export function decodeBody(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes);
   } catch {

@@ -155,7 +155,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "an early answer works without a place",
     file: "server/kv_connect/early_answer.ts",
-    find: "this.#exchange.keepPlace()",
+    find: "this.#exchange.resources.keepPlace()",
     replace: "() => {}",
     tests: ["tests/server/kv_connect/early_answer_test.ts"],
   },
@@ -203,7 +203,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: a batch that has waited runs with a revoked token",
-    file: "server/middleware/exchange.ts",
+    file: "server/middleware/request_resources.ts",
     find: "if (this.caller.isEnded === true) throw tokenEnded();",
     replace: "",
     tests: ["tests/server/middleware/read_turns_test.ts"],
@@ -218,8 +218,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: a router counts a batch as one operation",
     file: "server/forwarding/proxy.ts",
-    find: "if (body !== null && exchange.hasRate) {",
-    replace: "if (body?.length === 0 && exchange.hasRate) {",
+    find: "if (body !== null && exchange.resources.hasRate) {",
+    replace: "if (body?.length === 0 && exchange.resources.hasRate) {",
     tests: ["tests/server/access/rates_test.ts"],
   },
   {

@@ -47,8 +47,8 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "reads that wait keep others out",
-    file: "server/middleware/exchange.ts",
-    find: "this.#host.giveBack(this);\n    const fromMs",
+    file: "server/middleware/request_resources.ts",
+    find: "this.#leave();\n    const fromMs",
     replace: "const fromMs",
     tests: ["tests/server/routes/keys/key_wait_test.ts"],
   },

@@ -19,7 +19,7 @@ export const cutBugs: readonly PlantedBug[] = [
   {
     name: "a cut answer does not say so",
     file: "server/access/cut.ts",
-    find: "exchange.isCut = true;",
+    find: "exchange.response.isCut = true;",
     replace: "",
     tests,
   },

@@ -19,7 +19,7 @@ export const linkAdminBugs: readonly PlantedBug[] = [
   {
     ...routes,
     name: "a held message of a link takes the place of a client",
-    find: "exchange.wait(() => answerPeer(exchange, message))",
+    find: "exchange.resources.wait(() => answerPeer(exchange, message))",
     replace: "answerPeer(exchange, message)",
   },
   {

@@ -249,8 +249,8 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
           sizeBytesMax: linkMessageSizeBytesMax,
           code: "request_too_large",
         } as const;
-        const message = await exchange.readBody(limits);
-        const answer = await exchange.wait(() => answerPeer(exchange, message));
+        const message = await exchange.resources.readBody(limits);
+        const answer = await exchange.resources.wait(() => answerPeer(exchange, message));
         return exchange.answer(200, mediaTypes.msgpack[0], answer as Uint8Array<ArrayBuffer>);
       },
     }),

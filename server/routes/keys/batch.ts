@@ -120,7 +120,7 @@ export const batchRoutes: readonly Route[] = [route({
     const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax);
     const asked = await runSteps(readBatch(exchange, value), clock);
     exchange.touched = { asked };
-    exchange.countOperations(asked.length);
+    exchange.resources.countOperations(asked.length);
     const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
     const request = await runSteps(
       identityInSteps(exchange, () => ({
@@ -131,7 +131,7 @@ export const batchRoutes: readonly Route[] = [route({
       clock,
     );
     const count = operations.filter(({ op }) => op === "get").length;
-    if (count > 0) exchange.admitAnswer();
+    if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);
     // A lone call of the client: one get needs no snapshot.
     const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
@@ -141,7 +141,7 @@ export const batchRoutes: readonly Route[] = [route({
       return answerResults(exchange, asked, [{ kind: "read", result: found }]);
     }
     // The turn lasts until the response counts against its own memory limit.
-    return await exchange.inTurn(
+    return await exchange.resources.inTurn(
       { count, sizeBytesMax: batchAnswerSizeBytesMax },
       async () => {
         const results = await database.batch(operations, {
@@ -152,7 +152,7 @@ export const batchRoutes: readonly Route[] = [route({
           refusalOf: exchange.quotas.refusalOf,
         });
         // Others may have taken the room meanwhile.
-        if (count > 0 && count === operations.length) exchange.admitAnswer();
+        if (count > 0 && count === operations.length) exchange.resources.admitAnswer();
         // Then nothing has run.
         if (results.length > 0 && results.every(isMismatch)) {
           throw refusalOf({ outcome: "request_mismatch" });

@@ -154,8 +154,8 @@ export const conflictRoutes: readonly Route[] = [
         ? cutRange(exchange, readRange(query))
         : { start: key, end: `${key}\0` };
       const freshness = exchange.freshness(query);
-      exchange.admitAnswer();
-      const { conflicts, hasMore, version } = await exchange.inTurn({
+      exchange.resources.admitAnswer();
+      const { conflicts, hasMore, version } = await exchange.resources.inTurn({
         count: limit,
         sizeBytesMax: pageSizeBytesMax,
       }, () =>

@@ -108,8 +108,8 @@ export const historyRoutes: readonly Route[] = [
       const key = keyOfPath(exchange, pathPrefix, "read");
       const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
       const freshness = exchange.freshness(query);
-      exchange.admitAnswer();
-      return await exchange.inTurn(
+      exchange.resources.admitAnswer();
+      return await exchange.resources.inTurn(
         { count: limit, sizeBytesMax: pageSizeBytesMax },
         async () => {
           const history = await exchange.context.database.history(key, {

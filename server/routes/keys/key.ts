@@ -119,7 +119,7 @@ export const keyRoutes: readonly Route[] = [
       const contentType = typeOfBody(exchange);
       const put = { key, contentType, ttlMicros, condition: readCondition(exchange) };
       const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-      const body = exchange.readBody({ sizeBytesMax, code: "value_too_large" });
+      const body = exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
       return body instanceof Promise
         ? body.then((bytes) => write(exchange, put, bytes))
         : write(exchange, put, body);
@@ -163,7 +163,7 @@ export const keyRoutes: readonly Route[] = [
 function answerSame(exchange: Exchange, key: string, found: GetResult): Response {
   const { value, version } = found;
   exchange.sawVersion(version, key);
-  const response = withConflicts(exchange.answerEmpty(304), found);
+  const response = withConflicts(exchange.response.empty(304), found);
   return value === undefined ? response : withValidators(response, value);
 }
 
@@ -194,12 +194,12 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
     const detail = "The key does not exist";
     return exchange.problem("key_not_found", detail, keyDetails(key));
   }
-  if (isKnown) return withValidators(exchange.answerEmpty(304), value);
+  if (isKnown) return withValidators(exchange.response.empty(304), value);
   const bytes = value.bytes as Uint8Array<ArrayBuffer>;
   const type = servedType(value.contentType, bytes);
   const response = withValidators(exchange.answer(200, type, bytes), value);
   if (type !== value.contentType) response.headers.append(storedTypeHeader, value.contentType);
-  if (exchange.isHead) response.headers.append("content-length", String(bytes.length));
+  if (exchange.method === "HEAD") response.headers.append("content-length", String(bytes.length));
   if (isDefaultType(type)) return response;
   if (!plainTypes.test(value.contentType)) confine(response);
   return response;
@@ -233,7 +233,7 @@ function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Respons
 export async function readNewValue(exchange: Exchange): Promise<NewValue> {
   const contentType = typeOfBody(exchange);
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-  const bytes = await exchange.readBody({ sizeBytesMax, code: "value_too_large" });
+  const bytes = await exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
   return { bytes, contentType: typeOfValue(contentType, bytes) };
 }
 

@@ -73,7 +73,7 @@ export async function whenNewer(
     }
   };
   const soon = () => ({ deadlineMs: clock.monotonicMs() + timeoutMsDefault });
-  return await exchange.wait(async () => {
+  return await exchange.resources.wait(async () => {
     let batch = await watchFrom(found.version);
     while (batch !== "over" && isHeldUp(batch)) {
       const at = await database.fresh({ ...soon(), range });

@@ -245,7 +245,7 @@ export class QueryPieces implements Pieces {
   readonly #exchange: Exchange;
   readonly #request: QueryRequest;
   readonly #snapshot: SnapshotHold;
-  readonly #memory: ReturnType<Exchange["queryMemory"]>;
+  readonly #memory: ReturnType<Exchange["resources"]["queryMemory"]>;
   #leftCount: number;
   /** The last key that was returned or, in the order of keys, examined. */
   #last: string | undefined;
@@ -259,7 +259,7 @@ export class QueryPieces implements Pieces {
     this.#exchange = exchange;
     this.#request = request;
     this.#snapshot = snapshot;
-    this.#memory = exchange.queryMemory();
+    this.#memory = exchange.resources.queryMemory();
     this.#leftCount = request.limit ?? Infinity;
     this.#index = request.index;
   }
@@ -355,7 +355,7 @@ async function run(
   options: Omit<QueryOptions, "deadlineMs" | "sizeBytesMax">,
 ): Promise<QueryResult> {
   const { deadlineMs } = exchange;
-  const memory = exchange.queryMemory();
+  const memory = exchange.resources.queryMemory();
   try {
     const bounds = { deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
     const found = await readsOf(exchange).query(range, { ...options, ...bounds });

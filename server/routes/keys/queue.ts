@@ -122,7 +122,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       problems: [...keyWriteProblems, "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
         const { path } = exchange;
-        exchange.admitAnswer();
+        exchange.resources.admitAnswer();
         const prefix = prefixOf(exchange, path.slice(pathPrefix.length, -takeEnding.length));
         const line = lineOf(prefix);
         const { promise, resolve, reject } = Promise.withResolvers<TakenItem | undefined>();
@@ -132,8 +132,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
           line.join(taker);
           return promise;
         };
-        const item =
-          await (waitMs === 0 ? line.untilDeadline(taker, take()) : exchange.wait(async () => {
+        const item = await (waitMs === 0
+          ? line.untilDeadline(taker, take())
+          : exchange.resources.wait(async () => {
             const endsAtMs = exchange.startedAtMs + waitMs;
             try {
               await inTime(exchange, endsAtMs, take());
@@ -143,7 +144,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
             // It may have got an item just now.
             return await promise;
           })).catch(explainOutage(exchange, prefix));
-        if (item === undefined) return exchange.answerEmpty(204);
+        if (item === undefined) {
+          return exchange.response.empty(204);
+        }
         exchange.sawVersion(item.version, prefix + item.id);
         return answerItem(exchange, item, { isExact });
       },

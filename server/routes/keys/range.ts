@@ -216,7 +216,7 @@ export function rangeRoutes(
               "it does not support streaming",
             );
           }
-          exchange.admitAnswer();
+          exchange.resources.admitAnswer();
           if (!explain) return await answerCounts(exchange, request);
           return await answerExplanation(exchange, request, count_only || group !== undefined);
         }
@@ -239,7 +239,7 @@ export function rangeRoutes(
           if (hasQuery(request)) return await answerCounts(exchange, request);
           return await answerCount(exchange, request);
         }
-        exchange.admitAnswer();
+        exchange.resources.admitAnswer();
         const token = cursor === undefined
           ? undefined
           : readToken(query, request, decodeCursor(cursor, restoredAt(exchange)));
@@ -250,7 +250,7 @@ export function rangeRoutes(
         // A query counts its own memory.
         const valueCount = hasQuery(next) || next.isCount ? 0 : next.limit ?? pageEntryCountDefault;
         // The turn comes first: a lease may end while its page waits.
-        return await exchange.inTurn(
+        return await exchange.resources.inTurn(
           { count: valueCount, sizeBytesMax: pageSizeBytesMax },
           () => answerPage(exchange, leases, { request: next, token, range: asked.range }),
         );

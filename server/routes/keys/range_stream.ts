@@ -77,10 +77,10 @@ export async function openStream(
   const { at, freshness, range } = request;
   if (at !== undefined) await database.reach(at, { deadlineMs, range });
   const version = at ?? await database.fresh({ deadlineMs, freshness, range });
-  exchange.admitStream("streams");
+  exchange.resources.admitStream("streams");
   // Counted before it is held, or many could be admitted to one place.
   using unanswered = new DisposableStack();
-  unanswered.defer(exchange.countStream("streams"));
+  unanswered.defer(exchange.resources.countStream("streams"));
   let stream: RangeStream | undefined = undefined;
   const hold = await database.hold({ kind: "stream", owner }, {
     version,
@@ -90,7 +90,7 @@ export async function openStream(
   unanswered.defer(() => hold.release());
   exchange.sawVersion(hold.version, range);
   const [type] = mediaTypes.ndjson;
-  if (exchange.isHead) return exchange.answer(200, type, null);
+  if (exchange.method === "HEAD") return exchange.answer(200, type, null);
   const pieces: Pieces = request.piecesAt?.(hold) ?? new RangePieces(exchange, hold, request);
   unanswered.defer(() => pieces.end?.());
   if (pieces.begin !== undefined) await pieces.begin();
@@ -99,7 +99,7 @@ export async function openStream(
   timeouts.add(stream, exchange.caller);
   const body = new ReadableStream<Uint8Array<ArrayBuffer>>({
     start: (controller) => stream.start(controller),
-    pull: (controller) => exchange.admitChunk(() => stream.pull(controller)),
+    pull: (controller) => exchange.resources.admitChunk(() => stream.pull(controller)),
     cancel: () => stream.cancel(),
   }, { highWaterMark: 1 });
   return exchange.answer(200, type, body);

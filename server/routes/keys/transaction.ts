@@ -110,8 +110,8 @@ export const transactionRoutes: readonly Route[] = [route({
     const { clock, config } = exchange.context;
     const fields = readFields(transactionFields, value);
     const command = await runSteps(readTransaction(fields, config.valueSizeBytesMax), clock);
-    exchange.countOperations(command.mutations.length + command.reads.length);
-    if (command.reads.length > 0) exchange.admitAnswer();
+    exchange.resources.countOperations(command.mutations.length + command.reads.length);
+    if (command.reads.length > 0) exchange.resources.admitAnswer();
     const request = await runSteps(
       identityInSteps(exchange, () => ({
         scope: ["POST", "/v1/txn", firstKey(command)],
@@ -120,7 +120,7 @@ export const transactionRoutes: readonly Route[] = [route({
       })),
       clock,
     );
-    return await exchange.inTurn(
+    return await exchange.resources.inTurn(
       { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
       async () =>
         answerCommitted(
@@ -138,7 +138,7 @@ function answerCommitted(
   { version, reads, numbers }: Awaited<ReturnType<typeof runCommand>>,
 ): Response | Promise<Response> {
   // Others may have taken the room meanwhile.
-  if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
+  if (reads.length > 0 && command.mutations.length === 0) exchange.resources.admitAnswer();
   const results = numbers &&
     resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
   const versionstamp = versionstampText(version);

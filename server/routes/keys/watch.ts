@@ -75,16 +75,16 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
         throw unreadable({ parameter: "initial" }, "it cannot be combined with from=");
       }
       const from = lastId ?? query.from;
-      if (exchange.isHead) return answer(exchange, null);
+      if (exchange.method === "HEAD") return answer(exchange, null);
       // Who comes back with an id has the state already.
       const hasState = initial && lastId === undefined;
       // The state is a read: without a leader it may be old.
       if (hasState) await database.fresh({ deadlineMs: exchange.deadlineMs });
       else await confirmCurrent(exchange, range);
       await reachStart(exchange, { from, range });
-      exchange.admitStream("watches");
+      exchange.resources.admitStream("watches");
       // Counted before it is open, or many could be admitted to one place.
-      const onEnd = exchange.countStream("watches");
+      const onEnd = exchange.resources.countStream("watches");
       using unanswered = new DisposableStack();
       unanswered.defer(onEnd);
       const { owner } = exchange;

@@ -88,9 +88,9 @@ function answerHome(exchange: Exchange, status: 200 | 401): Response {
 function answerFile(exchange: Exchange, file: DashboardFile, status: 200 | 401): Response {
   const isKnown = status === 200 && exchange.header("if-none-match")?.includes(file.etag) === true;
   const response = isKnown
-    ? exchange.answerEmpty(304)
+    ? exchange.response.empty(304)
     : status === 200
-    ? exchange.answerShared(bodyOf(file))
+    ? exchange.response.shared(bodyOf(file))
     : exchange.answer(status, file.type, file.text);
   response.headers.append("etag", file.etag);
   response.headers.append("x-content-type-options", "nosniff");

@@ -55,7 +55,7 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
       const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
       const all = [...(await question.ask(null, deadlineMs)).values()];
       const { rights } = exchange.caller;
-      exchange.isCut = !rights.covers("read", {});
+      exchange.response.isCut = !rights.covers("read", {});
       // A right that has a prefix as a key has all keys under it.
       const readable = (rates: Rates) => rates.filter(([name]) => rights.has("read", name));
       const shown = <Shown>(rates: readonly Rates[], show: (name: string) => Shown) =>

@@ -171,7 +171,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
             .then((text) => new SharedBody("metrics", { contentType: metricsContentType, text }));
           shared = { madeAtMs: nowMs, body };
         }
-        return exchange.answerShared(await shared.body);
+        return exchange.response.shared(await shared.body);
       },
     }),
   ];

@@ -1,0 +1,61 @@
+/**
+ * Parses the headers that all routes accept, and bodies in JSON or MessagePack.
+ *
+ * @module
+ */
+import { isAbandoned } from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
+import { type Field, ruleBroken, textField, time } from "../wire/fields.ts";
+import { formOfBody } from "../wire/forms.ts";
+import { decodeBody } from "../wire/json_steps.ts";
+import { timeoutMsMax } from "../wire/limits.ts";
+import { unpackMessage } from "../wire/message_pack.ts";
+import { parseVersionstamp } from "../wire/times.ts";
+
+/** A body in JSON or MessagePack. */
+export interface Message {
+  readonly form: "json" | "msgpack";
+  readonly bytes: Uint8Array;
+  /** The value that the bytes state. */
+  readonly value: unknown;
+}
+
+const sessionHeader = textField("the Ankylo-Session of an earlier response", parseVersionstamp);
+const timeoutHeader = time(1, timeoutMsMax);
+
+/** Returns the version of `Ankylo-Session`. @throws {RequestError} `invalid_request`, `version_abandoned`. */
+export function parseSession(text: string, abandoned: Parameters<typeof isAbandoned>[0]): number {
+  const version = readHeader("Ankylo-Session", sessionHeader, text);
+  if (!isAbandoned(abandoned, version)) return version;
+  const message = "The session is no longer valid: a restore has undone writes that it observed; " +
+    "start a new one with 20 zeros";
+  throw new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
+}
+
+/** Returns the milliseconds of `Ankylo-Timeout`. @throws {RequestError} `invalid_request`. */
+export function parseTimeout(text: string): number {
+  return readHeader("Ankylo-Timeout", timeoutHeader, text);
+}
+
+/** Parses a body. @throws {RequestError} `invalid_request`, `unsupported_media_type`. */
+export function parseMessage(
+  bytes: Uint8Array,
+  contentType: string | null,
+  parseJson: (text: string) => unknown,
+): Message {
+  const form = formOfBody(contentType);
+  if (form !== "json") return { form, bytes, value: unpackMessage(bytes) };
+  const text = decodeBody(bytes);
+  try {
+    return { form, bytes, value: parseJson(text) };
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    throw new RequestError("invalid_request", `Cannot read the body as JSON: ${reason}`);
+  }
+}
+
+function readHeader<Value>(name: string, field: Field<Value>, text: string): Value {
+  const value = field.parse(text);
+  if (value === undefined) throw ruleBroken({ header: name }, field);
+  return value;
+}
