@@ -2,7 +2,8 @@
  * The private state of Deno's `Request` and `Response`.
  *
  * The standard methods validate, copy and allocate promises on every call. Their state is not a public interface, so
- * it is used only in the version of Deno that the tests run on. Any other version takes the standard methods.
+ * it is used only in the version of Deno that the tests run on. Any other version takes the standard methods,
+ * which `ANKYLO_DENO_INTERNALS=off` selects for a test.
  *
  * @module
  */
@@ -38,9 +39,12 @@ export interface InnerResponse {
 type Fields<Value> = Record<symbol, Value>;
 
 const testedVersion = "2.9.6";
+const variable = "ANKYLO_DENO_INTERNALS";
+const isDisabled = Deno.permissions.querySync({ name: "env", variable }).state === "granted" &&
+  Deno.env.get(variable) === "off";
 
 /** True if the functions of this module may be called. */
-export const hasInternals: boolean = Deno.version.deno === testedVersion;
+export const hasInternals: boolean = Deno.version.deno === testedVersion && !isDisabled;
 
 const sampleRequest = new Request("http://localhost");
 const requestSymbol = symbolOf(sampleRequest, "request");
