@@ -7,7 +7,13 @@
  *
  * @module
  */
-import { isPlainNumber, mayHaveEscapedName, ValidJsonReader } from "../../storage/env/mod.ts";
+import {
+  finishSteps,
+  isPlainNumber,
+  jsonStringEnd,
+  mayHaveEscapedName,
+  ValidJsonReader,
+} from "../../storage/env/mod.ts";
 
 /** A number in its original spelling. It does not survive `structuredClone`. */
 export interface RawNumber {
@@ -35,11 +41,7 @@ const stepCandidateCount = 1_024;
  * @throws {SyntaxError}
  */
 export function parseExactJson(text: string): unknown {
-  const steps = parseExactJsonInSteps(text);
-  for (;;) {
-    const { done, value } = steps.next();
-    if (done) return value;
-  }
+  return finishSteps(parseExactJsonInSteps(text));
 }
 
 /**
@@ -63,7 +65,9 @@ export function* parseExactJsonInSteps(
     if (text === undefined) return rounded;
     end = candidatePattern.lastIndex;
     if (isPlainNumber(text)) continue;
-    outside = nextOutsideString(json, outside, end);
+    while (outside < end) {
+      outside = json[outside] === '"' ? jsonStringEnd(json, outside) : outside + 1;
+    }
     if (outside === end) break;
   }
   const reader = new ValidJsonReader(json, convert);
@@ -84,14 +88,4 @@ export function exactNumber(text: string): number | RawNumber {
 /** Returns the nearest double for a {@linkcode RawNumber}, and any other value unchanged. */
 export function roundedNumber(value: unknown): unknown {
   return isRawNumber(value) ? Number(value.rawJSON) : value;
-}
-
-/** Returns the first position from `target` on that is outside every string of valid JSON, as `start` is. */
-function nextOutsideString(json: string, start: number, target: number): number {
-  let at = start;
-  for (; at < target; at++) {
-    if (json[at] !== '"') continue;
-    while (json[++at] !== '"') if (json[at] === "\\") at++;
-  }
-  return at;
 }

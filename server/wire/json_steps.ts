@@ -7,12 +7,11 @@
  *
  * @module
  */
-import { latin1Bytes, type Steps } from "../../storage/env/mod.ts";
+import type { Steps } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { parseExactJsonInSteps } from "./exact_json.ts";
+import { ArrayScanner } from "./json_bytes.ts";
 
-const [quote, backslash, comma] = latin1Bytes('"\\,');
-const [openingBrace, closingBrace, openingBracket, closingBracket] = latin1Bytes("{}[]");
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Returns what `parseExactJson` would. @throws {RequestError} `invalid_request`. */
@@ -47,42 +46,6 @@ export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): St
     if (Array.isArray(value)) Object.defineProperty(body, name, { value: arrays[value[0]] });
   }
   return body;
-}
-
-/** Finds the arrays directly inside the outermost value. */
-class ArrayScanner {
-  /** For each array: the positions of its opening bracket, of some of its commas, and of its end. */
-  readonly arrays: number[][] = [];
-  readonly #bytes: Uint8Array;
-  readonly #stepSizeBytes: number;
-  #cuts: number[] | undefined;
-  #position = 0;
-  #depth = 0;
-
-  constructor(bytes: Uint8Array, stepSizeBytes: number) {
-    this.#bytes = bytes;
-    this.#stepSizeBytes = stepSizeBytes;
-  }
-
-  /** Scans one step. Returns false at the end. */
-  advance(): boolean {
-    const bytes = this.#bytes;
-    let at = this.#position;
-    for (const end = Math.min(bytes.length, at + this.#stepSizeBytes); at < end; at++) {
-      const byte = bytes[at];
-      if (byte === quote) {
-        while (++at < bytes.length && bytes[at] !== quote) if (bytes[at] === backslash) at++;
-      } else if (byte === openingBrace || byte === openingBracket) {
-        if (++this.#depth === 2) this.#cuts = byte === openingBracket ? [at] : undefined;
-      } else if (byte === closingBrace || byte === closingBracket) {
-        if (this.#depth-- === 2 && this.#cuts !== undefined) this.arrays.push([...this.#cuts, at]);
-      } else if (byte === comma && this.#depth === 2 && this.#cuts !== undefined) {
-        if (at - this.#cuts[this.#cuts.length - 1] >= this.#stepSizeBytes) this.#cuts.push(at);
-      }
-    }
-    this.#position = at;
-    return at < bytes.length;
-  }
 }
 
 /** Returns the text of a body. @throws {RequestError} `invalid_request`. */

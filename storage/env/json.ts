@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { jsonStringEnd } from "./json_text.ts";
 
 const escapedNamePattern = /\\.[^"\\]*"\s*:/;
 const stepTokenCount = 2_048;
@@ -18,8 +19,12 @@ const slicedLengthMax = 12;
 /** As `JSON.parse`, but reads escaped field names correctly. It does not recurse. @throws {SyntaxError} */
 export function parseUserJson(json: string): unknown {
   const value: unknown = JSON.parse(json);
-  if (!mayHaveEscapedName(json)) return value;
-  const reader = new ValidJsonReader(json, Number);
+  return mayHaveEscapedName(json) ? readValidJson(json, Number) : value;
+}
+
+/** Runs a {@linkcode ValidJsonReader} to its end. */
+export function readValidJson(json: string, convert: (text: string) => unknown): unknown {
+  const reader = new ValidJsonReader(json, convert);
   while (reader.advance());
   return reader.value;
 }
@@ -99,16 +104,10 @@ export class ValidJsonReader {
   #string(): string {
     const json = this.#json;
     const start = this.#at;
-    let end = start;
-    for (let isEscaped = true; isEscaped;) {
-      end = json.indexOf('"', end + 1);
-      isEscaped = false;
-      for (let at = end - 1; json[at] === "\\"; at--) isEscaped = !isEscaped;
-    }
-    this.#at = end + 1;
-    const text = json.slice(start + 1, end);
+    const end = this.#at = jsonStringEnd(json, start);
+    const text = json.slice(start + 1, end - 1);
     return text.length > slicedLengthMax || text.includes("\\")
-      ? JSON.parse(json.slice(start, end + 1))
+      ? JSON.parse(json.slice(start, end))
       : text;
   }
 

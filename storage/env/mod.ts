@@ -40,7 +40,14 @@ export {
   type DurationStatistics,
 } from "./duration_histogram.ts";
 export { invariant, InvariantError, within } from "./invariant.ts";
-export { isPlainNumber, mayHaveEscapedName, parseUserJson, ValidJsonReader } from "./json.ts";
+export {
+  isPlainNumber,
+  mayHaveEscapedName,
+  parseUserJson,
+  readValidJson,
+  ValidJsonReader,
+} from "./json.ts";
+export { compactJson, jsonName, JsonScanner, jsonSpaceEnd, jsonStringEnd } from "./json_text.ts";
 export {
   decryptWhole,
   encryptWhole,

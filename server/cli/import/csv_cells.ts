@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { compactJson } from "../../../storage/env/mod.ts";
 import { shellWord, shorten } from "../support/output.ts";
 import type { NullRules } from "./csv_evidence.ts";
 import {
@@ -15,7 +16,6 @@ import {
   plainNumber,
   totalLabel,
 } from "./csv_numbers.ts";
-import { compactJson } from "./json_split.ts";
 import type { ColumnType } from "./options.ts";
 import type { SourceContext } from "./source.ts";
 

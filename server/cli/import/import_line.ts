@@ -14,7 +14,13 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { parseUserJson } from "../../../storage/env/mod.ts";
+import {
+  jsonName,
+  JsonScanner,
+  jsonSpaceEnd,
+  jsonStringEnd,
+  parseUserJson,
+} from "../../../storage/env/mod.ts";
 import { durationText, parseDurationMs, parseTime } from "../../wire/times.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { v8OfJson, valueForm } from "../../node/mod.ts";
@@ -181,16 +187,16 @@ function valueText(line: string, value: unknown, contentType: string): string {
  * @param json A valid JSON object.
  */
 export function rawField(json: string, name: string): string | undefined {
+  const scanner = new JsonScanner();
   let found: string | undefined;
   let nameStart = json.indexOf("{") + 1;
   for (;;) {
     nameStart = json.indexOf('"', nameStart);
     if (nameStart < 0) return found;
-    const nameEnd = endOfString(json, nameStart);
+    const nameEnd = jsonStringEnd(json, nameStart);
     const valueStart = json.indexOf(":", nameEnd) + 1;
-    const valueEnd = endOfValue(json, valueStart);
-    const spelled = json.slice(nameStart + 1, nameEnd - 1);
-    if ((spelled.includes("\\") ? JSON.parse(`"${spelled}"`) : spelled) === name) {
+    const valueEnd = jsonSpaceEnd(json, scanner.scan(json, jsonSpaceEnd(json, valueStart)));
+    if (jsonName(json.slice(nameStart, nameEnd)) === name) {
       found = json.slice(valueStart, valueEnd);
       // The server adds no spaces to an entry, so any around its value are stored bytes.
       const trimmed = found.trim();
@@ -198,26 +204,4 @@ export function rawField(json: string, name: string): string | undefined {
     }
     nameStart = valueEnd + 1;
   }
-}
-
-/** Returns the index after the closing quote. */
-function endOfString(json: string, start: number): number {
-  for (let index = start + 1; index < json.length; index++) {
-    if (json[index] === "\\") index++;
-    else if (json[index] === '"') return index + 1;
-  }
-  return json.length;
-}
-
-/** Returns the index of the comma or brace that ends a value of the top level. */
-function endOfValue(json: string, start: number): number {
-  let depth = 0;
-  for (let index = start; index < json.length; index++) {
-    const character = json[index];
-    if (character === '"') index = endOfString(json, index) - 1;
-    else if (character === "{" || character === "[") depth++;
-    else if (depth === 0 && (character === "," || character === "}")) return index;
-    else if (character === "}" || character === "]") depth--;
-  }
-  return json.length;
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseUserJson } from "../../../storage/env/mod.ts";
+import { compactJson, parseUserJson } from "../../../storage/env/mod.ts";
 import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
 import { entryFields } from "./import_line.ts";
 import { shellWord, shorten } from "../support/output.ts";
@@ -17,7 +17,7 @@ import {
   parseStart,
   plainRecord,
 } from "./json_layout.ts";
-import { compactJson, type RecordText } from "./json_split.ts";
+import type { RecordText } from "./json_split.ts";
 import { type Fields, isObject, unwrapDynamo, unwrapMongo } from "./json_wrappers.ts";
 import { keyRequired, layoutFlags, scalarPaths } from "./key_advice.ts";
 import { fieldAt, type KeyTemplate, memberNameField, rowNumberField } from "./key_template.ts";

@@ -3,8 +3,9 @@
  *
  * @module
  */
+import { JsonScanner } from "../../../storage/env/mod.ts";
 import { exceeds, lineError, sizeError } from "./input_error.ts";
-import { type RecordText, type Splitter, ValueScanner } from "./json_split.ts";
+import { type RecordText, refuseOpenString, type Splitter } from "./json_split.ts";
 
 interface PathOptions {
   readonly sizeBytesMax: number;
@@ -29,7 +30,7 @@ const siblingLengthMax = 1_048_576;
 
 export class JsonPathSplitter implements Splitter {
   readonly #options: PathOptions;
-  readonly #scanner = new ValueScanner();
+  readonly #scanner = new JsonScanner(refuseOpenString);
   readonly #frames: Frame[] = [];
   /** What the scanner is reading, if anything. */
   #role: "name" | "record" | "sibling" | "skipped" | undefined;

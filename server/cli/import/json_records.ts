@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseUserJson } from "../../../storage/env/mod.ts";
+import { compactJson, parseUserJson } from "../../../storage/env/mod.ts";
 import { readExportedEntry } from "./import_line.ts";
 import { shellWord } from "../support/output.ts";
 import type { InputRecord } from "./changes.ts";
@@ -17,13 +17,7 @@ import {
 } from "./json_documents.ts";
 import { nextPageField } from "./json_pages.ts";
 import { JsonPathSplitter } from "./json_path_split.ts";
-import {
-  compactJson,
-  JsonSplitter,
-  LineSplitter,
-  type RecordText,
-  type Splitter,
-} from "./json_split.ts";
+import { JsonSplitter, LineSplitter, type RecordText, type Splitter } from "./json_split.ts";
 import type { Fields } from "./json_wrappers.ts";
 import { fieldAt } from "./key_template.ts";
 import type { ImportChunk, ImportEntry, SourceContext } from "./source.ts";

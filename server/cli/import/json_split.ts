@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { JsonScanner } from "../../../storage/env/mod.ts";
 import { exceeds, lineError, sizeError } from "./input_error.ts";
 
 export interface RecordText {
@@ -52,7 +53,7 @@ export class LineSplitter implements Splitter {
 /** Yields top-level objects, and the objects in top-level arrays. */
 export class JsonSplitter implements Splitter {
   readonly #sizeBytesMax: number;
-  readonly #scanner = new ValueScanner();
+  readonly #scanner = new JsonScanner(refuseOpenString);
   #isInArray = false;
   /** The part of the current object that earlier chunks contained. */
   #partial = "";
@@ -99,51 +100,7 @@ export class JsonSplitter implements Splitter {
   }
 }
 
-/** Finds the end of a JSON value that may span chunks, and counts lines. */
-export class ValueScanner {
-  line = 1;
-  /** Whether the last value has ended, so that `scan` starts a new one. */
-  isDone = true;
-  #depth = 0;
-  #isInString = false;
-  #isEscaped = false;
-
-  /** Returns the index after the value, or the end of the text. */
-  scan(text: string, start: number): number {
-    this.isDone = true;
-    for (let at = start; at < text.length; at++) {
-      const character = text[at];
-      if (this.#isInString) {
-        if (this.#isEscaped) this.#isEscaped = false;
-        else if (character === "\\") this.#isEscaped = true;
-        else if (character === '"') {
-          this.#isInString = false;
-          if (this.#depth === 0) return at + 1;
-        } else if (character === "\n") throw lineError(this.line, "a JSON string is not closed");
-      } else if (character === '"') this.#isInString = true;
-      else if (character === "{" || character === "[") this.#depth++;
-      else if (this.#depth === 0) {
-        if (",]} \t\r\n".includes(character)) return at;
-      } else if (character === "\n") this.line++;
-      else if ((character === "}" || character === "]") && --this.#depth === 0) return at + 1;
-    }
-    this.isDone = false;
-    return text.length;
-  }
-}
-
-/** Removes the whitespace between the tokens of valid JSON. */
-export function compactJson(json: string): string {
-  let compact = "";
-  let start = 0;
-  for (let at = 0; at < json.length; at++) {
-    let code = json.charCodeAt(at);
-    if (code === 0x22) {
-      while ((code = json.charCodeAt(++at)) !== 0x22) if (code === 0x5c) at++;
-    } else if (code <= 0x20) {
-      compact += json.slice(start, at);
-      start = at + 1;
-    }
-  }
-  return compact + json.slice(start);
+/** Reports a line that ends inside a string. */
+export function refuseOpenString(line: number): never {
+  throw lineError(line, "a JSON string is not closed");
 }

@@ -8,10 +8,8 @@
  *
  * @module
  */
-import { parseUserJson } from "../../../storage/env/mod.ts";
+import { readValidJson } from "../../../storage/env/mod.ts";
 import { integerPart } from "../model/decimal.ts";
-
-const numberPattern = /[-+.\deE]+/y;
 
 /** Returns whether the numbers that round to a double are represented as bigints. */
 export function isLargeInteger(rounded: number): boolean {
@@ -27,28 +25,14 @@ export function largeIntegerOf(text: string): number | bigint {
 }
 
 /**
- * Parses valid JSON, with each large integer as a string. A reviver would be shorter, but it recurses, and replicas
+ * Parses valid JSON so that `String` gives the original spelling of each large integer. A reviver recurses, and replicas
  * must agree regardless of their stack size.
  */
 export function parseWithIntegerTexts(json: string): object {
-  let quoted = "";
-  let copied = 0;
-  for (let at = 0; at < json.length; at++) {
-    const character = json[at];
-    if (character === '"') {
-      while (json[++at] !== '"') if (json[at] === "\\") at++;
-    } else if (character === "-" || (character >= "0" && character <= "9")) {
-      numberPattern.lastIndex = at;
-      numberPattern.test(json);
-      const text = json.slice(at, numberPattern.lastIndex);
-      if (isLargeInteger(Number(text))) {
-        quoted += `${json.slice(copied, at)}"${text}"`;
-        copied = at + text.length;
-      }
-      at += text.length - 1;
-    }
-  }
-  return parseUserJson(quoted + json.slice(copied)) as object;
+  return readValidJson(
+    json,
+    (text) => isLargeInteger(Number(text)) ? text : Number(text),
+  ) as object;
 }
 
 /** Returns a copy of a shallow value with bigints. `texts` is the same value from `parseWithIntegerTexts`. */

@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
+import {
+  jsonName,
+  JsonScanner,
+  jsonSpaceEnd,
+  StepMeter,
+  type Steps,
+} from "../../../storage/env/mod.ts";
 import { jsonDepthMax } from "../documents/v8_values.ts";
 
 /** Wanted names; true for a field that is wanted whole. */
@@ -31,13 +37,11 @@ function* cutObject(json: string, wanted: Wanted): Steps<string> {
   return (yield* new JsonCutter(json).cut(wanted, 0)) ?? "{}";
 }
 
-const space = /\s*/y;
-const word = /[-+.\w]+/y;
-
 /** Reads valid JSON once, from its start. */
 class JsonCutter {
   readonly #json: string;
   readonly #meter = new StepMeter();
+  readonly #scanner = new JsonScanner();
   #at = 0;
 
   constructor(json: string) {
@@ -54,11 +58,7 @@ class JsonCutter {
     const parts = new Map<string | number, string>();
     for (this.#at++; this.#peek() !== "}" && this.#peek() !== "]";) {
       const name = first === "{" ? this.#pass() : undefined;
-      const place: string | number = name === undefined
-        ? parts.size
-        : name.includes("\\")
-        ? JSON.parse(name)
-        : name.slice(1, -1);
+      const place: string | number = name === undefined ? parts.size : jsonName(name);
       if (this.#peek() === ":") this.#at++;
       const part = yield* this.cut(
         typeof place === "string" ? wanted.get(place) : wanted,
@@ -75,33 +75,12 @@ class JsonCutter {
   }
 
   #peek(): string {
-    if (this.#json[this.#at] <= " ") this.#passAll(space);
-    return this.#json[this.#at];
+    return this.#json[this.#at = jsonSpaceEnd(this.#json, this.#at)];
   }
 
   /** Passes the next value, and returns its text. */
   #pass(): string {
-    const json = this.#json;
     const start = this.#at;
-    let depth = 0;
-    do {
-      const character = json[this.#at];
-      if (character === "{" || character === "[") depth++;
-      else if (character === "}" || character === "]") depth--;
-      else if (character === '"') {
-        while (json[++this.#at] !== '"') if (json[this.#at] === "\\") this.#at++;
-      } else if (depth === 0) {
-        this.#passAll(word);
-        break;
-      }
-      this.#at++;
-    } while (depth > 0);
-    return json.slice(start, this.#at);
-  }
-
-  #passAll(pattern: RegExp): void {
-    pattern.lastIndex = this.#at;
-    pattern.test(this.#json);
-    this.#at = pattern.lastIndex;
+    return this.#json.slice(start, this.#at = this.#scanner.scan(this.#json, start));
   }
 }
