@@ -6,6 +6,9 @@
  *
  * @module
  */
+import { unprovenGuarantees } from "./lint/guarantee_rules.ts";
+import { readTree } from "./lint/tree.ts";
+import { readResults } from "./support/test_results.ts";
 
 /** A step of the gate. */
 interface Step {
@@ -16,7 +19,8 @@ interface Step {
 
 const rooms = ["storage", "consensus", "sharding", "server", "client"];
 
-const steps: readonly Step[] = [
+/** @param reports A folder for the JUnit reports of the tests. */
+const stepsOf = (reports: string): readonly Step[] => [
   { name: "format", arguments: ["fmt", "--check"] },
   { name: "lint", arguments: ["lint"] },
   { name: "types", arguments: ["check", "--lock=deno.lock", "--frozen", "."] },
@@ -25,9 +29,9 @@ const steps: readonly Step[] = [
     name: "examples",
     arguments: ["test", "--doc", "-A", "--no-prompt", "--permit-no-files", "mod.ts", ...rooms],
   },
-  { name: "long tests", arguments: ["task", "long", "--tier", "ci"] },
+  { name: "long tests", arguments: ["task", "long", "--tier", "ci", "--reports", reports] },
   // The test command of the README.
-  { name: "tests", arguments: ["task", "test"] },
+  { name: "tests", arguments: ["task", "test", `--junit-path=${reports}/default.xml`] },
 ];
 
 const encoder = new TextEncoder();
@@ -44,9 +48,23 @@ async function run(step: Step): Promise<boolean> {
   return success;
 }
 
+/** Lists the tests that both suites ignored. @returns True if a test has passed for every guarantee. */
+function checkResults(reports: string): boolean {
+  const results = [...Deno.readDirSync(reports)]
+    .flatMap(({ name }) => readResults(Deno.readTextFileSync(`${reports}/${name}`)));
+  for (const [name, runs] of Map.groupBy(results, ({ name }) => name)) {
+    if (runs.every(({ outcome }) => outcome === "ignored")) print(`never ran: ${name}`);
+  }
+  const passed = results.filter(({ outcome }) => outcome === "passed");
+  const unproven = unprovenGuarantees(readTree(new URL("../", import.meta.url)), passed);
+  for (const id of unproven) print(`unproven: no test that cites ${id} has passed`);
+  return unproven.length === 0;
+}
+
 if (import.meta.main) {
   const results: { name: string; succeeded: boolean; seconds: number }[] = [];
-  for (const step of steps) {
+  const reports = Deno.makeTempDirSync({ prefix: "ankylo_reports_" });
+  for (const step of stepsOf(reports)) {
     const startMs = performance.now();
     const succeeded = await run(step);
     results.push({
@@ -56,6 +74,8 @@ if (import.meta.main) {
     });
   }
   print("");
+  results.push({ name: "guarantees", succeeded: checkResults(reports), seconds: 0 });
+  Deno.removeSync(reports, { recursive: true });
   for (const { name, succeeded, seconds } of results) {
     print(`gate: ${succeeded ? "ok" : "FAILED"} ${name} (${seconds} s)`);
   }

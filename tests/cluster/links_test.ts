@@ -173,7 +173,6 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
   "the manual with pause and resume": (site) => followManual(site, false),
 
   async "a wrong certificate and a wrong token are told, and mended"(site) {
-    if (!hasOpenssl) return;
     const { cert, key, ca } = await certificates("west", "IP:127.0.0.1");
     const other = site.file("other", (await certificates("other")).ca);
     const [tokens, authority] = [site.file("tokens", "east:s3cr3t"), site.file("ca", ca)];
@@ -295,7 +294,8 @@ Deno.test({
   ignore: !isLongRun,
   fn: withShare(1, async (share, context) => {
     for (const [name, life] of share.of(Object.entries(lives))) {
-      await context.step(name, () => withSite(life));
+      const ignore = name.includes("certificate") && !hasOpenssl;
+      await context.step({ name, ignore, fn: () => withSite(life) });
     }
   }),
 });

@@ -12,7 +12,7 @@ import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
-import { findProgram } from "../support/programs.ts";
+import { canUse } from "../support/installed_programs.ts";
 import { printed, secrets } from "../server/cli/printed_command.ts";
 import { brokenLinks } from "../lint/document_rules.ts";
 
@@ -27,7 +27,6 @@ const files = new Map(
 const yamlFiles = [...files].filter(([path]) => path.endsWith(".yaml"));
 
 /** True where Prometheus is installed. */
-const hasPromtool = findProgram("promtool") !== undefined;
 
 /** Variables that no field has: those of the verbs, and one that `ankylo serve` reads first. */
 const otherVariables = [
@@ -114,7 +113,7 @@ Deno.test("every alert has a case", () => {
 
 Deno.test({
   name: "alerts fire when they should, as promtool of Prometheus sees them",
-  ignore: !hasPromtool,
+  ignore: !canUse("promtool"),
   async fn() {
     const args = ["test", "rules", `${root}tests/deploy/alerts.yaml`];
     const { success, stdout, stderr } = await new Deno.Command("promtool", { args }).output();

@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { unmatchedGuarantees } from "./guarantee_rules.ts";
+import { unmatchedGuarantees, unprovenGuarantees } from "./guarantee_rules.ts";
 
 function check(ids: string[], code: string, path: string = "tests/a_test.ts"): string[] {
   const page = ids.map((id) => `- **${id}** Something holds.\n`).join("");
@@ -23,4 +23,33 @@ Deno.test("unmatchedGuarantees() finds unknown, malformed and duplicate IDs", ()
     "tests/a_test.ts:2: unknown ID DUR-2",
     "tests/a_test.ts:2: unknown ID dur3",
   ]);
+});
+
+Deno.test("unprovenGuarantees() counts the citations above and within the tests that passed", () => {
+  const code = [
+    "// Guarantee: A-1, A-2",
+    'Deno.test("above", run);',
+    'Deno.test("within", {',
+    "  ignore: false,",
+    "}, () => {",
+    "",
+    "  // Guarantee: A-3",
+    "});",
+    "// Guarantee: A-4",
+    'Deno.test("ignored", { ignore: true }, run);',
+    "function unused() {",
+    "  // Guarantee: A-5",
+    "}",
+  ].join("\n");
+  const page = [1, 2, 3, 4, 5].map((number) => `- **A-${number}** Holds.`).join("\n");
+  const path = "tests/a_test.ts";
+  const unproven = (...lines: number[]) =>
+    unprovenGuarantees(
+      new Map([["docs/guarantees.md", page], [path, code]]),
+      lines.map((line) => ({ path, line })),
+    );
+  deepEqual(unproven(), ["A-1", "A-2", "A-3", "A-4", "A-5"]);
+  deepEqual(unproven(2), ["A-3", "A-4", "A-5"]);
+  deepEqual(unproven(3), ["A-1", "A-2", "A-4", "A-5"]);
+  deepEqual(unproven(2, 3, 10), ["A-5"]);
 });

@@ -182,9 +182,17 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
   }).output();
   const [output, errors] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
   const left = output.replaceAll(/^.* \.\.\. (ok|ignored) \(.*\n/gm, "");
-  const command = `ANKYLO_FRONTS=${count} ${variablesOf(settings)} deno test -A ${paths.join(" ")}`;
-  ok(success, `Again: ${command}\n${errors}\n${left}`);
+  const quoted = paths.map((path) => `'${path}'`).join(" ");
+  const command = `ANKYLO_FRONTS=${count} ${variablesOf(settings)} deno test -A ${quoted}`;
+  ok(success && /^ok \| [1-9]/m.test(output), `Again: ${command}\n${errors}\n${left}`);
 }
+
+Deno.test("the main routes and a process pass with two fronts", { ignore: isLongRun }, async () => {
+  const routes = ["key", "transaction", "range", "watch"]
+    .map((name) => `tests/server/routes/keys/${name}_test.ts`);
+  await passWithFronts(2, ["tests/server/threads/route_tests.ts", "--", ...routes]);
+  await passWithFronts(2, ["tests/server/main_test.ts", "--filter", "/acknowledged|NDJSON/"]);
+});
 
 Deno.test(
   "the tests of the routes pass with one front and with three",

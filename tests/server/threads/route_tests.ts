@@ -1,5 +1,5 @@
 /**
- * The tests of all routes in one isolate. `front_test.ts` runs them with fronts:
+ * The tests of all routes in one isolate, or the files named after `--`. `front_test.ts` runs them with fronts:
  *
  * ```
  * ANKYLO_FRONTS=3 deno test -A tests/server/threads/route_tests.ts
@@ -13,7 +13,9 @@ import { closeMemoryFronts } from "./memory_fronts.ts";
 Deno.test.afterEach(closeMemoryFronts);
 
 const folders = ["routes", "middleware", "access", "admission", "forwarding", "kv_connect"];
-await loadTests([
-  ...folders.flatMap((folder) => testFiles(`tests/server/${folder}`)),
-  ...["app", "api"].map((name) => `tests/server/${name}_test.ts`),
-]);
+await loadTests(
+  Deno.args.length > 0 ? Deno.args : [
+    ...folders.flatMap((folder) => testFiles(`tests/server/${folder}`)),
+    ...["app", "api"].map((name) => `tests/server/${name}_test.ts`),
+  ],
+);
