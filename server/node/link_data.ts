@@ -10,7 +10,8 @@ import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
 import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
-import type { NodeConfig, NodeParts } from "./opening.ts";
+import type { NodeParts } from "./opening.ts";
+import type { NodeConfig } from "./node_config.ts";
 
 /** The data as links read and hold it. */
 export interface LinkData {

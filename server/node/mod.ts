@@ -99,7 +99,7 @@ export {
   type ReplicaIndexFigures,
 } from "./index_figures.ts";
 export { type EncryptionView, Node, type VacuumRequest } from "./node.ts";
-export type { NodeClusterConfig } from "./opening.ts";
+export type { NodeClusterConfig } from "./node_config.ts";
 export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
 export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation.ts";

@@ -40,7 +40,7 @@ import { checkNodeIndexes } from "./index_check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
 import type { TimeScale } from "./offset_recorder.ts";
-import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
+import { type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
 import { prefixBytes, type ShardBytes } from "./prefix_bytes.ts";
 import { Reconciler } from "./reconciler.ts";
@@ -54,8 +54,9 @@ import type { Comparison } from "../../sharding/shard/maintenance/state_comparis
 import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
 import { sumOf } from "./figures.ts";
 import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
+import type { NodeConfig } from "./node_config.ts";
 
-export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
+export type { NodeClusterConfig, NodeConfig } from "./node_config.ts";
 export type { VacuumRequest } from "./vacuum.ts";
 
 /** The encryption of a node's data. */

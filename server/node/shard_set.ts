@@ -106,6 +106,11 @@ export class ShardSet {
     return this.#coming;
   }
 
+  /** The serving shards, and then the coming ones. */
+  get all(): readonly ShardParts[] {
+    return [...this.#serving, ...this.#coming];
+  }
+
   /** Returns a serving or a coming shard. */
   get(groupId: number): ShardParts | undefined {
     return this.#byId.get(groupId);

@@ -69,7 +69,7 @@ export const archivedLinkBugs: readonly PlantedBug[] = [
   },
   {
     name: "a node without shards lets a program join that knows no links",
-    file: "server/node/opening.ts",
+    file: "server/node/opening_shards.ts",
     find: " || router.placed.hasLinks",
     replace: "",
     tests: ["tests/sharding/router/placed_shards_test.ts"],

@@ -1,0 +1,60 @@
+/**
+ * What a node is opened with.
+ *
+ * @module
+ */
+import type { Transport } from "../../consensus/mod.ts";
+import type { ArchiveTarget } from "../backup/archive_work.ts";
+import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
+import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
+import type { FollowedArchive, OpenArchive } from "../backup/standby.ts";
+import type { LinksConfig } from "../links/links.ts";
+import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
+import type { NodeOptions } from "./options.ts";
+import type { StoresConfig } from "./stores.ts";
+import type { StateDifference } from "../../sharding/shard/maintenance/state_comparison.ts";
+
+/** A node's way into its cluster. */
+export interface NodeClusterConfig {
+  /** Not started yet. The node closes it. */
+  readonly transport: Transport;
+  /** Returns the data with which the node joins. Called once the transport has started. */
+  introduction(): Omit<MemberIntroduction, "name" | "nonce">;
+  /** Set to found a cluster: all founders, with this node. */
+  readonly founders?: readonly Founder[];
+  /** Set to join a cluster: the peer address of a member. */
+  readonly join?: string;
+  /** Set if nobody may join while this node is the only member: the reason, for the node that asks. */
+  readonly whyStaysAlone?: string;
+  /** Aborted when the node must stop before it is open. */
+  readonly closing?: AbortSignal;
+  /** Called now and then with the reason why a new node waits. */
+  onWaiting?(why: string): void;
+}
+
+/** Dependencies and options of a node. */
+export interface NodeConfig extends StoresConfig {
+  /** Archives that this node may work for. */
+  readonly archives?: readonly ArchiveTarget[];
+  /** Without it the node calls no other cluster, and has the default limits. */
+  readonly links?: LinksConfig;
+  readonly options?: Partial<NodeOptions>;
+  /** The node's name, unique in its cluster. */
+  readonly nodeName: string;
+  /** The shards of a new cluster, as far as they are given. One that exists keeps its own. */
+  readonly layout?: Partial<ShardLayout>;
+  /** Replicas of each shard of a new cluster; by default all nodes with data hold all. */
+  readonly replicaCount?: number;
+  /** Absent for a lone node that no other node can join. */
+  readonly cluster?: NodeClusterConfig;
+  /** Opens the archive that the cluster takes its data from. */
+  readonly openArchive?: OpenArchive;
+  /** Set if the server has a token from a flag or a file. Only then does a standby take API tokens. */
+  readonly hasRootToken?: boolean;
+  /** The archive that a new cluster is to follow. */
+  readonly follow?: FollowedArchive;
+  /** Tells whether the operator has set a setting, as opposed to its default. */
+  isExplicit?(setting: "role" | "replicas" | "follow" | "delay"): boolean;
+  /** Called on the leader if another member has a different state. */
+  onDifference?(difference: StateDifference): void;
+}

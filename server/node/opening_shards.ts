@@ -1,0 +1,310 @@
+/**
+ * Opens the work on each shard, the router over all, and the administration of their groups.
+ *
+ * @module
+ */
+import { hasLinks } from "../../storage/mod.ts";
+import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
+import { PlacedData } from "../backup/placed_data.ts";
+import { ClusterControl } from "./admin/control.ts";
+import { hintsOf } from "../../sharding/cluster/bootstrap/founding.ts";
+import { groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
+import { LocalDatabase } from "../../sharding/shard/database_local.ts";
+import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
+import { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
+import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
+import { keeps } from "../../sharding/cluster/state/placement_state.ts";
+import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
+import { mapOf, type ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
+import { knownMembers } from "../../sharding/cluster/parts.ts";
+import { Router } from "../../sharding/router/router.ts";
+import { heldShards, machineIn, writeRemoval } from "../../sharding/cluster/directory/identity.ts";
+import { FormerShards } from "./former_shards.ts";
+import { lastLoggedVersion } from "./logged_version.ts";
+import { openShard, type ShardGroup, type ShardParts } from "./shard.ts";
+import { ShardSet } from "./shard_set.ts";
+import type { Setting } from "./stores.ts";
+import { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
+import { WriteRates } from "./write_rates.ts";
+import type { Held } from "./opening_folder.ts";
+import type { NodeConfig } from "./node_config.ts";
+
+/** The open directory, and what the shards share. */
+interface Given extends Held, Setting {
+  readonly formerShards: FormerShards;
+  readonly calls: GroupCalls;
+  readonly holdsData: boolean;
+  /** Takes work that ends only with the groups and the channel. */
+  readonly stopping: Promise<void>[];
+}
+
+/** The parts that work on the shards of a node. */
+export interface OpenShards {
+  readonly router: Router;
+  readonly control: ClusterControl;
+  readonly shards: ShardSet;
+  readonly placed: PlacedData;
+  readonly sampler: Sampler;
+}
+
+/** Opens the parts without starting them. `given.opened` closes them. */
+export function openShards(config: NodeConfig, given: Given): OpenShards {
+  const { clock, logger } = config;
+  const { stores, groups, identity, calls, holdsData, options, opened } = given;
+  const { machine, host } = groups;
+  const { nodeId, clusterId } = identity;
+  const router = openRouter(config, given);
+  const placed = new PlacedData({ placed: router.placed, calls, clock });
+  opened.defer(() => placed.endLeases());
+  const isKept = (record: ShardRecord) => {
+    const { state } = machine;
+    // Its vote may be needed for the change that removes it.
+    if (state.removedIds.includes(nodeId)) return shards.get(record.groupId) !== undefined;
+    return keeps(
+      record,
+      memberOfId(state, nodeId) ?? { ...identity, machine: machineIn(identity) },
+    );
+  };
+  const shards: ShardSet = new ShardSet({
+    ...config,
+    machine,
+    holdsData,
+    held: heldShards(identity),
+    placing: !holdsData ? undefined : {
+      clusterId,
+      isAlways: machineIn(identity) !== undefined,
+      keeps: isKept,
+      route: (all, here) => router.place(mapOf(all, identity), all, here),
+    },
+    keep: (shards) => given.file.change({ shards }),
+    open: async (record) => {
+      const tree = await stores.openTree(record);
+      const shard = start(
+        await groups.openGroup(tree).catch(async (error) => {
+          await stores.closeTree(tree);
+          throw error;
+        }),
+      );
+      control.add(shard.group, holdsData ? shard.replica : undefined);
+      return shard;
+    },
+    route: (next) => router.use(mapOf(next.map(({ record }) => record), identity), next),
+    onLeave: (shard) => given.formerShards.add(shard),
+    remove: async (shard) => {
+      const { groupId, group } = shard;
+      control.forget(group);
+      calls.forget(groupId);
+      placed.endLeases(groupId);
+      await Promise.all([
+        work.get(groupId)?.disposeAsync(),
+        host.closeGroup(groupId, { handOverMs: 0 }),
+      ]);
+      work.delete(groupId);
+      await stores.removeTree(shard);
+    },
+  });
+  const control = openControl(config, given, { router, shards });
+  /** Each stops the work on a shard. */
+  const work = new Map<number, AsyncDisposableStack>();
+  opened.defer(async () => {
+    await shards.stop();
+    for (const stack of [...work.values()].reverse()) await stack.disposeAsync();
+  });
+  const sampler = new Sampler({
+    ...{ clock, logger },
+    lookMs: options.sampleLookMs,
+    entryCount: options.sampleEntryCount,
+    memoryBytes: options.sampleMemoryBytes,
+  });
+  opened.defer(() => sampler.stop());
+  const parts = { router, control, shards, placed, sampler };
+  const openWork = workOpener(config, given, parts);
+  const start = (shard: ShardGroup): ShardParts => {
+    const stack = new AsyncDisposableStack();
+    work.set(shard.groupId, stack);
+    return openWork(shard, stack);
+  };
+  shards.adopt(groups.shards.map(start));
+  return parts;
+}
+
+function openRouter(config: NodeConfig, given: Given): Router {
+  const { clock, logger } = config;
+  const { stores, groups, identity, calls, options, opened } = given;
+  const { machine, metaGroup } = groups;
+  const { watchCountMax, watchLagMsMax } = options;
+  const serving = groups.shards.filter(({ replica }) => replica.isServing);
+  const { nodeId } = identity;
+  const held = heldShards(identity);
+  const router = new Router({
+    ...given,
+    map: mapOf(held.placed ?? serving.map(({ record }) => record), identity),
+    replicas: held.placed === undefined ? serving.map(({ replica }) => replica) : [],
+    placed: held.placed,
+    nodeId,
+    metaGroup,
+    dataNodes: () =>
+      knownMembers(machine, identity)
+        .filter(({ role, isExpected }) => !isExpected && (role === "data" || role === "learner"))
+        .map(({ nodeId }) => nodeId),
+    retentionMicros: Math.floor(options.retentionMs * 1_000),
+    archived: stores.archived,
+    writtenBytes: () => stores.log.statistics().writtenBytes,
+    onFatal: config.onFatal,
+    oracle: stores.oracle,
+    calls,
+    clock,
+    random: config.random.fork("router"),
+    whyUnconfirmed: (feature) => whyUnconfirmed({ ...given, machine, metaGroup }, feature),
+    logger,
+    watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
+  });
+  opened.defer(() => router.stop());
+  stores.elsewhere.current = {
+    get heldVersion() {
+      // A stale shard may lack a retention rule, and the others must not forget the drops that it has missed.
+      if (fenceOf(machine.state, identity)?.phase === "reconciling") return 0;
+      return router.placed.heldVersion;
+    },
+    get closedVersion() {
+      return router.isPlaced ? router.replica.closedVersion : undefined;
+    },
+  };
+  return router;
+}
+
+function openControl(
+  config: NodeConfig,
+  given: Given,
+  { router, shards }: Pick<OpenShards, "router" | "shards">,
+): ClusterControl {
+  const { clock, logger, disk, dataDirectory: directory } = config;
+  const { stores, groups: { machine, metaGroup }, identity, holdsData, opened } = given;
+  const writes = new WriteRates({
+    clock,
+    replicas: () => shards.all.map(({ replica }) => replica),
+  });
+  opened.defer(() => writes.stop());
+  const groupLists = new WeakMap<readonly ShardParts[], readonly ShardParts["group"][]>();
+  const groupsIn = (some: readonly ShardParts[]): readonly ShardParts["group"][] => {
+    if (identity.role === "router") return [];
+    const list = groupLists.get(some) ?? some.map(({ group }) => group);
+    groupLists.set(some, list);
+    return list;
+  };
+  const control = new ClusterControl({
+    ...given,
+    machine,
+    metaGroup,
+    clock,
+    logger,
+    get dataGroups() {
+      return groupsIn(shards.serving);
+    },
+    get comingGroups() {
+      return groupsIn(shards.coming);
+    },
+    get placedGroups() {
+      return router.isPlaced ? router.placed.shards : undefined;
+    },
+    keepsReplica: (groupId, step) => shards.keeps(groupId, step),
+    servingShards: () => ({
+      current: shards.serving.map(({ record }) => record),
+      epoch: Math.max(0, ...shards.serving.map(({ replica }) => replica.tenure.epoch)),
+    }),
+    cannotStore: () => stores.log.hasLostFiles,
+    freeBytes: () => disk.freeSpaceBytes(directory),
+    replicaFigures: (groupId) => {
+      const { engine, replica } = shards.get(groupId) ?? {};
+      if (engine === undefined || replica === undefined) {
+        return { sizeBytes: 0, writesPerSecond: 0 };
+      }
+      const sizeBytes = engine.tableSizeBytes + engine.memtableSizeBytes;
+      return { sizeBytes, writesPerSecond: writes.perSecondOf(replica) };
+    },
+    isScrubbed: ({ groupId }, occasion) => {
+      // One at a time: each takes a part of the thread.
+      const mayBegin = !shards.all.some(({ repair }) => repair.isScrubbing);
+      return shards.get(groupId)?.repair.isScrubbed(occasion, { mayBegin }) === true;
+    },
+    replicaData: (groupId) => {
+      const shard = holdsData ? shards.get(groupId) : undefined;
+      return shard &&
+        {
+          isWhole: shard.replica.tenure.isWhole,
+          lastVersion: lastLoggedVersion(stores.log, shard),
+        };
+    },
+    isSoundAt: async ({ groupId }, other) =>
+      await shards.get(groupId)?.repair.isSoundAt(other) === true,
+    replicaCount: config.replicaCount,
+    hints: hintsOf(config.cluster ?? {}),
+    whyStaysAlone: config.cluster?.whyStaysAlone,
+    hasCatalog: () => router.replica.horizons.catalog !== undefined,
+    hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
+    usesExactJson: (): boolean =>
+      router.placed.usesExactJson ||
+      shards.serving.some(({ replica }) => replica.usesExactJson),
+    mayHaveDeclaredRules: (): boolean =>
+      control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
+      knownOlderMember({ ...given, machine }, "reconciliation") === undefined,
+    keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
+  });
+  opened.defer(() => {
+    given.stopping.push(control.stop());
+  });
+  return control;
+}
+
+/** Returns a function that opens the work on one shard. */
+function workOpener(
+  config: NodeConfig,
+  given: Given,
+  { router, control, shards, sampler }: OpenShards,
+): (shard: ShardGroup, opened: AsyncDisposableStack) => ShardParts {
+  const { clock } = config;
+  const { stores, groups, identity, calls, holdsData, options } = given;
+  const { machine } = groups;
+  const { nodeId, clusterId } = identity;
+  const servingCount = groups.shards.filter(({ replica }) => replica.isServing).length;
+  const database = new LocalDatabase({
+    ...{ replica: router.replica, leader: router.leader, gate: router.gate },
+    ...{ watches: router.watches, clock, valueSizeBytesMax: 0, nodeName: config.nodeName },
+    identify: (touched) => router.identify(touched),
+    placed: router.placed.reads,
+  });
+  const readIndexes = new ReadIndexBatcher({ channel: given.channel, clock });
+  return (shard, opened) => {
+    const { groupId, replica } = shard;
+    const about = replica.isShared ? `${groupTitle(groupId, identity)}: ` : "";
+    return openShard(shard, {
+      ...config,
+      nodeId,
+      partition: identity.partition,
+      calls,
+      readIndexes,
+      options,
+      holdsData,
+      shardCount: Math.max(1, servingCount, shards.serving.length),
+      oracle: replica.isShared ? stores.oracle : undefined,
+      across: replica.isShared ? router.transactions : undefined,
+      fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
+      database,
+      watches: router.watchesOf(replica),
+      successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
+      onFilled: () => shards.look(),
+      sampler,
+      opened,
+      onDamage: (what) => {
+        control.damage = shards.all.find(({ repair }) => repair.damage !== undefined)?.repair
+          .damage;
+        control.noteDamage(about + what);
+      },
+      onDifference: (difference) => {
+        const { nodeId: other, version } = difference;
+        control.noteDamage(`${about}node ${other} has different data at version ${version}`);
+        config.onDifference?.(difference);
+      },
+    });
+  };
+}
