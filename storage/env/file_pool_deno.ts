@@ -10,7 +10,6 @@
  * @module
  */
 import * as fs from "node:fs";
-import { IdleHandles } from "./idle_handles_deno.ts";
 import { baseReadCount, ReadDepth } from "./read_depth.ts";
 import type { FileName } from "./read_queue.ts";
 import { type ReaderOptions, ReaderThreads } from "./reader_threads_deno.ts";
@@ -18,8 +17,8 @@ import { type ReaderOptions, ReaderThreads } from "./reader_threads_deno.ts";
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
 const descriptorCountDefault = 32;
 
-/** With no more descriptors than this, tables need most of them. */
-const scarceCountMax = 1_024;
+/** Idle handles are searched linearly. */
+const idleCountMax = 64;
 
 /** Reader threads of a node. Every data thread may have at least one. */
 const readerCountMax = 4;
@@ -46,11 +45,13 @@ export class FilePool {
   readonly #evictable = new Set<PooledFile>();
   /** Files that had to be reopened to outlive their name. */
   readonly #rescued = new Set<PooledFile>();
-  readonly #idle = new IdleHandles<PooledFile>(baseReadCount);
+  /** Handles between two asynchronous reads, oldest first. */
+  #idle: { readonly file: PooledFile; readonly handle: Deno.FsFile }[] = [];
   readonly #waiting: (() => void)[] = [];
   #descriptorCountMax = descriptorCountDefault;
   readonly #depth = new ReadDepth();
   #readCountMax = baseReadCount;
+  #idleCountMax = baseReadCount;
   #readCount = 0;
   #readers: ReaderThreads | undefined;
   /** The names under which reader threads may open immutable files. */
@@ -59,7 +60,7 @@ export class FilePool {
 
   /** The descriptors of immutable files and of asynchronous reads. */
   get descriptorCount(): number {
-    return this.#evictable.size + this.#idle.count + this.#readCount;
+    return this.#evictable.size + this.#idle.length + this.#readCount;
   }
 
   /** Sets the limits of one of a node's data threads. */
@@ -74,11 +75,8 @@ export class FilePool {
     );
     // A read takes two: its handle, and a duplicate that the runtime makes.
     this.#readCountMax = Math.floor(descriptorCount / 4);
-    // Beyond the first descriptors, as many go to idle handles as to tables, so that each table can have one.
-    this.#idle.countMax = Math.floor(
-      Math.max(descriptorCount / 16, (descriptorCount - scarceCountMax) / 4),
-    );
-    this.#descriptorCountMax = descriptorCount - 2 * this.#readCountMax - this.#idle.countMax;
+    this.#idleCountMax = Math.min(idleCountMax, Math.floor(descriptorCount / 16));
+    this.#descriptorCountMax = descriptorCount - 2 * this.#readCountMax - this.#idleCountMax;
     const threadCountMax = Math.max(1, Math.floor(readerCountMax / threadCount));
     const lentCount = 2 * this.#readCountMax - Math.min(this.#readCountMax, reservedCountMax);
     this.#readers?.stop();
@@ -103,7 +101,8 @@ export class FilePool {
     this.#rescued.delete(file);
     this.#names.delete(file);
     if (this.#names.size === 0) this.#readers?.stop();
-    this.#idle.close(file);
+    for (const idle of this.#idle) if (idle.file === file) idle.handle.close();
+    this.#idle = this.#idle.filter((idle) => idle.file !== file);
     this.#closeDescriptor(file);
   }
 
@@ -197,7 +196,8 @@ export class FilePool {
       }
       return filled;
     } finally {
-      if (handle !== undefined) this.#idle.add(file, handle);
+      if (handle !== undefined) this.#idle.push({ file, handle });
+      if (this.#idle.length > this.#idleCountMax) this.#idle.shift()?.handle.close();
       this.#depth.completed(performance.now());
       this.#readCount--;
       while (this.#waiting.length > 0 && this.#mayStart) {
@@ -213,8 +213,9 @@ export class FilePool {
   }
 
   #takeHandle(file: PooledFile): Deno.FsFile | undefined {
-    const idle = this.#idle.take(file);
-    if (idle !== undefined || file.path === undefined) return idle;
+    const slot = this.#idle.findLastIndex((idle) => idle.file === file);
+    if (slot >= 0) return this.#idle.splice(slot, 1)[0].handle;
+    if (file.path === undefined) return undefined;
     try {
       return Deno.openSync(file.path);
     } catch {
