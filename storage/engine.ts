@@ -28,9 +28,9 @@ import {
 import { EntryKind, type FoundEntry, versionMax } from "./model/cursor.ts";
 import {
   entriesIn,
-  findInTables,
   openCursor,
   runsInside,
+  searchTables,
   versionsInSteps,
   type VersionSpan,
 } from "./lsm/engine_reads.ts";
@@ -60,7 +60,6 @@ import {
   SnapshotRegistry,
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./reads/visible_cursor.ts";
-import { PendingReads } from "./cache/pending_reads.ts";
 import {
   checkGiver,
   type ContentEntry,
@@ -83,6 +82,8 @@ import {
 } from "./transfer/table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./lsm/tree.ts";
 import type { TreeChange, TreeFiles } from "./lsm/tree_files.ts";
+import { ReadTask } from "./reads/read_task.ts";
+import { blockMiss, type OrMiss, orThrow } from "./cache/block_miss.ts";
 
 /** The part of the thread that `scrub` takes. */
 const scrubShare = 0.2;
@@ -292,7 +293,17 @@ export class Engine {
    * @throws {StorageError} `version_vacuumed`, `corruption`, `io`, `closed`.
    */
   get(key: string, version: number): FoundValue | undefined {
-    const found = this.entry(key, version);
+    return orThrow(this.getOr(key, version, blockMiss));
+  }
+
+  /** For `ReadTask`: as `get`, but returns `ifCold` where that would abort the read. */
+  getOr<Cold extends symbol>(
+    key: string,
+    version: number,
+    ifCold: Cold,
+  ): FoundValue | undefined | Cold {
+    const found = this.#search(key, version);
+    if (found === blockMiss) return ifCold;
     if (version < this.#memtables.largestHorizon) this.#checkEntry(key, version, found);
     if (found === undefined || found.kind === EntryKind.tombstone) return undefined;
     if (this.#expiryOf(key, found) <= version) return undefined;
@@ -309,13 +320,17 @@ export class Engine {
    * @throws {StorageError} `corruption`, `io`, `closed`.
    */
   entry(key: string, version: number): FoundEntry | undefined {
+    return orThrow(this.#search(key, version));
+  }
+
+  #search(key: string, version: number): OrMiss<FoundEntry | undefined> {
     this.#lifecycle.check();
     let found = this.#memtables.active.get(key, this.#visible(version));
     for (const { memtable } of this.#memtables.frozen) {
       if (found !== undefined) return found;
       found = memtable.get(key, version);
     }
-    return found ?? findInTables(this.#files.current, { key, version });
+    return found ?? searchTables(this.#files.current, key, version);
   }
 
   /**
@@ -333,10 +348,10 @@ export class Engine {
   versionsInSteps(
     key: string,
     from: number,
-    reads: PendingReads,
+    task: ReadTask,
   ): Iterable<FoundEntry | undefined> {
     this.#lifecycle.check();
-    return versionsInSteps(this.#tree, { key, from, reads });
+    return versionsInSteps(this.#tree, { key, from, task });
   }
 
   /**
@@ -380,7 +395,7 @@ export class Engine {
         end: range.end,
         reverse: range.reverse,
         pauseAfterCount: range.pauseAfterCount,
-        reads: range.reads,
+        task: range.task,
         // Later writes must not show.
         version: Math.min(range.version, this.#memtables.newestVersion),
         expiryFlag: this.#tree.options.table.expiryFlag,
@@ -621,16 +636,10 @@ export class Engine {
   async scrub(signal: AbortSignal): Promise<void> {
     this.#lifecycle.check();
     const slices = new Slices(this.#tree.clock, { threadShare: scrubShare, signal });
+    const task = new ReadTask({ slices, check: () => this.#lifecycle.check() });
     const set = this.#files.current.hold();
     try {
-      for (const table of set.tables()) {
-        const reads = new PendingReads();
-        for (const _ of table.scrub(reads)) {
-          await slices.idle(reads.wait());
-          await slices.next();
-          this.#lifecycle.check();
-        }
-      }
+      for (const table of set.tables()) for (const _ of table.scrub(task)) await task.pause();
     } finally {
       set.release();
     }

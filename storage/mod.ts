@@ -175,9 +175,10 @@ export {
   valueSizeBytesDefault,
 } from "./model/key_space.ts";
 export { BlockCache } from "./cache/block_cache.ts";
-export { blockMiss, BlockPins, cacheOnly, type MissHandler } from "./cache/block_pins.ts";
-export { mapReads, ReadAhead, readWithoutBlocking, tryRead } from "./reads/read_ahead.ts";
-export { PendingReads } from "./cache/pending_reads.ts";
+export { type LoadSteps, runLoadSteps } from "./reads/point_reads.ts";
+export { mapReads, readWithoutBlocking } from "./reads/read_ahead.ts";
+export { ReadTask, type Upcoming } from "./reads/read_task.ts";
+export { type CachedView, type KeyGet, tryGet, tryGets, tryRead } from "./reads/short_reads.ts";
 export { ReadPolicy } from "./cache/read_policy.ts";
 export { DiskHeadroom } from "./lsm/disk_headroom.ts";
 export { MemoryBudget } from "./memtable/memory_budget.ts";

@@ -31,10 +31,10 @@ import {
   hasLinks,
   isFull,
   type ObjectStore,
-  PendingReads,
   type Piece,
   PieceMerge,
   planRoute,
+  ReadTask,
   type RetentionRule,
   type Scratch,
   versionMax,
@@ -458,11 +458,11 @@ export class ArchiveFollower {
   }
 
   /** Returns a cursor over all living keys and entries of links, also those of a step that was not ended. */
-  #openOwn(reads: PendingReads): StoreCursor {
+  #openOwn(task: ReadTask): StoreCursor {
     const { replica, shards } = this.#config;
     const targets = shards.map(({ replica: { following } }) => following?.target ?? 0);
     const version = Math.max(replica.watermark, ...targets);
-    return replica.store.cursor({ ...carriedKeys, version, reads });
+    return replica.store.cursor({ ...carriedKeys, version, task });
   }
 
   /** Deletes a key that a full backup lacks: it was deleted before. */
@@ -625,16 +625,16 @@ export async function catchUp(
 /** The living keys that are here, in order. */
 class OwnKeys {
   readonly #cursor: StoreCursor;
-  readonly #reads = new PendingReads();
+  readonly #task = new ReadTask();
 
-  constructor(open: (reads: PendingReads) => StoreCursor) {
-    this.#cursor = open(this.#reads);
+  constructor(open: (task: ReadTask) => StoreCursor) {
+    this.#cursor = open(this.#task);
   }
 
   /** Yields the keys before another one. */
   async *before(treeKey: string): AsyncGenerator<string, void, undefined> {
     for (const cursor = this.#cursor;; cursor.next()) {
-      for (; cursor.isPaused; cursor.resume()) await this.#reads.wait();
+      for (; cursor.isPaused; cursor.resume()) await this.#task.pause();
       if (!cursor.isValid || cursor.key >= treeKey) return;
       yield cursor.key;
     }

@@ -8,19 +8,17 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
-import { Lookups } from "../../sharding/shard/model/lookups.ts";
 import {
   PeekingCommits,
   type VersionedChange,
 } from "../../sharding/shard/model/peeking_commits.ts";
 import { type Clock, Slices } from "../../storage/env/mod.ts";
 import {
-  blockMiss,
   type CatalogChanges,
   changesWithin,
   joinedChanges,
-  PendingReads,
   type PieceWrite,
+  ReadTask,
 } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type Change, changesOf } from "../../sharding/shard/model/change_record.ts";
@@ -165,15 +163,12 @@ async function readHeld(
   let sizeBytes = 0;
   let reached = after;
   let stepCount = 0;
-  const slices = new Slices(clock, { threadShare: shippingThreadShare });
-  const reads = new PendingReads();
-  using lookups = new Lookups();
-  const commits = new PeekingCommits(changesOf(store, { after, through }, reads));
+  using task = new ReadTask({ slices: new Slices(clock, { threadShare: shippingThreadShare }) });
+  const commits = new PeekingCommits(changesOf(store, { after, through }, task));
   const keyOf = ({ key, entry }: Change) => entry ?? treeKeyOf(key);
   const prefetch = ({ change, version }: VersionedChange) => store.entry(keyOf(change), version);
   for (const commit of commits) {
-    if (commit === undefined) await slices.idle(reads.wait());
-    if (++stepCount % writesPerStep === 0 || commit === undefined) await slices.next();
+    if (++stepCount % writesPerStep === 0 || commit === undefined) await task.pause();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
     if (sizeBytes >= share * sizeBytesMax || writes.length >= share * writeCountMax) {
@@ -181,18 +176,15 @@ async function readHeld(
     }
     for (const [slot, change] of changes.entries()) {
       const key = keyOf(change);
-      const read = () => store.entry(key, version);
-      let entry = lookups.attempt(read);
-      for (; entry === blockMiss; entry = lookups.attempt(read)) {
-        await slices.idle(lookups.load(commits.upcoming(slot), prefetch));
-      }
+      const upcoming = { items: () => commits.upcoming(slot), read: prefetch };
+      const entry = await task.lookup(() => store.entry(key, version), upcoming);
       if (entry?.version !== version) return undefined;
       const { kind, source, valueStart, valueEnd } = entry;
       // A view would keep the whole block in memory.
       const value = source.slice(valueStart, valueEnd);
       writes.push({ key, version, kind, value });
       sizeBytes += key.length + value.length;
-      if (writes.length % writesPerStep === 0) await slices.next();
+      if (writes.length % writesPerStep === 0) await task.pause();
     }
     reached = version;
   }

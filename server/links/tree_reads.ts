@@ -3,10 +3,8 @@
  *
  * @module
  */
-import { Lookups } from "../../sharding/shard/model/lookups.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import {
-  blockMiss,
   linkedKeyOf,
   linkSpaces,
   mapReads,
@@ -41,9 +39,10 @@ import {
   type Write,
   type WriteName,
 } from "../../sharding/shard/conflicts/write.ts";
-import type { StoreCursor, StoreValue } from "../../sharding/shard/model/replica_store.ts";
+import type { StoreValue } from "../../sharding/shard/model/replica_store.ts";
 import { type Knowledge, seenOf } from "./knowledge.ts";
 import type { Tree, TreeRead } from "./trees.ts";
+import { type CursorEntry, entriesOf } from "../../sharding/shard/model/cursor_entries.ts";
 
 /** A key with all its writes. */
 export interface KeyState {
@@ -154,13 +153,13 @@ export const changesRead: TreeRead<
     const bounds = { keyCountMax, walkedCountMax: isWhole ? Infinity : walkedCountMax };
     const { changed, version, stop } = await changedKeys({ ...question, ...bounds }, tree);
     const offer = offering({ ...question, at: version }, tree);
-    using records = new RecordReads(tree, changed, version);
+    const readAt = recordReads(tree, changed, version);
     const rows: PackedKey[] = [];
     let sizeBytes = 0;
     let stepCount = 0;
     for (const [slot, change] of changed.entries()) {
-      if (++stepCount % (stepsPerPause / 4) === 0) await tree.pause();
-      const row = await records.read(slot, () => offer(change));
+      if (++stepCount % (stepsPerPause / 4) === 0) await tree.task.pause();
+      const row = await readAt(slot, () => offer(change));
       if (row === undefined) continue;
       sizeBytes += sizeOfRow(row);
       if (rows.push(row) > keyCountMax || sizeBytes > tree.share * question.sizeBytesMax) {
@@ -180,12 +179,12 @@ export const waitingRead: TreeRead<
   async read(question, tree) {
     const { changed, version, stop } = await changedKeys({ ...question, ...sample }, tree);
     const offer = offering({ ...question, at: version }, tree);
-    using records = new RecordReads(tree, changed, version);
+    const readAt = recordReads(tree, changed, version);
     const tried = changed.slice(0, sample.keyCountMax);
     const found = { keyCount: 0, sizeBytes: 0, oldest: stop };
     for (const [slot, change] of tried.entries()) {
-      await tree.pause();
-      const row = await records.read(slot, () => offer(change));
+      await tree.task.pause();
+      const row = await readAt(slot, () => offer(change));
       if (row === undefined) continue;
       found.keyCount++;
       found.sizeBytes += sizeOfRow(row);
@@ -279,10 +278,10 @@ export const dueRead: TreeRead<
       else due.push({ entry: key, key: linkedKeyOf(key) });
       return next === undefined;
     });
-    using records = new RecordReads(tree, due, at);
+    const readAt = recordReads(tree, due, at);
     for (const [slot, { entry, key }] of due.entries()) {
-      if ((slot + 1) % stepsPerPause === 0) await tree.pause();
-      rows.push([entry, await records.read(slot, () => readRecord(key, reading).droppedCount)]);
+      if ((slot + 1) % stepsPerPause === 0) await tree.task.pause();
+      rows.push([entry, await readAt(slot, () => readRecord(key, reading).droppedCount)]);
     }
     return { rows, next };
   },
@@ -340,33 +339,14 @@ function sizeOfRow([key, bytes]: PackedKey): number {
   return key.length + bytes.length;
 }
 
-/** Reads the records of a list of keys in order, without blocking on a slow disk. */
-class RecordReads implements Disposable {
-  readonly #lookups = new Lookups();
-  readonly #tree: Tree;
-  readonly #keys: readonly { readonly key: string }[];
-  readonly #version: number;
-
-  constructor(tree: Tree, keys: readonly { readonly key: string }[], version: number) {
-    this.#tree = tree;
-    this.#keys = keys;
-    this.#version = version;
-  }
-
-  /** @param read Reads the record of the key in that slot. It is repeated after a miss. */
-  async read<Result>(slot: number, read: () => Result): Promise<Result> {
-    for (;;) {
-      const result = this.#lookups.attempt(read);
-      if (result !== blockMiss) return result;
-      const reading = { store: this.#tree.replica.store, version: this.#version };
-      await this.#lookups.load(this.#keys.slice(slot), ({ key }) => prefetchRecord(key, reading));
-      await this.#tree.pause();
-    }
-  }
-
-  [Symbol.dispose](): void {
-    this.#lookups[Symbol.dispose]();
-  }
+/** Returns a function that runs the read of the record in one slot of a list, and prefetches the later ones. */
+function recordReads(
+  { task, replica: { store } }: Tree,
+  keys: readonly { readonly key: string }[],
+  version: number,
+): <Result>(slot: number, read: () => Result) => Result | Promise<Result> {
+  const prefetch = ({ key }: { key: string }) => prefetchRecord(key, { store, version });
+  return (slot, read) => task.lookup(read, { items: () => keys.slice(slot), read: prefetch });
 }
 
 /** A key whose value or record has changed. */
@@ -387,10 +367,10 @@ async function changedKeys(
   let version = after;
   let walkedCount = 0;
   let pausedCount = 0;
-  for (const commit of changesOf(tree.replica.store, { after, through: at }, tree.reads)) {
+  for (const commit of changesOf(tree.replica.store, { after, through: at }, tree.task)) {
     if (commit === undefined || walkedCount - pausedCount >= stepsPerPause) {
       pausedCount = walkedCount;
-      await tree.pause();
+      await tree.task.pause();
     }
     if (commit === undefined || commit.version <= after) continue;
     const changes = commit.changes.filter(({ key, entry }) =>
@@ -443,14 +423,13 @@ async function walkRecords(
   const valueAt = treeKeyOf("").length;
   const recordAt = linkSpaces.record.length;
   let stepCount = 0;
-  using lookups = new Lookups();
   for (const range of ranges) {
     const { start, end } = treeRange(range);
     if (start >= end) continue;
     using open = new DisposableStack();
     const cursorOf = (bounds: { start: string; end: string | undefined }) =>
       open.adopt(
-        store.cursor({ ...bounds, version, pauseAfterCount, reads: tree.reads }),
+        store.cursor({ ...bounds, version, pauseAfterCount, task: tree.task }),
         (one) => one.close(),
       );
     const values = cursorOf({ start, end });
@@ -462,7 +441,7 @@ async function walkRecords(
     });
     for (;;) {
       const paused = values.isPaused ? values : records.isPaused ? records : undefined;
-      if (paused !== undefined || ++stepCount % stepsPerPause === 0) await tree.pause();
+      if (paused !== undefined || ++stepCount % stepsPerPause === 0) await tree.task.pause();
       paused?.resume();
       if (paused !== undefined) continue;
       const ofValue = values.isValid ? values.key.slice(valueAt) : undefined;
@@ -474,12 +453,7 @@ async function walkRecords(
         : undefined;
       const bytes = key === ofRecord ? bytesAt(records) : undefined;
       // The values of hidden writes are separate entries.
-      const record = lookups.attempt(() => recordOf(key, { shown, bytes }, reading));
-      if (record === blockMiss) {
-        await lookups.loaded();
-        await tree.pause();
-        continue;
-      }
+      const record = await tree.task.lookup(() => recordOf(key, { shown, bytes }, reading));
       const isLeftOut = record.writes.length === 0 ||
         (withoutDead && shown === undefined && viewOf(record.writes, version).lost.length === 0);
       if (!isLeftOut && !visit(key, record)) return key;
@@ -493,32 +467,19 @@ async function walkRecords(
 /** Visits entries until the visitor returns false. Returns the number of steps, with those over tombstones. */
 async function walk(
   { start, end, at }: { readonly start: string; readonly end: string; readonly at: number },
-  tree: Tree,
-  visit: (cursor: StoreCursor) => boolean,
+  { replica: { store }, task }: Tree,
+  visit: (entry: CursorEntry) => boolean,
 ): Promise<number> {
-  if (start >= end) return 0;
-  const cursor = tree.replica.store.cursor({
-    start,
-    end,
-    version: at,
-    pauseAfterCount,
-    reads: tree.reads,
-  });
   let stepCount = 0;
-  try {
-    while (cursor.isPaused || (cursor.isValid && visit(cursor))) {
-      if (!tree.reads.isPending) stepCount += cursor.isPaused ? pauseAfterCount : 1;
-      if (cursor.isPaused || stepCount % stepsPerPause === 0) await tree.pause();
-      if (cursor.isPaused) cursor.resume();
-      else cursor.next();
-    }
-  } finally {
-    cursor.close();
+  for (const entry of entriesOf(store, { start, end, version: at, pauseAfterCount, task })) {
+    if (entry !== undefined && !visit(entry)) break;
+    if (!task.isWaiting) stepCount += entry === undefined ? pauseAfterCount : 1;
+    if (entry === undefined || stepCount % stepsPerPause === 0) await task.pause();
   }
   return stepCount;
 }
 
-function bytesAt({ source, valueStart, valueEnd }: StoreCursor): Uint8Array {
+function bytesAt({ source, valueStart, valueEnd }: CursorEntry): Uint8Array {
   return source.subarray(valueStart, valueEnd);
 }
 

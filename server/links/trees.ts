@@ -5,7 +5,7 @@
  * @module
  */
 import { type Clock, Slices } from "../../storage/env/mod.ts";
-import { PendingReads } from "../../storage/mod.ts";
+import { ReadTask } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import type { Router } from "../../sharding/router/router.ts";
@@ -34,10 +34,7 @@ export interface Tree {
   readonly replica: ReplicaView;
   /** The part of all keys that it has, about. */
   readonly share: number;
-  /** For its cursors. `pause` awaits them. */
-  readonly reads: PendingReads;
-  /** Lets requests in, if it is time. Called after less than a millisecond of work. */
-  pause(): Promise<void>;
+  readonly task: ReadTask;
 }
 
 /** A kind of read. Questions and answers are plain data, with bytes. */
@@ -135,20 +132,17 @@ export class Trees {
   ): Promise<Answer> {
     const { clock, signal } = this.#config;
     const { at, after: version = at } = question;
-    const slices = new Slices(clock);
-    const reads = new PendingReads();
-    const pause = async () => {
-      await reads.wait();
-      await slices.next();
+    const check = () => {
       if (signal.aborted) throw new ShardError("stopped", "Cannot read: the node is shutting down");
       checkDeadline(clock.monotonicMs(), deadlineMs);
       if (held?.isEnded) throw resharding();
     };
+    using task = new ReadTask({ slices: new Slices(clock), check });
     const hold = () =>
       kind.needsNoHold ? undefined : replica.hold(linkHolder, { version, readsChanges: true });
     const held = hold();
     try {
-      const answer = await kind.read(question, { replica, share, reads, pause });
+      const answer = await kind.read(question, { replica, share, task });
       // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
       if (replica.closedVersion < at || held?.isEnded) throw resharding();
       hold()?.release();

@@ -32,7 +32,7 @@ import {
   linkedKeyOf,
   linkSpace,
   lockSpace,
-  PendingReads,
+  ReadTask,
   requestSpace,
   type RetentionRule,
 } from "../../storage/mod.ts";
@@ -271,10 +271,11 @@ class ShardCopy implements Disposable {
     const slices = new Slices(clock, { signal });
     let count = 0;
     this.#roundBytes = 0;
-    const reads = new PendingReads();
-    for (const entry of merged(sources.map(({ engine }) => engine.entries({ ...span, reads })))) {
-      if (reads.isPending) await slices.idle(reads.wait());
-      if (entry === undefined || ++count % entriesPerStep === 0) await slices.next();
+    const task = new ReadTask({ slices });
+    for (const entry of merged(sources.map(({ engine }) => engine.entries({ ...span, task })))) {
+      if (entry === undefined || task.isWaiting || ++count % entriesPerStep === 0) {
+        await task.pause();
+      }
       if (entry === undefined) continue;
       this.#roundBytes += sizeOf(entry);
       for (const [target, part] of this.#partsOf(entry)) {

@@ -11,8 +11,8 @@ import {
   linkedKeyOf,
   linkSpace,
   mapReads,
-  type PendingReads,
   type RangeSize,
+  type ReadTask,
   requestSpace,
   sumOfSizes,
   userSpace,
@@ -51,6 +51,15 @@ export class MergedStore implements ReadStore {
     return this.#storeOf(treeKey).get(treeKey, version);
   }
 
+  getOr<Cold extends symbol>(
+    key: string,
+    version: number,
+    ifCold: Cold,
+  ): StoreValue | undefined | Cold {
+    const store = this.#storeOf(key);
+    return store.getOr ? store.getOr(key, version, ifCold) : store.get(key, version);
+  }
+
   entry(treeKey: string, version: number): StoreEntry | undefined {
     return this.#storeOf(treeKey).entry(treeKey, version);
   }
@@ -62,10 +71,10 @@ export class MergedStore implements ReadStore {
   versionsInSteps(
     treeKey: string,
     from: number,
-    reads: PendingReads,
+    task: ReadTask,
   ): Iterable<StoreEntry | undefined> {
     const store = this.#storeOf(treeKey);
-    return store.versionsInSteps?.(treeKey, from, reads) ?? store.versions(treeKey, from);
+    return store.versionsInSteps?.(treeKey, from, task) ?? store.versions(treeKey, from);
   }
 
   cursor(range: StoreRange): StoreCursor {

@@ -13,8 +13,7 @@
  * @module
  */
 import { type Clock, InvariantError, type Logger, Slices } from "../../storage/env/mod.ts";
-import { blockMiss, dropsOf, PendingReads } from "../../storage/mod.ts";
-import { Lookups } from "../shard/model/lookups.ts";
+import { dropsOf, ReadTask } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { ChangeKind } from "../shard/model/change_record.ts";
@@ -345,43 +344,37 @@ async function readChanges(
 ): Promise<Changes> {
   const index = new WatchIndex<KeyRange>();
   for (const range of ranges) index.add(range, range);
-  const reads = new PendingReads();
-  using lookups = new Lookups();
-  using expiries = new ExpiryWalk(store, { after, version: through }, reads);
+  const check = () => {
+    if (isEnded()) throw resharding();
+  };
+  using task = new ReadTask({ slices: new Slices(clock), check });
+  using expiries = new ExpiryWalk(store, { after, version: through }, task);
   const drops = dropsOf(replica.horizons);
-  const slices = new Slices(clock, {});
   const endMs = clock.monotonicMs() + pieceMsMax;
   const events: SharedEvent[] = [];
   const found: Watchers<KeyRange>[] = [];
   let [count, sizeBytes] = [0, 0];
-  const step = async () => {
-    await reads.wait();
-    await slices.next();
-    if (isEnded()) throw resharding();
-  };
   const isWatched = ({ change }: Pick<VersionedChange, "change">) => {
     index.findFor(change, found);
     return found.length > 0;
   };
-  const commits = new PeekingCommits(commitsOf(store, { after, through, expiries, drops }, reads));
+  const commits = new PeekingCommits(commitsOf(store, { after, through, expiries, drops }, task));
   for (const commit of commits) {
-    if (commit === undefined) await step();
+    if (commit === undefined) await task.pause();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
     for (const [slot, change] of changes.entries()) {
-      if (++count % stepCount === 0) await step();
+      if (++count % stepCount === 0) await task.pause();
       if (!isWatched({ change })) continue;
       if (change.kind !== ChangeKind.drop && !has(change.key)) {
         const message = "Cannot watch: an older release has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
       }
       const read = () => new ChangeEvents(change, { store, version, drops }).of(wishes);
-      let event = lookups.attempt(read);
-      for (; event === blockMiss; event = lookups.attempt(read)) {
-        const upcoming = commits.upcoming(slot).filter(isWatched);
-        await lookups.load(upcoming, (one) => prefetchEvent(one, { store, ...wishes }));
-        await step();
-      }
+      const event = await task.lookup(read, {
+        items: () => commits.upcoming(slot).filter(isWatched),
+        read: (one) => prefetchEvent(one, { store, ...wishes }),
+      });
       if (event === undefined) continue;
       events.push(event);
       sizeBytes += event.sizeBytes;

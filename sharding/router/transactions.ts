@@ -46,7 +46,7 @@ import {
   PeriodicTask,
   type Random,
 } from "../../storage/env/mod.ts";
-import { BlockPins } from "../../storage/mod.ts";
+import { ReadTask } from "../../storage/mod.ts";
 import { ConsensusError, type Feature } from "../../consensus/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import {
@@ -559,9 +559,9 @@ export class Transactions implements AcrossShards {
     const key = String.fromCharCode(...firstKey);
     const treeKey = requestTreeKey(key, { id: Uint8Array.fromHex(requestId) });
     // Nothing may wait between the checks below and the read of the decision.
-    using pins = new BlockPins();
+    using task = new ReadTask();
     if (replica.readPolicy?.isSlow === true) {
-      await pins.prefetch(
+      await task.prefetch(
         [{ treeKey, attempt }],
         (one) => commitOf(replica.store, one, replica.newestVersion),
       );

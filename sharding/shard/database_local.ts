@@ -8,7 +8,7 @@
  */
 import type { Feature } from "../../consensus/mod.ts";
 import { type ByteWriter, type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
-import { blockMiss, BlockPins, type Catalog, hasExactIndexes } from "../../storage/mod.ts";
+import { type Catalog, hasExactIndexes, ReadTask, tryGet, tryGets } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
 import { featureFor } from "./commands/mutation.ts";
@@ -63,7 +63,7 @@ import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { WriterTexts } from "./model/value.ts";
 import { catalogRead } from "./reads/catalog.ts";
-import { prefetchKeys, readCached, readOrLoad, waitForDisk } from "./reads/cold_reads.ts";
+import { prefetchKeys, waitForDisk } from "./reads/cold_reads.ts";
 import {
   type DatabaseContext,
   dispatch,
@@ -72,7 +72,7 @@ import {
   type ReadLimits,
   type ShardReader,
 } from "./reads/dispatcher.ts";
-import { getLocal, getPlaced, historyRead, remembersRead, versionNowOf } from "./reads/key.ts";
+import { getPlaced, historyRead, localGet, remembersRead, versionNowOf } from "./reads/key.ts";
 import { queryRead } from "./reads/query.ts";
 import { readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
@@ -87,8 +87,6 @@ const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
 const ruleSettledMsMax = 1_000;
-/** Compactions can replace the tables while a get waits for a block. After this many waits it reads synchronously. */
-const loadCountMax = 16;
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig {
@@ -155,19 +153,25 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
-    let loadCount = 0;
+    const task = new ReadTask({
+      limitWait: (wait) =>
+        waitForDisk(wait, { clock: this.#clock, deadlineMs: options.deadlineMs }),
+      check: () => this.#config.checkServing?.(),
+    });
+    let isFirst = true;
     const read = (version: number): GetResult | Promise<GetResult> => {
       const remote = this.#getPlaced(key, options);
       if (remote !== undefined) return remote;
-      const found = loadCount++ < loadCountMax
-        ? readOrLoad(getLocal, this.#replica, key, version)
-        : getLocal(this.#replica, key, version);
-      if (loadCount === 1) this.#missCount = found instanceof BlockPins ? this.#missCount + 1 : 0;
-      if (found instanceof BlockPins) return this.#afterLoad(found, options, start);
+      // VACUUM, a Raft snapshot or a split may occur during a wait, so it starts over with routing and the gate.
+      const found = task.get(localGet(this.#replica, key, version), start);
+      if (isFirst) this.#missCount = found instanceof Promise ? this.#missCount + 1 : 0;
+      isFirst = false;
+      if (found instanceof Promise) return found;
       const end = this.#overdue(found.value, options);
       return end === undefined ? found : this.#getAfter(end, { key, found }, options);
     };
-    const start = () => this.#getPlaced(key, options) ?? this.#look(options, read, key);
+    const start = (): GetResult | Promise<GetResult> =>
+      this.#getPlaced(key, options) ?? this.#look(options, read, key);
     return this.#attempt(options, start);
   }
 
@@ -179,8 +183,8 @@ export class LocalDatabase implements Database, ShardReader {
       if (this.#missCount > 1) return undefined;
       const version = this.#config.gate.versionNow(key);
       if (version === undefined) return undefined;
-      const found = readCached(getLocal, this.#replica, key, version);
-      if (found === blockMiss) return undefined;
+      const found = tryGet(localGet(this.#replica, key, version));
+      if (found === undefined) return undefined;
       this.#missCount = 0;
       return this.#overdue(found.value) === undefined ? found : undefined;
     } catch {
@@ -516,37 +520,21 @@ export class LocalDatabase implements Database, ShardReader {
     return typeof version === "number" ? read(version) : version.then(read);
   }
 
-  /** Starts a get again once the block that it missed is loaded. */
-  async #afterLoad(
-    pins: BlockPins,
-    { deadlineMs }: ReadLimits,
-    start: () => GetResult | Promise<GetResult>,
-  ): Promise<GetResult> {
-    try {
-      await waitForDisk(pins.loaded(), { clock: this.#clock, deadlineMs });
-      this.#config.checkServing?.();
-      return await start();
-    } finally {
-      pins.release();
-    }
-  }
-
   /** Reads several keys at one version. At the first miss, it loads the blocks of all and starts again. */
   #readKeys<Result>(
     options: ReadOptions & { readonly keys: readonly string[] },
     read: (at: number, context: DatabaseContext) => Result | Promise<Result>,
   ): Promise<Result> {
-    return this.atVersion(options, async (version, context) => {
-      try {
-        return await read(version, { ...context, isCacheOnly: true });
-      } catch (error) {
-        if (error !== blockMiss) throw error;
-      }
-      const keys = options.keys.map((key) => treeKeyOf(key));
-      using _pins = await prefetchKeys(this.#replica, keys, { ...context, version });
-      this.#config.checkServing?.();
-      return await this.#look(options, (at) => read(at, context));
-    });
+    return this.atVersion(
+      options,
+      (version, context) =>
+        tryGets((cached) => read(version, { ...context, cached }), async () => {
+          const keys = options.keys.map((key) => treeKeyOf(key));
+          using _pins = await prefetchKeys(this.#replica, keys, { ...context, version });
+          this.#config.checkServing?.();
+          return await this.#look(options, (at) => read(at, context));
+        }),
+    );
   }
 
   /** Waits until no commit can come at or below a version any more. */
@@ -604,7 +592,10 @@ export class LocalDatabase implements Database, ShardReader {
     } as const;
     try {
       const version = await this.#config.gate.version(options, key);
-      return await this.#getPlaced(key, options) ?? getLocal(this.#replica, key, version);
+      const remote = await this.#getPlaced(key, options);
+      if (remote !== undefined) return remote;
+      const get = localGet(this.#replica, key, version);
+      return get.finish(get.source.get(get.key, version));
     } catch (error) {
       const failure = toShardError(error);
       const code = failure instanceof ShardError ? failure.code : undefined;

@@ -10,9 +10,23 @@ import type { DiskFile } from "../env/mod.ts";
 import { recycleBuffer, takeBuffer } from "./block_buffers.ts";
 import type { Block } from "../sstable/block_reader.ts";
 import type { TableIndex } from "../sstable/table_index.ts";
+import type { BlockHandle } from "../sstable/physical_block.ts";
+import type { ReadPolicy } from "./read_policy.ts";
 
 /** The block number under which the filter and index of a table are loaded. */
 export const metadataBlock = -1;
+
+/** The part of an open table that cache-only mode and pins use. */
+export interface PinnableTable {
+  readonly blockCount: number;
+  readonly hasMetadata: boolean;
+  readonly policy: ReadPolicy | undefined;
+  readonly loads: BlockLoads;
+  handleOf(block: number): BlockHandle;
+  isPinned(block: number): boolean;
+  /** Returns true if loading the block would gain nothing. */
+  isResident(block: number): boolean;
+}
 
 /** A block that stays in memory, whatever the block cache evicts. */
 export interface PinnedBlock {

@@ -15,7 +15,6 @@
  * @module
  */
 import type { AppliedState } from "../mvcc/applied_state.ts";
-import { runInSlices } from "../reads/background.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
 import { findInTables, runsInside } from "../lsm/engine_reads.ts";
@@ -30,10 +29,10 @@ import type { SstableReader } from "../reads/sstable_reader.ts";
 import { Collector } from "../mvcc/collect.ts";
 import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
-import { PendingReads } from "../cache/pending_reads.ts";
 import type { Tree } from "../lsm/tree.ts";
 import { folderLayouts, ownEntries } from "../model/own_files.ts";
 import { obsoleteSince, type TreeView } from "./obsolete_expiries.ts";
+import { type ReadTask, runInSlices } from "../reads/read_task.ts";
 
 const entriesPerStep = 256;
 const prefixCountMax = 100;
@@ -119,7 +118,6 @@ export async function vacuumReport(
       })),
     ];
     const tally = new Tally({ ...memtables.applied, horizons }, tree.options.table.expiryFlag);
-    const reads = new PendingReads();
     const unflushed = memtables.all;
     const view: TreeView = {
       horizons,
@@ -130,15 +128,15 @@ export async function vacuumReport(
           findInTables(set, { key, version });
       },
     };
-    const walk = function* () {
+    const walk = function* (task: ReadTask) {
       const cursor = new MergeCursor(sources.map((source) => source.cursor));
-      using mover = new CursorMover(cursor, reads, { end });
+      using mover = new CursorMover(cursor, task, { end });
       yield* mover.seek(start, versionMax);
       for (let count = 1; cursor.isValid && (end === undefined || cursor.key < end); count++) {
         // A memtable that is walked may get entries that came after the report began.
         if (cursor.version <= lastVersion) {
           const unusedSince = cursor.key[0] === expirySpace
-            ? yield* inSteps(() => obsoleteSince(cursor, view), reads)
+            ? yield* inSteps(() => obsoleteSince(cursor, view), task)
             : Infinity;
           tally.add(cursor, sources[cursor.rank].figures, unusedSince);
         }
@@ -153,7 +151,7 @@ export async function vacuumReport(
       const { doneBytes } = tally;
       onProgress?.({ doneBytes, totalBytes: Math.max(doneBytes, payloadBytes) });
     };
-    await runInSlices(walk(), { clock, onPause, reads });
+    await runInSlices(walk, { clock, onPause });
     const stored = new Figures(levels);
     const sizeBytes = Math.round(
       levels.reduce((total, figures, level) => total + fileBytes(tables[level], figures), 0),
@@ -184,11 +182,11 @@ export function bloatOf(sizeBytes: number, liveBytes: number): number {
 }
 
 /** Runs a read within a walk, which pauses instead of blocking on a slow disk. */
-function* inSteps<Result>(read: () => Result, reads: PendingReads): Steps<Result> {
+function* inSteps<Result>(read: () => Result, task: ReadTask): Steps<Result> {
   const result = readWithoutBlocking(read);
   if (!(result instanceof Promise)) return result;
   let outcome: PromiseSettledResult<Result> | undefined;
-  reads.add(Promise.allSettled([result]).then(([settled]) => outcome = settled));
+  task.waitFor(Promise.allSettled([result]).then(([settled]) => outcome = settled));
   while (outcome === undefined) yield;
   if (outcome.status === "rejected") throw outcome.reason;
   return outcome.value;

@@ -4,7 +4,6 @@
  *
  * @module
  */
-import { runInSlices } from "../reads/background.ts";
 import type { Clock, Disk } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -12,7 +11,7 @@ import { readManifest } from "./manifest.ts";
 import { SstableReader } from "../reads/sstable_reader.ts";
 import { tableFileName } from "../sstable/table_footer.ts";
 import type { LeveledTable } from "./version_edit.ts";
-import { PendingReads } from "../cache/pending_reads.ts";
+import { type ReadTask, runInSlices } from "../reads/read_task.ts";
 
 /** A damaged or missing file. */
 export interface CheckProblem {
@@ -93,9 +92,9 @@ export async function checkTables(
         meta,
         cache,
       });
-      const reads = new PendingReads();
-      const steps = reader.verify(reads).map((sizeBytes) => checkedBytes += sizeBytes);
-      await runInSlices(steps, { clock, onPause, reads }).finally(() => reader.close());
+      const steps = (task: ReadTask) =>
+        reader.verify(task).map((sizeBytes) => checkedBytes += sizeBytes);
+      await runInSlices(steps, { clock, onPause }).finally(() => reader.close());
     } catch (error) {
       note(file, error);
     }

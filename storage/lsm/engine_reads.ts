@@ -17,9 +17,10 @@ import type { TableSet } from "./version_set.ts";
 import { hidesAll } from "../mvcc/drops.ts";
 import { LeapingCursor } from "../mvcc/leaping_cursor.ts";
 import type { TreeRange } from "../mvcc/retention.ts";
-import type { PendingReads } from "../cache/pending_reads.ts";
 import type { ContentEntry } from "../mvcc/range_content.ts";
 import type { Tree } from "./tree.ts";
+import type { ReadTask } from "../reads/read_task.ts";
+import { type OrMiss, orThrow } from "../cache/block_miss.ts";
 
 /**
  * Returns the newest entry of a key at or below a version.
@@ -30,13 +31,22 @@ export function findInTables(
   set: TableSet,
   { key, version }: { key: string; version: number },
 ): FoundEntry | undefined {
+  return orThrow(searchTables(set, key, version));
+}
+
+/** As `findInTables`, but returns a miss. That ends the search too: a deeper table has only older entries. */
+export function searchTables(
+  set: TableSet,
+  key: string,
+  version: number,
+): OrMiss<FoundEntry | undefined> {
   const { levels } = set;
   for (const table of levels[0]) {
-    const found = table.get(key, version);
+    const found = table.find(key, version);
     if (found !== undefined) return found;
   }
   for (let level = 1; level < levels.length; level++) {
-    const found = set.tableFor(level, key)?.get(key, version);
+    const found = set.tableFor(level, key)?.find(key, version);
     if (found !== undefined) return found;
   }
   return undefined;
@@ -104,7 +114,7 @@ export interface VersionSpan {
   /** The first key that is wanted; the first of the tree by default. */
   readonly start?: string;
   /** Makes the walk pause instead of blocking on a slow disk. */
-  readonly reads?: PendingReads;
+  readonly task?: ReadTask;
 }
 
 const passedPerStep = 256;
@@ -116,7 +126,7 @@ const reversedBytesMax = 1_048_576;
 /** See `Engine.entries`. @throws {StorageError} As the cursor. */
 export function* entriesIn(
   cursor: Cursor,
-  { after, through, start = "", reads }: VersionSpan,
+  { after, through, start = "", task }: VersionSpan,
 ): Generator<ContentEntry | undefined, void, undefined> {
   const current = (): ContentEntry => {
     const { key, version, kind, source, valueStart, valueEnd } = cursor;
@@ -125,7 +135,7 @@ export function* entriesIn(
   const isWanted = (key: string) =>
     cursor.isValid && cursor.key === key && cursor.version > after && cursor.version <= through;
   let passedCount = 0;
-  using mover = new CursorMover(cursor, reads);
+  using mover = new CursorMover(cursor, task);
   yield* mover.seek(start, versionMax);
   while (cursor.isValid) {
     const { key } = cursor;
@@ -158,12 +168,12 @@ export function* entriesIn(
 /** See `Engine.versionsInSteps`. */
 export function* versionsInSteps(
   tree: Pick<Tree, "files" | "memtables">,
-  { key, from, reads }: { key: string; from: number; reads: PendingReads },
+  { key, from, task }: { key: string; from: number; task: ReadTask },
 ): Generator<FoundEntry | undefined, void, undefined> {
   const range = { start: key, end: `${key}\0` };
   const { inner, release } = openCursor(tree, range);
   try {
-    using mover = new CursorMover(inner, reads, range);
+    using mover = new CursorMover(inner, task, range);
     yield* mover.seek(key, Math.min(from, tree.memtables.newestVersion));
     for (; inner.isValid && inner.key === key; yield* mover.next()) yield inner;
   } finally {

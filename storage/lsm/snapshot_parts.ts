@@ -10,7 +10,6 @@
  *
  * @module
  */
-import { runInSlices } from "../reads/background.ts";
 import { type Clock, type Disk, type DiskFile, type Logger } from "../env/mod.ts";
 import {
   asStorageError,
@@ -22,8 +21,8 @@ import {
 import { BlockCache } from "../cache/block_cache.ts";
 import { SstableReader } from "../reads/sstable_reader.ts";
 import type { TableMeta } from "../sstable/table_footer.ts";
-import { PendingReads } from "../cache/pending_reads.ts";
 import { removeFile } from "./tree_files.ts";
+import { runInSlices } from "../reads/read_task.ts";
 
 export function incomingName(number: number): string {
   return `incoming-${String(number).padStart(6, "0")}.part`;
@@ -133,8 +132,7 @@ export class IncomingPart {
     const { meta, path } = this;
     const reader = await SstableReader.openAsync({ disk, path, meta, cache: new BlockCache(0) });
     try {
-      const reads = new PendingReads();
-      await runInSlices(reader.verifyBlocks(reads), { clock, reads });
+      await runInSlices((task) => reader.verifyBlocks(task), { clock });
     } finally {
       reader.close();
     }

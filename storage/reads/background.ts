@@ -13,10 +13,9 @@
  *
  * @module
  */
-import { type Clock, type Logger, Slices, type Timer } from "../env/mod.ts";
+import type { Clock, Logger, Timer } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import type { Lifecycle } from "../model/lifecycle.ts";
-import type { PendingReads } from "../cache/pending_reads.ts";
 
 const retryMsMin = 100;
 const retryMsMax = 5_000;
@@ -160,30 +159,4 @@ export class WorkLane {
 /** Tells whether nothing was lost, so that other work can go on. */
 export function isBearable(error: StorageError): boolean {
   return error.code === "disk_full" || error.code === "io" || error.code === "corruption";
-}
-
-/**
- * Carries out the steps of a long job, and lets requests in between.
- *
- * @param onPause Called before each pause and at the end.
- * @param reads Awaited after each step.
- */
-export async function runInSlices(
-  steps: Iterable<unknown>,
-  { clock, onPause = () => {}, reads }: {
-    clock: Clock;
-    onPause?: () => void;
-    reads?: PendingReads;
-  },
-): Promise<void> {
-  const slices = new Slices(clock);
-  for (const _ of steps) {
-    if (reads?.isPending) await reads.wait();
-    if (!slices.isOver) continue;
-    onPause();
-    await slices.pause();
-  }
-  onPause();
-  // A small job is one slice; many of them are not.
-  await clock.yield();
 }

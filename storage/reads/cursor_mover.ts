@@ -5,9 +5,9 @@
  */
 import type { Cursor } from "../model/cursor.ts";
 import type { Steps } from "../env/mod.ts";
-import type { PendingReads } from "../cache/pending_reads.ts";
-import { blockMiss } from "../cache/block_pins.ts";
 import { ReadAhead, type ScanBounds } from "./read_ahead.ts";
+import { blockMiss } from "../cache/block_miss.ts";
+import type { ReadTask } from "./read_task.ts";
 
 type Move = (cursor: Cursor) => void;
 
@@ -18,14 +18,14 @@ const previous: Move = (cursor) => cursor.previous();
 /** Moves a cursor. Each method returns the pauses of its move, which the caller must `yield*`. */
 export class CursorMover implements Disposable {
   readonly cursor: Cursor;
-  readonly #reads: PendingReads | undefined;
+  readonly #task: ReadTask | undefined;
   readonly #forward: ReadAhead;
   readonly #backward = new ReadAhead({ reverse: true });
 
-  /** @param reads Without it, moves read synchronously and never pause. */
-  constructor(cursor: Cursor, reads: PendingReads | undefined, bounds?: ScanBounds) {
+  /** @param task Without it, moves read synchronously and never pause. */
+  constructor(cursor: Cursor, task: ReadTask | undefined, bounds?: ScanBounds) {
     this.cursor = cursor;
-    this.#reads = reads;
+    this.#task = task;
     this.#forward = new ReadAhead(bounds);
   }
 
@@ -58,14 +58,14 @@ export class CursorMover implements Disposable {
   }
 
   #tryMove(readAhead: ReadAhead, move: Move): boolean {
-    if (this.#reads !== undefined) return readAhead.attempt(move, this.cursor) !== blockMiss;
+    if (this.#task !== undefined) return readAhead.attempt(move, this.cursor) !== blockMiss;
     move(this.cursor);
     return true;
   }
 
   *#retry(readAhead: ReadAhead, key: string, seek: Move): Steps {
     for (let reachedKey: string | undefined = key;; reachedKey = undefined) {
-      this.#reads?.add(readAhead.load(reachedKey));
+      this.#task?.waitFor(readAhead.load(reachedKey));
       yield;
       if (this.#tryMove(readAhead, seek)) return;
     }

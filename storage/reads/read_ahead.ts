@@ -1,5 +1,5 @@
 /**
- * Read-ahead for scans in cache-only mode (`block_pins.ts`).
+ * The retries and read-ahead of scans. `point_reads.ts` has the retries of point reads.
  *
  * A miss loads a window of adjacent blocks with one read. The window grows while the misses in a table are
  * sequential, and restarts small after a seek. A cursor is invalid after a miss, so its owner seeks it again.
@@ -14,10 +14,12 @@
  */
 import { versionMax } from "../model/cursor.ts";
 import { metadataBlock } from "../cache/block_loads.ts";
-import { blockMiss, BlockPins, cacheOnly, type MissHandler } from "../cache/block_pins.ts";
+import { BlockPins } from "../cache/block_pins.ts";
 import type { ReadPolicy } from "../cache/read_policy.ts";
 import type { SstableReader } from "./sstable_reader.ts";
 import type { BlockSpan } from "../sstable/table_index.ts";
+import { attemptRead, blockMiss, type MissHandler, type OrMiss } from "../cache/block_miss.ts";
+import type { ReadTask } from "./read_task.ts";
 
 /** The keys that a scan may read, and its direction. */
 export interface ScanBounds {
@@ -54,14 +56,14 @@ const sharedSizes = new WeakMap<ReadPolicy, number>();
 /** Loads and pins the blocks of one scan. */
 export class ReadAhead implements MissHandler, Disposable {
   readonly #bounds: ScanBounds;
-  readonly #callerPins: Pick<BlockPins, "add"> | undefined;
+  readonly #task: ReadTask | undefined;
   #windows: Map<SstableReader, Window> | undefined;
   #misses: { readonly table: SstableReader; readonly block: number }[] | undefined;
   #stalledCount = 0;
   #stalledBytes = 0;
 
-  constructor(bounds: ScanBounds = {}, callerPins?: Pick<BlockPins, "add">) {
-    this.#callerPins = callerPins;
+  constructor(bounds: ScanBounds = {}, task?: ReadTask) {
+    this.#task = task;
     this.#bounds = bounds;
   }
 
@@ -74,19 +76,10 @@ export class ReadAhead implements MissHandler, Disposable {
   attempt<Argument, Result>(
     step: (argument: Argument) => Result,
     argument: Argument,
-  ): Result | typeof blockMiss {
-    const outer = cacheOnly.handler;
-    cacheOnly.handler = this.#isOverBudget ? undefined : this;
-    try {
-      const result = step(argument);
-      this.#stalledCount = this.#stalledBytes = 0;
-      return result;
-    } catch (error) {
-      if (error !== blockMiss) throw error;
-      return blockMiss;
-    } finally {
-      cacheOnly.handler = outer;
-    }
+  ): OrMiss<Result> {
+    const result = attemptRead(this.#isOverBudget ? undefined : this, step, argument);
+    if (result !== blockMiss) this.#stalledCount = this.#stalledBytes = 0;
+    return result;
   }
 
   /**
@@ -164,7 +157,7 @@ export class ReadAhead implements MissHandler, Disposable {
     { first, count, sizeBytes }: BlockSpan,
   ): Promise<void> {
     window.pins.add(table, first, count);
-    this.#callerPins?.add(table, first, count);
+    this.#task?.noteScanned(table, first, count);
     window.pinnedBytes += sizeBytes;
     this.#stalledBytes += sizeBytes;
     addSharedBytes(table, sizeBytes);
@@ -224,11 +217,6 @@ export function readWithoutBlocking<Result>(read: () => Result): Result | Promis
   const result = readAhead.attempt(read, undefined);
   if (result !== blockMiss) return result;
   return readAhead.load().then(() => readAhead.run(read)).finally(() => readAhead.release());
-}
-
-/** Runs a read unless it would block on a slow disk. Loads nothing. */
-export function tryRead<Result>(read: () => Result): Result | typeof blockMiss {
-  return new ReadAhead().attempt(read, undefined);
 }
 
 /** As `Array.map`, but tries every item before it reports a miss, so that their blocks load in parallel. */

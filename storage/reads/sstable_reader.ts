@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { EntryKind, type FoundEntry } from "../model/cursor.ts";
+import type { FoundEntry } from "../model/cursor.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -22,16 +22,16 @@ import {
   type KeyRing,
   MalformedBytesError,
   noKeyId,
+  type Steps,
 } from "../env/mod.ts";
 import { asStorageError, attempt, isCorruption, StorageError } from "../model/errors.ts";
 import { repeated } from "../model/lifecycle.ts";
-import type { PendingReads } from "../cache/pending_reads.ts";
 import type { BlockCache, CachedTable } from "../cache/block_cache.ts";
 import { BlockLoads, metadataBlock } from "../cache/block_loads.ts";
-import { blockMiss, BlockPins, cacheOnly } from "../cache/block_pins.ts";
+import { BlockPins } from "../cache/block_pins.ts";
 import { Block, BlockCursor } from "../sstable/block_reader.ts";
 import { BloomFilter } from "../sstable/bloom_filter.ts";
-import { ChunkedFile } from "../cache/chunked_file.ts";
+import { ChunkedFile, type TableSource } from "../cache/chunked_file.ts";
 import type { MetadataEntry, TableMetadata } from "../cache/metadata_cache.ts";
 import {
   type BlockHandle,
@@ -54,7 +54,8 @@ import {
   TableTally,
 } from "../sstable/table_footer.ts";
 import { type BlockSpan, TableIndex, TableIndexBuilder } from "../sstable/table_index.ts";
-import { type TableSource, withTail, withTailLoaded } from "../sstable/table_tail.ts";
+import { blockMiss, misses, type OrMiss, orThrow } from "../cache/block_miss.ts";
+import type { ReadTask } from "./read_task.ts";
 
 /** A table to open. */
 interface OpenTable {
@@ -144,7 +145,8 @@ export class SstableReader {
   /** As `open`, without blocking the thread on reads. */
   static async openAsync(table: OpenTable): Promise<SstableReader> {
     const file = openFile(table);
-    return SstableReader.#over(file, table, await withTailLoaded(file, table.meta));
+    const source = await new ChunkedFile(file, table.meta.sizeBytes).loadTail(table.meta.seed);
+    return SstableReader.#over(file, table, source);
   }
 
   static #over(file: DiskFile, table: OpenTable, source: TableSource): SstableReader {
@@ -188,6 +190,11 @@ export class SstableReader {
    * @throws {StorageError} `corruption`, `io`.
    */
   get(key: string, version: number): FoundEntry | undefined {
+    return orThrow(this.find(key, version));
+  }
+
+  /** As `get`, but returns the miss of a data block instead of throwing it. */
+  find(key: string, version: number): OrMiss<FoundEntry | undefined> {
     const { meta } = this;
     if (version < meta.oldestVersion || key < meta.smallestKey || key > meta.largestKey) {
       return undefined;
@@ -196,7 +203,7 @@ export class SstableReader {
     if (!filter.mayContain(key)) return undefined;
     const block = index.find(key, version);
     if (block === index.blockCount) return undefined;
-    if (this.#misses(block)) return missedEntry(version);
+    if (misses(this, block)) return blockMiss;
     const cached = this.#cache.get(this.#cached, block);
     const isPassing = cached === undefined && !this.#cache.admits(this.#cached, block);
     const cursor = lookup;
@@ -230,7 +237,7 @@ export class SstableReader {
    */
   loadBlock(block: number, fillCache: boolean, buffer?: ReadAheadBuffer): Block {
     if (!this.hasMetadata) this.#reloadMetadata();
-    this.#checkResident(block);
+    if (misses(this, block)) throw blockMiss;
     const cached = this.#cache.get(this.#cached, block);
     if (cached !== undefined) return cached;
     const isAdmitted = fillCache && this.#cache.admits(this.#cached, block, true);
@@ -240,6 +247,11 @@ export class SstableReader {
   /** The asynchronous reads of this table, for `BlockPins`. */
   get loads(): BlockLoads {
     return this.#loads ??= new BlockLoads(this.#file);
+  }
+
+  /** Returns true if a request has pinned a block, whether or not its load has ended. */
+  isPinned(block: number): boolean {
+    return this.#loads?.get(block) !== undefined;
   }
 
   /** Returns true if loading a block would gain nothing: it is in memory, or its load has failed. */
@@ -255,7 +267,7 @@ export class SstableReader {
     if (this.damage !== undefined) return undefined;
     try {
       using pins = new BlockPins();
-      const handle = await pins.run(() => this.handleOf(block));
+      const handle = (await this.#loadIndex(pins)).handleOf(block);
       if (this.policy?.mayBlock() !== false) return this.#readDataBlock(handle);
       const file = this.#chunkedFile();
       await file.load(handle.offset, handle.offset + handle.sizeBytes);
@@ -272,28 +284,16 @@ export class SstableReader {
   }
 
   /** Reads all parts and blocks, one per step, to fill `damagedBlocks`. Without its parts it has none. */
-  *findDamage(reads?: PendingReads): Generator<void, void, undefined> {
+  *findDamage(task?: ReadTask): Generator<void, void, undefined> {
     const file = this.#chunkedFile();
     try {
-      if (file.requests(this.handleOf(metadataBlock), reads)) yield;
+      if (file.requests(this.handleOf(metadataBlock), task)) yield;
       this.#checkParts(file);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       return;
     }
-    for (let block = 0; block < this.blockCount; block++) {
-      try {
-        const handle = this.index.handleOf(block);
-        if (this.damage === undefined && file.requests(handle, reads)) yield;
-        this.#noting(block, () => {
-          if (this.damage !== undefined) throw repeated(this.damage);
-          this.#blockFrom(file, handle);
-        });
-      } catch (error) {
-        if (!(error instanceof StorageError)) throw error;
-      }
-      yield;
-    }
+    yield* this.#noteEach(file, task, (handle) => this.#blockFrom(file, handle));
   }
 
   /**
@@ -302,9 +302,9 @@ export class SstableReader {
    * @returns Yields the number of verified bytes of each step.
    * @throws {StorageError} `corruption`, `io`: from `next()`.
    */
-  *verify(reads?: PendingReads): Generator<number, void, undefined> {
+  *verify(task?: ReadTask): Generator<number, void, undefined> {
     const file = this.#chunkedFile();
-    if (file.requests(this.handleOf(metadataBlock), reads)) yield 0;
+    if (file.requests(this.handleOf(metadataBlock), task)) yield 0;
     const parts = readParts(file, this.meta, this.#keys);
     const { index, properties } = parts;
     yield this.meta.sizeBytes - index.dataEnd;
@@ -312,7 +312,7 @@ export class SstableReader {
     const cursor = new BlockCursor();
     for (let block = 0; block < index.blockCount; block++) {
       const handle = index.handleOf(block);
-      if (file.requests(handle, reads)) yield 0;
+      if (file.requests(handle, task)) yield 0;
       cursor.setBlock(this.#blockFrom(file, handle));
       for (cursor.seekToFirst(); cursor.isValid; cursor.next()) {
         const problem = problemOf(cursor, { block, tally, parts });
@@ -332,27 +332,37 @@ export class SstableReader {
    * @returns Yields the number of verified bytes of each step.
    * @throws {StorageError} `corruption`, `io`: from `next()`.
    */
-  *verifyBlocks(reads?: PendingReads): Generator<number, void, undefined> {
+  *verifyBlocks(task?: ReadTask): Generator<number, void, undefined> {
     const file = this.#chunkedFile();
     for (let block = 0; block < this.blockCount; block++) {
       const handle = this.index.handleOf(block);
-      if (file.requests(handle, reads)) yield 0;
+      if (file.requests(handle, task)) yield 0;
       yield readStored(file, handle, this.meta.seed).length;
     }
   }
 
   /** Reads each data block, one per step, and notes those that are damaged as a read does. */
-  *scrub(reads: PendingReads): Generator<void, void, undefined> {
+  *scrub(task: ReadTask): Generator<void, void, undefined> {
     using pins = new BlockPins();
     pins.add(this, metadataBlock);
-    reads.add(pins.loaded());
+    task.waitFor(pins.loaded());
     yield;
     const file = this.#chunkedFile();
+    yield* this.#noteEach(file, task, (handle) => readStored(file, handle, this.meta.seed));
+  }
+
+  /** Reads each data block, one per step, and notes whether it is damaged. */
+  *#noteEach(
+    file: ChunkedFile,
+    task: ReadTask | undefined,
+    read: (handle: BlockHandle) => unknown,
+  ): Steps {
+    // Without its parts, a table counts as one damaged block.
     for (let block = 0; block < this.blockCount && this.damage === undefined; block++) {
       try {
         const handle = this.index.handleOf(block);
-        if (file.requests(handle, reads)) yield;
-        this.#noting(block, () => readStored(file, handle, this.meta.seed));
+        if (file.requests(handle, task)) yield;
+        this.#noting(block, () => read(handle));
       } catch (error) {
         if (!(error instanceof StorageError)) throw error;
       }
@@ -395,7 +405,7 @@ export class SstableReader {
   async #loadCheckedBytes(position: number, sizeBytes: number): Promise<Uint8Array> {
     const { meta } = this;
     using pins = new BlockPins();
-    const index = await pins.run(() => this.index);
+    const index = await this.#loadIndex(pins);
     const offsetFrom = (offset: number) => {
       const block = index.firstFrom(offset);
       return block < index.blockCount ? index.handleOf(block).offset : index.dataEnd;
@@ -407,6 +417,11 @@ export class SstableReader {
     const file = this.#chunkedFile();
     if (this.damage === undefined) await file.load(position, end);
     return this.checkedBytesAt(position, sizeBytes, file);
+  }
+
+  async #loadIndex(pins: BlockPins): Promise<TableIndex> {
+    const index = pins.attempt(() => this.index);
+    return index === blockMiss ? await pins.loaded().then(() => this.index) : index;
   }
 
   #chunkedFile(): ChunkedFile {
@@ -439,20 +454,6 @@ export class SstableReader {
     this.#file.close();
   }
 
-  /** In cache-only mode, throws `blockMiss` instead of waiting for a slow disk. */
-  #checkResident(block: number): void {
-    if (this.#misses(block)) throw blockMiss;
-  }
-
-  #misses(block: number): boolean {
-    const { handler } = cacheOnly;
-    if (handler?.holdsShared && this.#loads?.get(block) !== undefined) handler.add(this, block);
-    if (handler === undefined || this.isResident(block)) return false;
-    if (this.#loads?.get(block) === undefined && this.policy?.mayBlock() !== false) return false;
-    handler.add(this, block);
-    return true;
-  }
-
   #metadata(): TableMetadata {
     const entry = this.#entry;
     if (entry.metadata === undefined) return this.#reloadMetadata();
@@ -467,9 +468,9 @@ export class SstableReader {
 
   /** After a failure, every block counts as damaged until a reload succeeds. */
   #reloadMetadata(): TableMetadata {
-    this.#checkResident(metadataBlock);
+    if (misses(this, metadataBlock)) throw blockMiss;
     try {
-      const source = withTail(this.#file, this.#readTail(), this.dataEnd);
+      const source = this.#chunkedFile().use(this.dataEnd, this.#readTail());
       const { index, filter } = readParts(source, this.meta, this.#keys);
       const metadata = { index, filter };
       this.#cache.metadata.restore(this.#entry, metadata);
@@ -662,12 +663,4 @@ function problemOf(
     (block === 0 || !index.isWithin(block - 1, key, version));
   if (!isInPlace) return "an entry is outside its separators";
   return filter.mayContain(key) ? undefined : "the Bloom filter misses a stored key";
-}
-
-/** Ends a point lookup that has missed its block. See `MissHandler.hasMissed`. */
-function missedEntry(version: number): FoundEntry {
-  const { handler } = cacheOnly;
-  if (handler?.hasMissed === undefined) throw blockMiss;
-  handler.hasMissed = true;
-  return { version, kind: EntryKind.tombstone, source: passingBlock, valueStart: 0, valueEnd: 0 };
 }

@@ -11,7 +11,7 @@
  * Pauses depend on compaction and on the cache of dead ranges, so they differ between replicas and
  * must not affect the result of a command.
  *
- * With `reads`, the cursor also pauses for a block on a slow disk. That leaves the inner cursor in an
+ * With `task`, the cursor also pauses for a block on a slow disk. That leaves the inner cursor in an
  * undefined state, so `resume` seeks it to the first key that is not decided yet.
  *
  * @module
@@ -19,14 +19,14 @@
 import type { Drop } from "../model/catalog.ts";
 import type { Cursor } from "../model/cursor.ts";
 import { EntryKind, versionMax } from "../model/cursor.ts";
-import { blockMiss } from "../cache/block_pins.ts";
 import { ReadAhead } from "./read_ahead.ts";
-import type { PendingReads } from "../cache/pending_reads.ts";
 import { DeadRangeSkipper, type WrittenKeys } from "../mvcc/dead_range_skipper.ts";
 import type { DeadRange, DeadRanges } from "../mvcc/dead_ranges.ts";
 import { hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
 import type { TreeRange } from "../mvcc/retention.ts";
+import { blockMiss } from "../cache/block_miss.ts";
+import type { ReadTask } from "./read_task.ts";
 
 const noBytes = new Uint8Array(0);
 
@@ -44,8 +44,8 @@ export interface VisibleRange extends TreeRange {
   readonly reverse?: boolean;
   /** The number of keys without a value before a pause; unlimited by default. */
   readonly pauseAfterCount?: number;
-  /** Makes the cursor pause instead of blocking on a slow disk, and receives the read that it waits for. */
-  readonly reads?: PendingReads;
+  /** Makes the cursor pause instead of blocking on a slow disk. */
+  readonly task?: ReadTask;
 }
 
 /** Options of a {@linkcode VisibleCursor}. */
@@ -86,7 +86,7 @@ export class VisibleCursor {
   readonly #isReverse: boolean;
   readonly #pauseAfterCount: number;
   readonly #skipper: DeadRangeSkipper | undefined;
-  readonly #reads: PendingReads | undefined;
+  readonly #task: ReadTask | undefined;
   readonly #readAhead: ReadAhead | undefined;
   #release: (() => void) | undefined;
   /** The scan has decided all keys before this one in its direction. Undefined at an open end. */
@@ -116,8 +116,8 @@ export class VisibleCursor {
       isReverse: this.#isReverse,
       writtenKeys: options.skipping.writtenKeys,
     });
-    this.#reads = options.reads;
-    this.#readAhead = options.reads && new ReadAhead(options, options.reads.pins);
+    this.#task = options.task;
+    this.#readAhead = options.task && new ReadAhead(options, options.task);
     this.#reachedKey = this.#isReverse ? options.end : options.start;
     this.#isReachedKeyDecided = this.#isReverse;
     this.resume();
@@ -130,7 +130,7 @@ export class VisibleCursor {
     if (readAhead.attempt(VisibleCursor.#move, this) !== blockMiss) return;
     const hasAdvanced = this.#reachedKey !== this.#missedKey;
     this.#missedKey = this.#reachedKey;
-    this.#reads?.add(readAhead.load(hasAdvanced ? this.#reachedKey : undefined));
+    this.#task?.waitFor(readAhead.load(hasAdvanced ? this.#reachedKey : undefined));
     this.#needsSeek = true;
     this.#pause();
   }

@@ -25,7 +25,6 @@
  * @module
  */
 import type { AppliedState } from "../mvcc/applied_state.ts";
-import { runInSlices } from "../reads/background.ts";
 import type { CompactionJob, LeftOut, LeftOutRange } from "../merge/compaction.ts";
 import type { Merger } from "../compaction/merger.ts";
 import { type CompactionState, planRewrite } from "../merge/picker.ts";
@@ -34,10 +33,10 @@ import { isUnreadable, type StorageError } from "../model/errors.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
 import type { SstableReader } from "../reads/sstable_reader.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
-import { PendingReads } from "../cache/pending_reads.ts";
 import { type ContentRequest, decodePiece } from "../mvcc/range_content.ts";
 import type { Tree } from "../lsm/tree.ts";
 import type { TreeFiles } from "../lsm/tree_files.ts";
+import { runInSlices } from "../reads/read_task.ts";
 
 /** Gets a piece of another replica: the answer of its `Engine.content`. */
 export type ContentSource = (request: ContentRequest) => Promise<Uint8Array>;
@@ -155,8 +154,7 @@ async function findDamage({ tree, merger }: RepairParts): Promise<void> {
       // The reload of evicted metadata may have failed only once.
       const isUnconfirmed = table.isLost && !table.hasMetadata;
       if (!isUnconfirmed && !merger.suspects.includes(table.meta.number)) continue;
-      const reads = new PendingReads();
-      await runInSlices(table.findDamage(reads), { clock, reads });
+      await runInSlices((task) => table.findDamage(task), { clock });
     }
     merger.suspects = [];
   } finally {

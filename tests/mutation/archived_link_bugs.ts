@@ -49,8 +49,8 @@ export const archivedLinkBugs: readonly PlantedBug[] = [
     ...follower,
     name: "a standby keeps records that went in a gap",
     file: "server/backup/archive_follower.ts",
-    find: "{ ...carriedKeys, version, reads }",
-    replace: '{ start: "k", end: "l", version, reads }',
+    find: "{ ...carriedKeys, version, task }",
+    replace: '{ start: "k", end: "l", version, task }',
   },
   {
     ...follower,

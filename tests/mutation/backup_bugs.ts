@@ -70,8 +70,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a piece of the log lacks the commit at its end",
     file: "server/backup/log_reader.ts",
-    find: "changesOf(store, { after, through }, reads)",
-    replace: "changesOf(store, { after, through: through - 1 }, reads)",
+    find: "changesOf(store, { after, through }, task)",
+    replace: "changesOf(store, { after, through: through - 1 }, task)",
     tests: ["tests/server/backup/log_reader_test.ts"],
   },
   {

@@ -17,11 +17,10 @@
  */
 import { endOfPrefix } from "../../../storage/mod.ts";
 import { indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
-import { noKeys } from "./footprint.ts";
+import { noKeys, skippedPerStep } from "./footprint.ts";
 import { indexValue, withIndex } from "../indexes/maintenance.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import type { CommandKind } from "./kind.ts";
-import { skippedPerStep } from "./prefetcher.ts";
 
 /** A step of a build. */
 export interface Build {

@@ -13,7 +13,10 @@ import {
   emptyCatalog,
   EntryKind,
   linkSpaces,
+  type LoadSteps,
   type ReadPolicy,
+  ReadTask,
+  runLoadSteps,
   versionMax,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
@@ -22,10 +25,10 @@ import { type KeyRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_cod
 import { refusalOfKeys, staysWithoutRecord } from "../conflicts/change.ts";
 import { readRecord, type RecordReading } from "../conflicts/record.ts";
 import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
-import type { ReadStore } from "../model/replica_store.ts";
+import type { ReadStore, StoreRange } from "../model/replica_store.ts";
 import { type RequestIdentity, requestTreeKey } from "../model/request_memory.ts";
 import { valueBodyStart } from "../model/value.ts";
-import { type LoadSteps, Prefetcher, runLoadSteps, skippedPerStep } from "./prefetcher.ts";
+import { entriesOf } from "../model/cursor_entries.ts";
 
 /** Keys that a command reads and writes. */
 export interface Footprint {
@@ -49,6 +52,9 @@ export interface Footprint {
 
 /** Keys that a probe reads without a pause, each with a value of any size. */
 const smallKeyCountMax = 8;
+
+/** Deleted keys that a cursor skips in one step. */
+export const skippedPerStep = 256;
 
 /** Keys of a footprint that has none. */
 export const noKeys: readonly string[] = [];
@@ -142,15 +148,13 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
 /** Probes each key of a footprint separately, so that their blocks load in parallel. Leaves out `past`. */
 export function* probeKeys(
   { reads, writes, range, isDeclaration, claims = noKeys, states, isPlain }: Footprint,
-  { replica, prefetcher }: { readonly replica: ProbedReplica; readonly prefetcher: Prefetcher },
+  { replica, task }: { readonly replica: ProbedReplica; readonly task: ReadTask },
 ): LoadSteps {
   const { store, newestVersion: version, catalog } = replica;
-  const add = (part: Footprint) => prefetcher.add(() => probeNow(part, replica));
-  const found = range === undefined || isDeclaration ? noKeys : yield* prefetcher.walk(store, {
-    ...treeRange(range),
-    keyCountMax: range.keyCountMax,
-    version,
-  });
+  const add = (part: Footprint) => task.enqueue(() => probeNow(part, replica));
+  const found = range === undefined || isDeclaration
+    ? noKeys
+    : yield* task.scan(liveKeysOf(range, { store, version, task }));
   for (const key of reads) yield* add({ reads: [key], writes: noKeys });
   for (const name of claims) yield* add({ reads: noKeys, writes: noKeys, claims: [name] });
   if (states !== undefined) yield* add({ reads: noKeys, writes: noKeys, states });
@@ -169,18 +173,18 @@ function probeNow(footprint: Footprint, replica: ProbedReplica, request?: Reques
 }
 
 function* probeInSteps(footprint: Footprint, { replica, request }: ProbeTarget): LoadSteps {
-  using prefetcher = new Prefetcher();
+  using task = new ReadTask();
   const { store } = replica;
   const { past } = footprint;
   if (request !== undefined) {
     const treeKey = requestTreeKey(firstKey(footprint), request);
-    yield* prefetcher.add(() => store.get(treeKey, replica.newestVersion));
+    yield* task.enqueue(() => store.get(treeKey, replica.newestVersion));
   }
   if (past !== undefined) {
-    yield* prefetcher.add(() => probePast(past, store, replica.newestVersion));
+    yield* task.enqueue(() => probePast(past, store, replica.newestVersion));
   }
-  yield* probeKeys(footprint, { replica, prefetcher });
-  yield* prefetcher.flush();
+  yield* probeKeys(footprint, { replica, task });
+  yield* task.flush();
 }
 
 function probeRecords(
@@ -199,28 +203,27 @@ function probeRecords(
 }
 
 /** Returns the tree keys of a range that have a value, and one more than `keyCountMax` at most. */
-export function* liveKeysOf(
+export function liveKeysOf(
   range: Required<Footprint>["range"],
-  { store, version }: { readonly store: ReadStore; readonly version: number },
+  { store, version, task }: { store: ReadStore; version: number; task?: ReadTask },
 ): Steps<string[]> {
-  const { start, end } = treeRange(range);
+  return liveTreeKeys(store, { ...treeRange(range), version, task }, range);
+}
+
+/** Returns the keys of a range of the tree that have a value: one more than the limits allow, at most. */
+export function* liveTreeKeys(
+  store: ReadStore,
+  range: StoreRange,
+  { keyCountMax, sizeBytesMax = Infinity }: { keyCountMax: number; sizeBytesMax?: number },
+): Steps<string[]> {
   const treeKeys: string[] = [];
-  if (start >= end) return treeKeys;
   const meter = new StepMeter();
-  const cursor = store.cursor({ start, end, version, pauseAfterCount: skippedPerStep });
-  try {
-    while ((cursor.isValid || cursor.isPaused) && treeKeys.length <= range.keyCountMax) {
-      if (cursor.isPaused) {
-        yield;
-        cursor.resume();
-      } else {
-        treeKeys.push(cursor.key);
-        if (meter.isDue(cursor.valueEnd - cursor.valueStart)) yield;
-        cursor.next();
-      }
-    }
-  } finally {
-    cursor.close();
+  let sizeBytes = 0;
+  for (const entry of entriesOf(store, { ...range, pauseAfterCount: skippedPerStep })) {
+    if (entry && (treeKeys.push(entry.key) > keyCountMax || sizeBytes >= sizeBytesMax)) break;
+    const valueBytes = entry ? entry.valueEnd - entry.valueStart : 0;
+    sizeBytes += valueBytes;
+    if (entry === undefined || meter.isDue(valueBytes)) yield;
   }
   return treeKeys;
 }

@@ -7,7 +7,7 @@
  */
 import { linkSpaces } from "../../../storage/mod.ts";
 import { type KeyRange, prefixRange } from "../model/key_codec.ts";
-import type { CursorEntry } from "../model/lookups.ts";
+import type { CursorEntry } from "../model/cursor_entries.ts";
 import { type WalkOptions, walkRange } from "../model/range_walk.ts";
 import {
   decodeValue,

@@ -11,7 +11,7 @@
  * @module
  */
 import type { Clock, Logger } from "../../../storage/env/mod.ts";
-import { type DeclaredIndex, endOfPrefix, PendingReads } from "../../../storage/mod.ts";
+import { type DeclaredIndex, endOfPrefix, ReadTask } from "../../../storage/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
 import type { Build } from "../commands/build.ts";
 import type { Database } from "../api/database.ts";
@@ -177,14 +177,14 @@ export class IndexBuilder {
     const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
     const stepSizeBytesMax = this.#isIdle ? idleStepSizeBytes : busyStepSizeBytes;
     const limit = endOfPrefix(prefix);
-    const reads = new PendingReads();
+    const task = new ReadTask();
     const cursor = replica.store.cursor({
-      ...{ start: position, end: limit, pauseAfterCount: passedPerLook, reads },
+      ...{ start: position, end: limit, pauseAfterCount: passedPerLook, task },
       version: replica.lastVersion,
     });
     try {
       for (let count = 1; cursor.isPaused; count++) {
-        if (reads.isPending) await reads.wait();
+        if (task.isWaiting) await task.pause();
         if (count % looksPerTurn === 0) await clock.yield();
         if (this.#stop.signal.aborted) return undefined;
         cursor.resume();
@@ -204,8 +204,8 @@ export class IndexBuilder {
           }
         }
         cursor.next();
-        while (reads.isPending) {
-          await reads.wait();
+        while (task.isWaiting) {
+          await task.pause();
           if (this.#stop.signal.aborted) return undefined;
           cursor.resume();
         }

@@ -24,7 +24,7 @@ import { ShardError } from "../model/errors.ts";
 import type { SnapshotHold } from "../api/database.ts";
 import { indexOfVersion, isBuiltFor } from "../model/declarations.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
-import type { CursorEntry } from "../model/lookups.ts";
+import type { CursorEntry } from "../model/cursor_entries.ts";
 import { walkRange } from "../model/range_walk.ts";
 import type { Replica } from "../replica/replica.ts";
 import { valueExpiry } from "../model/value.ts";

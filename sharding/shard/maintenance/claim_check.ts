@@ -11,7 +11,7 @@ import {
   type DeclaredIndex,
   endOfPrefix,
   horizonOf,
-  PendingReads,
+  ReadTask,
 } from "../../../storage/mod.ts";
 import { indexOfVersion } from "../model/declarations.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
@@ -72,11 +72,11 @@ export async function* claimFaults(
     while (start < end && indexOfVersion(replica.catalog, index.version) !== undefined) {
       const through = replica.closedVersion;
       const found: Promise<ClaimFault[]>[] = [];
-      const reads = new PendingReads();
-      const cursor = replica.store.cursor({ start, end, version: through, pauseAfterCount, reads });
+      const task = new ReadTask();
+      const cursor = replica.store.cursor({ start, end, version: through, pauseAfterCount, task });
       try {
         while (cursor.isPaused) {
-          await reads.wait();
+          await task.pause();
           yield [];
           cursor.resume();
         }

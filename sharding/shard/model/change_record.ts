@@ -31,7 +31,7 @@ import {
   changeSpace,
   linkedKeyOf,
   linkSpace,
-  type PendingReads,
+  type ReadTask,
   versionMax,
 } from "../../../storage/mod.ts";
 import { versionCharacters } from "./key_codec.ts";
@@ -174,7 +174,7 @@ export class ChangeRecordBuilder {
 export function* changesOf(
   store: Pick<ReadStore, "cursor">,
   { after, through }: ChangeSpan,
-  reads?: PendingReads,
+  task?: ReadTask,
 ): Generator<SweptCommit | undefined, void, undefined> {
   const records = store.cursor({
     start: changeTreeKey(after + 1),
@@ -182,7 +182,7 @@ export function* changesOf(
     // The last commit that counts may stand in a record that ends later.
     version: versionMax,
     pauseAfterCount: passedPerPause,
-    reads,
+    task,
   });
   try {
     /** The last commit that was read. Each shard of a transaction has a record with its part. */

@@ -31,7 +31,7 @@ import {
   EntryKind,
   expirySpace,
   hiddenThrough,
-  type PendingReads,
+  type ReadTask,
   userTreeKey,
 } from "../../../storage/mod.ts";
 import { type Change, ChangeKind } from "./change_record.ts";
@@ -86,16 +86,16 @@ export class ExpiryWalk implements Disposable {
   /**
    * @param options.after The first version that is left out.
    * @param options.version The version at which the index is read.
-   * @param reads Makes the walk non-blocking. Call `ready` first, and `takeInSteps` instead of `take`.
+   * @param task Makes the walk non-blocking. Call `ready` first, and `takeInSteps` instead of `take`.
    * @throws {StorageError} So do all steps.
    */
   constructor(
     store: Pick<ReadStore, "cursor">,
     { after, version }: { readonly after: number; readonly version: number },
-    reads?: PendingReads,
+    task?: ReadTask,
   ) {
     const start = expiryTreeKey(after + 1, "");
-    this.#cursor = store.cursor({ start, end: expirySpaceEnd, version, reads });
+    this.#cursor = store.cursor({ start, end: expirySpaceEnd, version, task });
     this.#look();
   }
 

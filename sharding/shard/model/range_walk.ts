@@ -6,18 +6,18 @@
  *
  * @module
  */
-import { buggify, type Clock, runSteps, type Steps } from "../../../storage/env/mod.ts";
-import { blockMiss, PendingReads } from "../../../storage/mod.ts";
+import { buggify, type Clock, runSteps, Slices, type Steps } from "../../../storage/env/mod.ts";
+import { ReadTask } from "../../../storage/mod.ts";
 import type { TreeRange } from "./key_codec.ts";
 import { checkDeadline } from "./failures.ts";
-import { type CursorEntry, Lookups, PeekingCursor } from "./lookups.ts";
+import type { CursorEntry } from "./cursor_entries.ts";
 import type { ReadStore, StoreCursor } from "./replica_store.ts";
 
-const sliceMsMax = 2;
 const stepsPerLook = 64;
 const passedPerLook = 2_048;
 const smallSizeBytes = 16_384;
 const firstSizeBytesMax = 1_048_576;
+const peekedSizeBytesMax = 1_048_576;
 
 /** Options of a walk. */
 export interface WalkOptions {
@@ -51,69 +51,82 @@ export interface WalkOptions {
  */
 export async function walkRange(
   options: WalkOptions,
-  visit: (cursor: StoreCursor) => boolean | Steps,
+  visit: (entry: CursorEntry) => boolean | Steps,
 ): Promise<void> {
   const { store, clock, range, version, reverse, deadlineMs, isLookDue, prefetch } = options;
   checkDeadline(clock.monotonicMs(), deadlineMs);
   if (range.start >= range.end) return;
   const { start, end } = range;
-  const reads = new PendingReads();
-  let cursor = store.cursor({
+  let held: { release(): void } | undefined;
+  using task = new ReadTask({
+    limitWait(loaded) {
+      held ??= options.hold();
+      // A background walk throttles itself in `yield`.
+      const wait = Promise.all([loaded, clock.yield()]);
+      return options.limitWait?.(wait) ?? wait;
+    },
+    check() {
+      checkDeadline(slices.restart(), deadlineMs);
+      options.onPause?.();
+    },
+  });
+  const pause = async () => {
+    held ??= options.hold();
+    if (!task.isWaiting) await clock.yield();
+    await task.pause();
+  };
+  const cursor = store.cursor({
     start,
     end,
     version,
     reverse,
     pauseAfterCount: passedPerLook,
-    reads,
+    task,
   });
-  const lookups = prefetch && new Lookups();
-  const visitCurrent = () => visit(cursor);
-  let held: { release(): void } | undefined;
+  const slices = new Slices(clock);
+  /** The entries that the cursor has left for the sake of prefetching, starting with the current one. */
+  const peeked: CursorEntry[] = [];
+  const visitCurrent = () => visit(peeked.at(0) ?? cursor);
+  const upcoming = prefetch && { items: () => peek(cursor, peeked), read: prefetch };
   try {
-    let sliceStartMs = clock.monotonicMs();
     let stepCount = 0;
-    const pause = async (loading?: Promise<void>) => {
-      held ??= options.hold();
-      // A background walk throttles itself in `yield`.
-      if (reads.isPending || loading !== undefined) {
-        const wait = Promise.all([reads.wait(), loading, clock.yield()]);
-        await (options.limitWait?.(wait) ?? wait);
-      } else await clock.yield();
-      sliceStartMs = clock.monotonicMs();
-      checkDeadline(sliceStartMs, deadlineMs);
-      options.onPause?.();
-    };
-    while (cursor.isValid || cursor.isPaused) {
-      if (cursor.isPaused) {
-        if (reads.isPending) await pause();
+    while (cursor.isValid || cursor.isPaused || peeked.length > 0) {
+      if (cursor.isPaused && peeked.length === 0) {
+        if (task.isWaiting) await pause();
         cursor.resume();
       } else {
-        const visited = lookups === undefined ? visit(cursor) : lookups.attempt(visitCurrent);
-        if (visited === blockMiss) {
-          held ??= options.hold();
-          const peeking = cursor instanceof PeekingCursor ? cursor : new PeekingCursor(cursor);
-          cursor = peeking;
-          await pause(lookups?.load(peeking.upcoming(), (entry) => prefetch?.(entry)));
-          continue;
-        }
+        let visited = upcoming === undefined ? visit(cursor) : task.lookup(visitCurrent, upcoming);
+        if (visited instanceof Promise) visited = await visited;
         if (visited === false) break;
         if (visited !== true) {
           held ??= options.hold();
           await runSteps(visited, { monotonicMs: () => clock.monotonicMs(), yield: pause });
         }
         // A large value may have come from the disk.
-        stepCount = cursor.valueEnd - cursor.valueStart > smallSizeBytes ? 0 : stepCount + 1;
-        cursor.next();
+        const entry = peeked.shift() ?? cursor;
+        stepCount = entry.valueEnd - entry.valueStart > smallSizeBytes ? 0 : stepCount + 1;
+        if (entry === cursor) cursor.next();
       }
       if (!cursor.isPaused && stepCount % stepsPerLook !== 0 && isLookDue?.() !== true) continue;
-      const isDue = clock.monotonicMs() - sliceStartMs >= sliceMsMax;
-      if (!isDue && !buggify("walk_interrupted")) continue;
-      await pause();
+      if (slices.isOver || buggify("walk_interrupted")) await pause();
     }
   } finally {
-    lookups?.[Symbol.dispose]();
     cursor.close();
     held?.release();
+  }
+}
+
+/** Yields the entries from the current one up to the next pause, within a byte limit. */
+function* peek(cursor: StoreCursor, peeked: CursorEntry[]): Iterable<CursorEntry> {
+  for (let slot = 0, sizeBytes = 0; sizeBytes < peekedSizeBytesMax; slot++) {
+    if (slot === peeked.length) {
+      const { isValid, key, version, source, valueStart, valueEnd } = cursor;
+      if (!isValid) return;
+      peeked.push({ key, version, source, valueStart, valueEnd });
+      cursor.next();
+    }
+    sizeBytes += peeked[slot].valueEnd - peeked[slot].valueStart;
+    yield peeked[slot];
   }
 }
 

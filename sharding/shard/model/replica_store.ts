@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { Drop, EntryKind, PendingReads, RangeSize } from "../../../storage/mod.ts";
+import type { Drop, Engine, EntryKind, RangeSize, ReadTask } from "../../../storage/mod.ts";
 
 /** A live value of a tree key. */
 export interface StoreValue {
@@ -36,8 +36,8 @@ export interface StoreRange {
   readonly reverse?: boolean;
   /** Number of keys without a value after which the cursor pauses; never by default. */
   readonly pauseAfterCount?: number;
-  /** Makes the cursor pause instead of blocking on a slow disk, and receives the read that it waits for. */
-  readonly reads?: PendingReads;
+  /** Makes the cursor pause instead of blocking on a slow disk. */
+  readonly task?: ReadTask;
 }
 
 /** Cursor over the live values of a range. */
@@ -65,6 +65,8 @@ export interface StoreCursor {
 export interface ReadStore {
   /** Returns the value of a key at `version`; undefined if it has none. */
   get(key: string, version: number): StoreValue | undefined;
+  /** See `Engine.getOr`. A store in memory needs none. */
+  getOr?: Engine["getOr"];
   /** Returns the newest entry of a key at or below `version`; undefined if there is none. */
   entry(key: string, version: number): StoreEntry | undefined;
   /**
@@ -76,7 +78,7 @@ export interface ReadStore {
   versionsInSteps?(
     key: string,
     from: number,
-    reads: PendingReads,
+    task: ReadTask,
   ): Iterable<StoreEntry | undefined>;
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;

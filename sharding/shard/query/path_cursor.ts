@@ -9,7 +9,7 @@
  */
 import { oddValues, partsOf } from "../indexes/entries.ts";
 import type { TreeRange } from "../model/key_codec.ts";
-import type { CursorEntry } from "../model/lookups.ts";
+import { type CursorEntry, entriesOf } from "../model/cursor_entries.ts";
 import type { ReadStore, StoreCursor, StoreRange } from "../model/replica_store.ts";
 import { overlap } from "./key_spans.ts";
 import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./path.ts";
@@ -18,7 +18,7 @@ import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./pat
 export type WalkedEntry = CursorEntry;
 
 /** A walk over a path. */
-export interface PathWalk extends Pick<StoreRange, "version" | "pauseAfterCount" | "reads"> {
+export interface PathWalk extends Pick<StoreRange, "version" | "pauseAfterCount" | "task"> {
   readonly store: Pick<ReadStore, "cursor">;
   readonly path: Path;
   /** The entries of odd keys that are left; undefined for none. */
@@ -137,18 +137,8 @@ export class PathCursor implements StoreCursor {
     yield* withValue(noValue);
   }
 
-  *#plain({ start, end }: TreeRange, reverse: boolean): Entries {
-    if (start >= end) return;
-    const { store, version, pauseAfterCount, reads } = this.#walk;
-    const cursor = store.cursor({ start, end, version, reverse, pauseAfterCount, reads });
-    try {
-      while (cursor.isValid || cursor.isPaused) {
-        yield cursor.isValid ? cursor : undefined;
-        if (cursor.isValid) cursor.next();
-        else cursor.resume();
-      }
-    } finally {
-      cursor.close();
-    }
+  #plain({ start, end }: TreeRange, reverse: boolean): Entries {
+    const { store, version, pauseAfterCount, task } = this.#walk;
+    return entriesOf(store, { start, end, version, reverse, pauseAfterCount, task });
   }
 }

@@ -181,13 +181,13 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
     await walkRange({ ...walk, store, range: spans[0], reverse: isReverse }, visit);
     return { ...examiner.result(), plan };
   }
-  const cursor = ({ pauseAfterCount, reads }: StoreRange) =>
+  const cursor = ({ pauseAfterCount, task }: StoreRange) =>
     new PathCursor({
       store,
       path,
       version: at,
       pauseAfterCount,
-      reads,
+      task,
       ...startOf(path, asked.keySpans, step),
     });
   // No cursor of an index checks that the version is still kept, and none is open for the whole walk.

@@ -25,7 +25,7 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import type { Engine } from "../../../storage/mod.ts";
+import type { CachedView, Engine } from "../../../storage/mod.ts";
 import type { Database, GetResult, KeyRange, ReadOptions } from "../api/database.ts";
 import type { QueryStep, StepResult } from "../query/step.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
@@ -69,8 +69,8 @@ export interface ReadContext extends DispatchContext {
 /** The context of a read that a database starts. */
 export interface DatabaseContext extends ReadContext {
   readonly gate: Pick<ReadGate, "version">;
-  /** Set if a read of keys should throw `blockMiss` instead of waiting for the disk (`cold_reads.ts`). */
-  readonly isCacheOnly?: boolean;
+  /** If set, a read of keys goes through it, and starts again if a key needs a slow disk. */
+  readonly cached?: CachedView;
 }
 
 /** The context of a peer call on the replica's node. */

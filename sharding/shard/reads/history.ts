@@ -10,7 +10,7 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
+import { type Clock, Slices } from "../../../storage/env/mod.ts";
 import {
   dropsOf,
   dropsOver,
@@ -18,7 +18,7 @@ import {
   hiddenThrough,
   horizonOf,
   type Horizons,
-  PendingReads,
+  ReadTask,
   ruleOf,
 } from "../../../storage/mod.ts";
 import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "../api/database.ts";
@@ -37,7 +37,6 @@ import { waitForDisk } from "./cold_reads.ts";
 
 const noBytes = new Uint8Array(0);
 const sizeBytesMax = 16_777_216;
-const sliceMsMax = 2;
 const stepsPerLook = 64;
 
 /** A tree, and the version up to which it is read. */
@@ -59,22 +58,16 @@ export async function readHistory(
   source: HistorySource,
 ): Promise<KeyHistory> {
   const { clock, horizons, version } = source;
-  checkDeadline(clock.monotonicMs(), options.deadlineMs);
+  const { deadlineMs } = options;
+  const check = () => checkDeadline(clock.monotonicMs(), deadlineMs);
+  check();
   const walk = new HistoryWalk(treeKey, options, horizons);
-  let sliceStartMs = clock.monotonicMs();
+  const limitWait = (wait: Promise<unknown>) => waitForDisk(wait, { clock, deadlineMs });
+  const task = new ReadTask({ slices: new Slices(clock), limitWait, check });
   let count = 0;
-  const reads = new PendingReads();
-  for (const entry of withEnds(treeKey, source, reads)) {
-    if (entry !== undefined) {
-      if (!walk.takes(entry)) break;
-      if (++count % stepsPerLook !== 0 || clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
-    }
-    const loading = reads.wait();
-    await (loading
-      ? waitForDisk(loading, { clock, deadlineMs: options.deadlineMs })
-      : clock.yield());
-    sliceStartMs = clock.monotonicMs();
-    checkDeadline(sliceStartMs, options.deadlineMs);
+  for (const entry of withEnds(treeKey, source, task)) {
+    if (entry !== undefined && !walk.takes(entry)) break;
+    if (entry === undefined || ++count % stepsPerLook === 0) await task.pause();
   }
   return {
     versions: walk.versions,
@@ -88,13 +81,13 @@ export async function readHistory(
 function* withEnds(
   treeKey: string,
   { store, horizons, version }: HistorySource,
-  reads: PendingReads,
+  task: ReadTask,
 ): Generator<StoreEntry | undefined, void, undefined> {
   const drops = dropsOver(dropsOf(horizons), treeKey);
   const goneVersion = hiddenThrough(dropsOf(horizons), treeKey, horizonOf(horizons, treeKey));
   // The next newer version. An expiry at that very version was no event.
   let newerVersion = version + 1;
-  const entries = store.versionsInSteps?.(treeKey, version, reads) ??
+  const entries = store.versionsInSteps?.(treeKey, version, task) ??
     store.versions(treeKey, version);
   for (const entry of entries) {
     if (entry === undefined) {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { linkSpaces, StorageError, versionMax } from "../../../storage/mod.ts";
+import { type KeyGet, linkSpaces, StorageError, versionMax } from "../../../storage/mod.ts";
 import type { GetResult, HistoryOptions, KeyHistory, ReadOptions } from "../api/database.ts";
 import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
@@ -20,6 +20,7 @@ import {
 } from "./dispatcher.ts";
 import { readHistory } from "./history.ts";
 import { decoded } from "./values.ts";
+import type { StoreValue } from "../model/replica_store.ts";
 
 /** A key and the freshness of its read. */
 export interface KeyRequest extends Pick<ReadOptions, "freshness"> {
@@ -55,21 +56,28 @@ export function versionNowOf(replica: ReplicaView): number {
   return replica.isFollowing ? replica.closedVersion : replica.versionNow;
 }
 
-/** Reads a key on this node, and its conflict marker if it may have one. */
-export function getLocal(replica: ReplicaView, key: string, version: number): GetResult {
-  const value = decoded(replica.store.get(treeKeyOf(key), version));
-  const links = linksOf(replica.catalogOf?.(key));
-  if (links === undefined || !mayHaveRecord(links, key)) return { value, version };
-  try {
-    const hasConflicts = replica.store.get(linkSpaces.marker + key, version) !== undefined;
-    return { value, version, hasConflicts };
-  } catch (error) {
-    // A rule keeps old values, but not their markers.
-    if (error instanceof StorageError && error.code === "version_vacuumed") {
-      return { value, version };
+/** Describes the read of a key on this node, and of its conflict marker if it may have one. */
+export function localGet(
+  replica: ReplicaView,
+  key: string,
+  version: number,
+): KeyGet<StoreValue, GetResult> {
+  const finish = (found: StoreValue | undefined): GetResult => {
+    const value = decoded(found);
+    const links = linksOf(replica.catalogOf?.(key));
+    if (links === undefined || !mayHaveRecord(links, key)) return { value, version };
+    try {
+      const hasConflicts = replica.store.get(linkSpaces.marker + key, version) !== undefined;
+      return { value, version, hasConflicts };
+    } catch (error) {
+      // A rule keeps old values, but not their markers.
+      if (error instanceof StorageError && error.code === "version_vacuumed") {
+        return { value, version };
+      }
+      throw error;
     }
-    throw error;
-  }
+  };
+  return { source: replica.store, key: treeKeyOf(key), version, finish };
 }
 
 /** Reads a key on a replica of its shard. */

@@ -4,14 +4,14 @@
  * @module
  */
 import { runSteps } from "../../../storage/env/mod.ts";
-import { blockMiss } from "../../../storage/mod.ts";
+import { tryRead } from "../../../storage/mod.ts";
 import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
 import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import type { StoreValue } from "../model/replica_store.ts";
 import { decodeValue } from "../model/value.ts";
 import { reachHere } from "./calls.ts";
-import { cacheOnlyView, prefetchKeys } from "./cold_reads.ts";
+import { prefetchKeys } from "./cold_reads.ts";
 import type { PlacedExecutor, ReadLimits, ShardCall, ShardRead } from "./dispatcher.ts";
 import { readHolder } from "./range_read.ts";
 
@@ -36,24 +36,31 @@ const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> 
     await reachHere(shard, at, { deadlineMs });
     const values: (StoreValue | undefined)[] = [];
     let sizeBytes = 0;
-    let store = cacheOnlyView(shard.engine);
     using pinned = new DisposableStack();
+    let isPrefetched = false;
     for (const key of keys) {
-      let found: StoreValue | undefined;
-      try {
-        found = sizeBytes > sizeBytesMax ? undefined : store.get(treeKeyOf(key), at);
-      } catch (error) {
-        if (error === blockMiss) {
-          store = shard.engine;
-          const rest = keys.slice(values.length).map((key) => treeKeyOf(key));
-          pinned.use(await prefetchKeys({ store }, rest, { version: at, clock, deadlineMs }));
-          await reachHere(shard, at, { deadlineMs });
-        }
+      const get = () => shard.engine.get(treeKeyOf(key), at);
+      const getRepaired = async () => {
         // If the key is unreadable, this has the cause repaired.
         await shard.reads.get(key, { at, deadlineMs });
         await reachHere(shard, at, { deadlineMs });
-        found = shard.engine.get(treeKeyOf(key), at);
+        return get();
+      };
+      const getPrefetched = async () => {
+        isPrefetched = true;
+        const rest = keys.slice(values.length).map((key) => treeKeyOf(key));
+        const limits = { version: at, clock, deadlineMs };
+        pinned.use(await prefetchKeys({ store: shard.engine }, rest, limits));
+        await reachHere(shard, at, { deadlineMs });
+        return await getRepaired();
+      };
+      let found: StoreValue | undefined | Promise<StoreValue | undefined>;
+      try {
+        if (sizeBytes <= sizeBytesMax) found = isPrefetched ? get() : tryRead(get, getPrefetched);
+      } catch {
+        found = getRepaired();
       }
+      if (found instanceof Promise) found = await found;
       const bytes = keysOnly === true ? noBytes : found?.bytes ?? noBytes;
       sizeBytes += bytes.length;
       values.push(found && { version: found.version, bytes });
@@ -68,8 +75,8 @@ export const valuesRead: ShardRead<
   { values: readonly (StoredValue | undefined)[]; version: number }
 > = {
   call: valuesCall,
-  read({ keys, at }, { replica, isCacheOnly }) {
-    const store = isCacheOnly ? cacheOnlyView(replica.store) : replica.store;
+  read({ keys, at }, { replica, cached }) {
+    const store = cached?.(replica.store) ?? replica.store;
     return { values: keys.map((key) => decoded(store.get(treeKeyOf(key), at))), version: at };
   },
   async gather({ keys, at }, placed, context) {
@@ -84,8 +91,8 @@ export const transactionRead: ShardRead<
   CommandResult
 > = {
   call: valuesCall,
-  read({ command, keys, at: version }, { replica, clock, isCacheOnly }) {
-    const store = isCacheOnly ? cacheOnlyView(replica.store) : replica.store;
+  read({ command, keys, at: version }, { replica, clock, cached }) {
+    const store = cached?.(replica.store) ?? replica.store;
     const source = { store, version, sizeBytesMax: readsSizeBytesMax };
     let held: SnapshotHold | undefined;
     const result = runSteps(evaluateReadsInSteps(command, source), {

@@ -13,17 +13,29 @@ import {
   MalformedBytesError,
   StepMeter,
 } from "../../../storage/env/mod.ts";
-import { lockSpace, StorageError, versionMax } from "../../../storage/mod.ts";
+import {
+  type LoadSteps,
+  lockSpace,
+  ReadTask,
+  runLoadSteps,
+  StorageError,
+  versionMax,
+} from "../../../storage/mod.ts";
 import { decodeCommand, type DecodedCommand, footprint } from "../commands/command.ts";
 import { entryHeaderSizeBytes } from "../commands/entry_header.ts";
-import { firstKey, type Footprint, noKeys, probeKeys } from "../commands/footprint.ts";
+import {
+  firstKey,
+  type Footprint,
+  liveTreeKeys,
+  noKeys,
+  probeKeys,
+} from "../commands/footprint.ts";
 import { treeKeysOfImport } from "../commands/import.ts";
 import type { Locks } from "../commands/locks.ts";
-import { LastingPins, type LoadSteps, Prefetcher, runLoadSteps } from "../commands/prefetcher.ts";
 import { mayClaim } from "../indexes/claims.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import { requestTreeKey } from "../model/request_memory.ts";
-import { claimPinsSizeBytesMax, Foresight, type TriedReplica } from "./foresight.ts";
+import { Foresight, type TriedReplica } from "./foresight.ts";
 
 /** A replica, as its entries are prefetched. */
 export interface PrefetchedReplica extends TriedReplica {
@@ -47,7 +59,7 @@ export class ReplicaPrefetch implements EntryPrefetch {
   readonly #replica: PrefetchedReplica;
   readonly #entry: { readonly index: number; readonly payload: Uint8Array };
   readonly #clock: Clock;
-  readonly #prefetcher = new Prefetcher((sizeBytes) => this.#reserve(sizeBytes));
+  readonly #task = new ReadTask({ mayKeep: (sizeBytes) => this.#reserve(sizeBytes) });
   /** The state in which it began; undefined once it has been compared. */
   #assumed: Pick<PrefetchedReplica, "catalog" | "durableIndex"> | undefined;
   #isIncomplete = false;
@@ -80,7 +92,7 @@ export class ReplicaPrefetch implements EntryPrefetch {
 
   release(): void {
     this.#steps?.return();
-    this.#prefetcher[Symbol.dispose]();
+    this.#task[Symbol.dispose]();
     this.#charge(-this.#sizeBytes);
   }
 
@@ -131,15 +143,15 @@ export class ReplicaPrefetch implements EntryPrefetch {
         if (hasClaims) claiming.push(bytes);
         if (meter.isDue(bytes.length)) yield;
       }
-      yield* this.#prefetcher.flush();
-      if (claiming.length > 0) yield* this.#loadClaims(claiming);
+      yield* this.#task.flush();
+      if (claiming.length > 0) yield* new Foresight(replica).foreseeAll(claiming, this.#task);
     } catch (error) {
       if (!(error instanceof StorageError || error instanceof MalformedBytesError)) throw error;
     }
   }
 
   *#loadCommand({ command, request }: DecodedCommand, touched: Footprint): LoadSteps {
-    const [replica, prefetcher] = [this.#replica, this.#prefetcher];
+    const [replica, task] = [this.#replica, this.#task];
     if (request !== undefined) {
       const key = command.kind === "decide" ? command.attempt.firstKey : firstKey(touched);
       yield* this.#loadKey(requestTreeKey(key, request));
@@ -150,40 +162,33 @@ export class ReplicaPrefetch implements EntryPrefetch {
       case "import":
         for (const key of treeKeysOfImport(command)) yield* this.#loadKey(key, versionMax);
         break;
-      case "build":
-        yield* prefetcher.walk(replica.store, { ...command, version: replica.newestVersion });
+      case "build": {
+        const range = { start: command.start, end: command.end, version: replica.newestVersion };
+        yield* task.scan(liveTreeKeys(replica.store, { ...range, task }, command));
         break;
+      }
       case "settle":
         yield* this.#loadLocked(command.name, { isCommitted: command.version > 0 });
         break;
       case "reshard":
         break;
       default:
-        yield* probeKeys(touched, { replica, prefetcher });
+        yield* probeKeys(touched, { replica, task });
     }
   }
 
   *#loadLocked(name: string, { isCommitted }: { readonly isCommitted: boolean }): LoadSteps {
-    const [replica, prefetcher] = [this.#replica, this.#prefetcher];
+    const [replica, task] = [this.#replica, this.#task];
     const held = replica.locks.writesOf(name);
     // Its prepare may still be waiting to be applied.
     if (held === undefined) return void (this.#isIncomplete ||= !this.#isNext);
     const { keys: writes, isRange } = held;
     for (const key of writes) yield* this.#loadKey(lockSpace + name + key);
     if (!isCommitted) return;
-    yield* probeKeys({ reads: isRange ? writes : noKeys, writes }, { replica, prefetcher });
-  }
-
-  *#loadClaims(commands: readonly Uint8Array[]): LoadSteps {
-    const pins = new LastingPins(claimPinsSizeBytesMax);
-    try {
-      yield* new Foresight(this.#replica).foreseeAll(commands, pins);
-    } finally {
-      this.#prefetcher.keep(pins);
-    }
+    yield* probeKeys({ reads: isRange ? writes : noKeys, writes }, { replica, task });
   }
 
   #loadKey(treeKey: string, version = this.#replica.newestVersion): LoadSteps {
-    return this.#prefetcher.add(() => this.#replica.store.entry(treeKey, version));
+    return this.#task.enqueue(() => this.#replica.store.entry(treeKey, version));
   }
 }

@@ -8,9 +8,8 @@
  * @module
  */
 import type { Clock, Logger, Timer } from "../../../storage/env/mod.ts";
-import { blockMiss, dropsOf, readWithoutBlocking } from "../../../storage/mod.ts";
+import { dropsOf, ReadTask, readWithoutBlocking } from "../../../storage/mod.ts";
 import { expiryTreeKey, hasExpired, nextDue, parseExpiryKey } from "../model/expiry_index.ts";
-import { Lookups } from "../model/lookups.ts";
 import { firstEntries } from "../model/range_walk.ts";
 import { Refresher } from "../model/refresher.ts";
 import type { Replica } from "./replica.ts";
@@ -166,18 +165,16 @@ export class ExpiryMeter {
     const range = { start: this.#position, end };
     const { entries, nextKey } = await firstEntries({ store: engine, clock, range, version }, left);
     const expiries = entries.map(({ key }) => parseExpiryKey(key));
-    using lookups = new Lookups();
-    for (let slot = 0; slot < entries.length && resetCount === this.#resetCount;) {
+    using task = new ReadTask();
+    for (const [slot, { due, key }] of expiries.entries()) {
+      if (resetCount !== this.#resetCount) return;
       this.#position = entries[slot].key;
       if (left <= 0) return;
-      const { due, key } = expiries[slot];
-      const isExpired = lookups.attempt(() => hasExpired(metered, key, due, drops));
-      if (isExpired === blockMiss) {
-        await lookups.load(expiries.slice(slot), (one) => hasExpired(engine, one.key, one.due));
-        continue;
-      }
-      if (isExpired) this.#count(due);
-      slot++;
+      const isExpired = await task.lookup(() => hasExpired(metered, key, due, drops), {
+        items: () => expiries.slice(slot),
+        read: (one) => hasExpired(engine, one.key, one.due),
+      });
+      if (isExpired && resetCount === this.#resetCount) this.#count(due);
       left--;
     }
     await readWithoutBlocking(() => {

@@ -4,18 +4,15 @@
  * Among several shards, that saves the entry that would only answer `unclaimed`. A shard without others reads the
  * claims and their owners ahead, which no footprint names, and learns how much work they are.
  *
- * On a slow disk, a key whose block is not in memory counts as absent while it loads, and the trial is repeated. Each
- * round thus loads all that it can name in parallel. Only a trial that missed nothing has a result.
- *
  * @module
  */
 import { type Steps, stepsOf } from "../../../storage/env/mod.ts";
 import {
-  blockMiss,
-  BlockPins,
   claimSpace,
   type Horizons,
   linkSpace,
+  type LoadSteps,
+  ReadTask,
   StorageError,
 } from "../../../storage/mod.ts";
 import { ChangeRecordBuilder } from "../model/change_record.ts";
@@ -23,8 +20,7 @@ import { applyCommand, decodeCommand, footprint } from "../commands/command.ts";
 import { Commit } from "../commands/commit.ts";
 import { firstKey, type ProbedReplica } from "../commands/footprint.ts";
 import { Locks } from "../commands/locks.ts";
-import type { LoadSteps } from "../commands/prefetcher.ts";
-import type { ReplicaStore, StoreValue } from "../model/replica_store.ts";
+import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
 import { RequestMemory, requestTreeKey } from "../model/request_memory.ts";
 import type { ClaimNote } from "../model/claim_plan.ts";
 
@@ -33,12 +29,6 @@ export interface TriedReplica extends ProbedReplica {
   readonly horizons: Horizons;
   readonly isShared: boolean;
 }
-
-/** Bytes of blocks that a trial pins. It reads further ones synchronously. */
-export const claimPinsSizeBytesMax = 32 * 1_048_576;
-
-/** Values lead to claims and claims to owners, each through several tables at worst. The last round blocks. */
-const roundCountMax = 8;
 
 /** The claims of a command, if it were applied now. */
 export interface Foreseen {
@@ -55,18 +45,18 @@ export class Foresight {
   readonly #commit: Commit;
   readonly #memory: RequestMemory;
   readonly #claims = new Set<string>();
-  /** Set while reads must not block. */
-  #pins: BlockPins | undefined;
-  /** Keys that the current trial takes for absent. */
-  readonly #missed = new Set<string>();
+  /** Where the current trial gets its keys. */
+  #source: Pick<ReadStore, "get">;
 
   constructor(replica: TriedReplica) {
     const { store, isShared } = replica;
     const unchanging: ReplicaStore = {
       get: (key, version) => {
         if (key.startsWith(claimSpace)) this.#claims.add(key.slice(claimSpace.length));
+        // The parts of a link record must not seem absent to a rehearsal.
+        const source = key[0] === linkSpace ? store : this.#source;
         // A real commit may take the version of this one during a pause.
-        return this.#get(key, Math.min(version, this.#commit.version - 1));
+        return source.get(key, Math.min(version, this.#commit.version - 1));
       },
       entry: (key, version) => store.entry(key, version),
       versions: (key, from) => store.versions(key, from),
@@ -75,6 +65,7 @@ export class Foresight {
       ...{ write: () => {}, writeLate: () => {}, heedDrops: () => {} },
     };
     this.#replica = replica;
+    this.#source = store;
     this.#memory = new RequestMemory(unchanging);
     this.#commit = new Commit(unchanging, this.#changes, new Locks());
     this.#commit.isShared = isShared;
@@ -82,34 +73,25 @@ export class Foresight {
 
   /** As `foresee`, without blocking on the disk. */
   *foreseeLoading(bytes: Uint8Array): LoadSteps<Foreseen> {
-    using pins = new BlockPins(claimPinsSizeBytesMax);
-    return (yield* this.foreseeAll([bytes], pins))[0];
+    using task = new ReadTask();
+    return (yield* this.foreseeAll([bytes], task))[0];
   }
 
-  /** Tries out each of several commands on the same state, and pins what they load. @throws {StorageError} */
-  *foreseeAll(commands: readonly Uint8Array[], pins: BlockPins): LoadSteps<Foreseen[]> {
-    const results: Foreseen[] = [];
-    try {
-      for (let round = 1, leftCount = commands.length; leftCount > 0; round++) {
-        if (round > 1) yield pins.loaded();
-        this.#pins = round < roundCountMax ? pins : undefined;
-        for (const [at, bytes] of commands.entries()) {
-          if (results[at] !== undefined) continue;
-          this.#missed.clear();
-          const foreseen = yield* this.foresee(bytes);
-          if (this.#missed.size > 0) continue;
-          results[at] = foreseen;
-          leftCount--;
-        }
-      }
-    } finally {
-      this.#pins = undefined;
-    }
-    return results;
+  /** Tries out each of several commands on the same state. @throws {StorageError} */
+  foreseeAll(commands: readonly Uint8Array[], task: ReadTask): LoadSteps<Foreseen[]> {
+    return task.rehearse(
+      this.#replica.store,
+      commands,
+      (bytes, source) => this.foresee(bytes, source),
+    );
   }
 
   /** Tries a command out, one at a time. @throws {StorageError} */
-  *foresee(bytes: Uint8Array): Steps<Foreseen> {
+  *foresee(
+    bytes: Uint8Array,
+    source: Pick<ReadStore, "get"> = this.#replica.store,
+  ): Steps<Foreseen> {
+    this.#source = source;
     const { horizons, catalog, newestVersion } = this.#replica;
     const { command, request } = decodeCommand(bytes, 0, bytes.length);
     const commit = this.#commit;
@@ -130,14 +112,5 @@ export class Foresight {
       if (!(error instanceof StorageError) || error.code !== "version_vacuumed") throw error;
     }
     return { claims: [...this.#claims] };
-  }
-
-  #get(key: string, version: number): StoreValue | undefined {
-    const { store } = this.#replica;
-    // The parts of a link record must not seem absent.
-    if (this.#pins === undefined || key[0] === linkSpace) return store.get(key, version);
-    if (this.#missed.has(key)) return undefined;
-    const found = this.#pins.attempt(() => store.get(key, version));
-    return found === blockMiss ? void this.#missed.add(key) : found;
   }
 }

@@ -35,7 +35,6 @@ import {
   type ProbedReplica,
   probeInSlices,
 } from "../commands/footprint.ts";
-import { runLoadSteps } from "../commands/prefetcher.ts";
 import {
   type CallKind,
   encodeQuestion,
@@ -54,6 +53,7 @@ import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
 import type { Replica } from "./replica.ts";
 import type { WriteThrottle } from "./write_throttle.ts";
+import { runLoadSteps } from "../../../storage/mod.ts";
 
 /** A command among others on its key. */
 export interface OrderedCommand {

@@ -10,9 +10,10 @@
  * @module
  */
 import type { Clock, Slices } from "../../../storage/env/mod.ts";
-import { type Engine, indexPrefix, PendingReads } from "../../../storage/mod.ts";
+import { type Engine, indexPrefix, ReadTask } from "../../../storage/mod.ts";
 import { numberEnd } from "../indexes/entries.ts";
 import type { ReadStore } from "../model/replica_store.ts";
+import { entriesOf } from "../model/cursor_entries.ts";
 
 /** Entries of an index from one tree key up to before another. On the wire. */
 export type Stretch = readonly [start: string, end: string];
@@ -69,33 +70,26 @@ export async function valuesIn(
   { store, version, slices }: { store: ReadStore; version: number; slices: Slices },
 ): Promise<string[]> {
   const values: string[] = [];
-  const reads = new PendingReads();
+  const task = new ReadTask({ slices });
   for (const [first, end] of stretches) {
     for (let start: string | undefined = first; start !== undefined;) {
-      const cursor = store.cursor({ start, end, version, pauseAfterCount: 1_024, reads });
+      const entries = entriesOf(store, { start, end, version, pauseAfterCount: 1_024, task });
       start = undefined;
-      try {
-        let value: string | undefined;
-        for (let passedCount = 0; start === undefined && (cursor.isValid || cursor.isPaused);) {
-          if (cursor.isPaused) {
-            await slices.idle(reads.wait());
-            await slices.next();
-            cursor.resume();
-          } else if (value === undefined || !cursor.key.startsWith(value)) {
-            values.push(value = upToValue(cursor.key));
-            passedCount = 0;
-            if (values.length % passedCountMax === 0) await slices.next();
-          } else if (++passedCount < passedCountMax) {
-            cursor.next();
-          } else {
-            // A digit or a zero byte follows a value.
-            start = `${value}\xff`;
-          }
+      let value: string | undefined;
+      let passedCount = 0;
+      for (const entry of entries) {
+        if (entry === undefined) await task.pause();
+        else if (value === undefined || !entry.key.startsWith(value)) {
+          values.push(value = upToValue(entry.key));
+          passedCount = 1;
+          if (values.length % passedCountMax === 0) await task.pause();
+        } else if (++passedCount >= passedCountMax) {
+          // A digit or a zero byte follows a value.
+          start = `${value}\xff`;
+          break;
         }
-      } finally {
-        cursor.close();
       }
-      await slices.next();
+      await task.pause();
     }
   }
   return values;

@@ -18,14 +18,14 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
+import { type Clock, Slices } from "../../../storage/env/mod.ts";
 import {
-  blockMiss,
   type Drop,
   dropsOf,
   type Horizons,
   linkSpaces,
-  PendingReads,
+  ReadTask,
+  type Upcoming,
   userSpace,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
@@ -40,7 +40,6 @@ import type { KeyRange } from "../api/database.ts";
 import { ExpiryWalk } from "../model/expiry_index.ts";
 import { toShardError } from "../model/failures.ts";
 import { userKeyOf } from "../model/key_codec.ts";
-import { Lookups } from "../model/lookups.ts";
 import { PeekingCommits, type VersionedChange } from "../model/peeking_commits.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { ChangeEvents, prefetchEvent, type SharedEvent } from "./event.ts";
@@ -95,7 +94,6 @@ interface Member {
   sizeBytes: number;
 }
 
-const sliceMsMax = 2;
 /** Time after which members of a sweep get the events found so far. */
 const pieceMsMax = 50;
 const changesPerLook = 16;
@@ -103,6 +101,7 @@ const changesPerLook = 16;
 /** Reads for all lagging watches of a hub. */
 export class CatchUp {
   readonly #config: CatchUpConfig;
+  readonly #slices: Slices;
   readonly #waiting = new Set<CatchUpRequest>();
   readonly #members = new Set<Member>();
   readonly #index = new WatchIndex<Member>();
@@ -112,7 +111,6 @@ export class CatchUp {
   #position = 0;
   /** Those of the tree, as of the commits that are being read. */
   #drops: readonly Drop[] = [];
-  #sliceEndMs = 0;
   #sweepStartMs = 0;
   /** Set when members joined or left since `#skip` ran. */
   #hasChanged = false;
@@ -120,6 +118,7 @@ export class CatchUp {
 
   constructor(config: CatchUpConfig) {
     this.#config = config;
+    this.#slices = new Slices(config.clock);
   }
 
   /** Adds a request. */
@@ -166,26 +165,25 @@ export class CatchUp {
     const { store, replica: { horizons } } = this.#config;
     // Older programs wrote change records for expiries. The horizon of their tree tells up to where.
     const after = Math.max(this.#position, horizons.expiryVersion);
-    const reads = new PendingReads();
-    using lookups = new Lookups();
-    using expiries = new ExpiryWalk(store, { after, version: newest }, reads);
+    using task = new ReadTask();
+    using expiries = new ExpiryWalk(store, { after, version: newest }, task);
     this.#drops = dropsOf(horizons);
     const span = { after: this.#position, through: newest };
     const commits = new PeekingCommits(
-      commitsOf(store, { ...span, expiries, drops: this.#drops }, reads),
+      commitsOf(store, { ...span, expiries, drops: this.#drops }, task),
     );
     for (const commit of commits) {
-      if (commit === undefined) await reads.wait();
+      if (commit === undefined) await task.pause();
       else if (commit.version > this.#position) {
         for (let slot = 0; slot < commit.changes.length; slot++) {
-          if (slot > 0 && slot % changesPerLook === 0 && this.#isSliceOver()) await this.#giveWay();
-          while (!this.#takeChange(commit.changes[slot], commit.version, lookups)) {
-            await this.#prefetch(commits.upcoming(slot), lookups);
-          }
+          if (slot > 0 && slot % changesPerLook === 0 && this.#slices.isOver) await this.#giveWay();
+          const take = () => this.#takeChange(commit.changes[slot], commit.version);
+          const waiting = task.lookup(take, this.#upcoming(commits, slot));
+          if (waiting !== undefined) await waiting;
         }
         this.#finishCommit(commit.version);
       }
-      if (this.#isSliceOver()) {
+      if (this.#slices.isOver) {
         await this.#giveWay();
         this.#review();
       }
@@ -194,25 +192,22 @@ export class CatchUp {
     return true;
   }
 
-  /** Gives the event of a change to all its watches, or returns false if it has to wait for the disk. */
-  #takeChange(change: Change, version: number, lookups: Lookups): boolean {
+  /** Gives the event of a change to all its watches. It has no effect until all events are read. */
+  #takeChange(change: Change, version: number): void {
     const members = this.#membersOf(change, version);
-    if (members.length === 0) return true;
+    if (members.length === 0) return;
     const { store } = this.#config;
     const events = new ChangeEvents(change, { store, version, drops: this.#drops });
     const failures: [Member, unknown][] = [];
-    const found = lookups.attempt(() =>
-      members.map((member) => {
-        try {
-          return events.of(member.request);
-        } catch (error) {
-          if (error === blockMiss || !(toShardError(error) instanceof ShardError)) throw error;
-          failures.push([member, error]);
-          return undefined;
-        }
-      })
-    );
-    if (found === blockMiss) return false;
+    const found = members.map((member) => {
+      try {
+        return events.of(member.request);
+      } catch (error) {
+        if (!(toShardError(error) instanceof ShardError)) throw error;
+        failures.push([member, error]);
+        return undefined;
+      }
+    });
     members.forEach((member, slot) => {
       const event = found[slot];
       if (event === undefined) return;
@@ -221,7 +216,6 @@ export class CatchUp {
       this.#touched.add(member);
     });
     for (const [member, error] of failures) this.#fail(member, error);
-    return true;
   }
 
   #membersOf(change: Change, version: number): Member[] {
@@ -237,15 +231,20 @@ export class CatchUp {
     return members;
   }
 
-  #prefetch(upcoming: IteratorObject<VersionedChange>, lookups: Lookups): Promise<void> {
-    const { store } = this.#config;
-    const watched = upcoming
-      .map((one) => ({ ...one, members: this.#membersOf(one.change, one.version) }))
-      .filter(({ members }) => members.length > 0);
-    return lookups.load(watched, (one) => {
-      const withPrevious = one.members.some(({ request }) => request.withPrevious);
-      prefetchEvent(one, { store, withPrevious });
-    });
+  #upcoming(
+    commits: PeekingCommits,
+    slot: number,
+  ): Upcoming<VersionedChange & { members: Member[] }> {
+    return {
+      items: () =>
+        commits.upcoming(slot)
+          .map((one) => ({ ...one, members: this.#membersOf(one.change, one.version) }))
+          .filter(({ members }) => members.length > 0),
+      read: (one) => {
+        const withPrevious = one.members.some(({ request }) => request.withPrevious);
+        prefetchEvent(one, { store: this.#config.store, withPrevious });
+      },
+    };
   }
 
   #finishCommit(version: number): void {
@@ -311,14 +310,9 @@ export class CatchUp {
     this.#hasChanged = true;
   }
 
-  #isSliceOver(): boolean {
-    return this.#config.clock.monotonicMs() >= this.#sliceEndMs;
-  }
-
   /** Lets other work run, then drops members that no longer wait. */
   async #giveWay(): Promise<void> {
-    await this.#config.clock.yield();
-    this.#sliceEndMs = this.#config.clock.monotonicMs() + sliceMsMax;
+    await this.#slices.pause();
     for (const member of [...this.#members]) {
       if (!member.request.isWanted()) this.#leave(member);
     }
@@ -332,11 +326,11 @@ export function* commitsOf(
     readonly expiries: ExpiryWalk;
     readonly drops: readonly Drop[];
   },
-  reads: PendingReads,
+  task: ReadTask,
 ): Generator<SweptCommit | undefined, void, undefined> {
   const span = { after, through };
   // Opening the records before the first pause keeps both cursors on the same tree.
-  for (const commit of withDrops(changesOf(store, span, reads), drops, span)) {
+  for (const commit of withDrops(changesOf(store, span, task), drops, span)) {
     yield* expiries.ready();
     if (commit === undefined) {
       yield undefined;

@@ -31,14 +31,7 @@
  * @module
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
-import {
-  blockMiss,
-  type Drop,
-  dropsOf,
-  horizonOver,
-  type Horizons,
-  tryRead,
-} from "../../../storage/mod.ts";
+import { type Drop, dropsOf, horizonOver, type Horizons, tryRead } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { AppliedChange } from "../commands/commit.ts";
 import { treeRange } from "../model/key_codec.ts";
@@ -355,11 +348,12 @@ export class WatchHub {
     firstVersion: number,
   ): SharedEvent | undefined {
     if (watch.isFull) return undefined;
-    const event = tryRead(() => events.of(watch.request));
-    if (event !== blockMiss) return event;
-    if (!this.#canCatchUp(watch, firstVersion)) return events.of(watch.request);
-    watch.isFull = true;
-    return undefined;
+    const read = () => events.of(watch.request);
+    return tryRead(read, () => {
+      if (!this.#canCatchUp(watch, firstVersion)) return read();
+      watch.isFull = true;
+      return undefined;
+    });
   }
 
   /** Returns true if the history is retained that a watch would need after falling behind. */
@@ -373,14 +367,14 @@ export class WatchHub {
    * they are too many, or cannot be read. A slow disk is treated as in `#readEvent`.
    */
   #expiredAfter(after: number): AppliedChange[] | undefined {
-    const expired = tryRead(() => this.#readExpired(after));
-    if (expired !== blockMiss) return expired;
-    const mustStayLive = this.#watches.values()
-      .some((watch) => watch.state === "live" && !this.#canCatchUp(watch, after + 1));
-    if (mustStayLive) return this.#readExpired(after);
-    // Otherwise every later entry would miss the same block.
-    this.#refreshNextDue();
-    return undefined;
+    return tryRead(() => this.#readExpired(after), () => {
+      const mustStayLive = this.#watches.values()
+        .some((watch) => watch.state === "live" && !this.#canCatchUp(watch, after + 1));
+      if (mustStayLive) return this.#readExpired(after);
+      // Otherwise every later entry would miss the same block.
+      this.#refreshNextDue();
+      return undefined;
+    });
   }
 
   #refreshNextDue(): void {

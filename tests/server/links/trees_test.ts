@@ -32,7 +32,7 @@ Deno.test("Trees.read() holds its version, reads again if the tree was replaced,
     async read(_, tree) {
       deepEqual([...held].map(({ version }) => version), [3]);
       for (const hold of held) hold.isEnded = ++count === 1;
-      await tree.pause();
+      await tree.task.pause();
       return count;
     },
   };

@@ -1,5 +1,5 @@
 import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
-import { BlockCache, blockMiss, BlockPins } from "../../../storage/mod.ts";
+import { BlockCache } from "../../../storage/mod.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import {
   applyEntry,
@@ -8,6 +8,9 @@ import {
   textAt,
   tinyOptions,
 } from "../../support/storage/engine_fixture.ts";
+import { blockMiss } from "../../../storage/cache/block_miss.ts";
+import { BlockPins } from "../../../storage/cache/block_pins.ts";
+import { loadAll, retry } from "../../../storage/reads/point_reads.ts";
 
 const keys = Array.from({ length: 20 }, (_, at) => `ukey${100 + at}`);
 const valueOf = (key: string) => key.padEnd(300, ".");
@@ -45,6 +48,13 @@ async function coldEngine() {
   };
 }
 
+/** Repeats a read until it misses nothing, and leaves its blocks pinned. */
+async function run<Result>(pins: BlockPins, read: () => Result): Promise<Result> {
+  let result = pins.attempt(read);
+  for (const wait of retry(pins, result === blockMiss ? [() => result = read()] : [])) await wait;
+  return result as Result;
+}
+
 Deno.test("BlockPins share one load, and keep the block until the last release", async () => {
   await using cold = await coldEngine();
   const requests = [new BlockPins(), new BlockPins()];
@@ -59,30 +69,30 @@ Deno.test("BlockPins share one load, and keep the block until the last release",
   equal(cold.readCount(), 2);
 });
 
-Deno.test("BlockPins.run() reads each block once, with or without a budget left", async () => {
+Deno.test("retry() reads each block once, with or without a budget left", async () => {
   for (const sizeBytesMax of [1_000, 1_000_000]) {
     await using cold = await coldEngine();
     using pins = new BlockPins(sizeBytesMax);
-    deepEqual(await pins.run(() => keys.map(cold.get)), keys.map(valueOf));
+    deepEqual(await run(pins, () => keys.map(cold.get)), keys.map(valueOf));
     equal(cold.readCount(), keys.length);
     equal(pins.isFull, sizeBytesMax === 1_000);
   }
 });
 
-Deno.test("BlockPins.prefetch() loads in parallel and follows dependent reads", async () => {
+Deno.test("loadAll() loads in parallel and follows dependent reads", async () => {
   await using cold = await coldEngine();
   using pins = new BlockPins();
-  const done = pins.prefetch([0, 1, 2], (at) => cold.get(keys[at]) && cold.get(keys[at + 3]));
+  const done = loadAll(pins, [0, 1, 2], (at) => cold.get(keys[at]) && cold.get(keys[at + 3]));
   equal(cold.readCount(), 3);
   await done;
-  equal(pins.prefetch(keys.slice(0, 6), cold.get), undefined);
+  equal(loadAll(pins, keys.slice(0, 6), cold.get), undefined);
   equal(cold.readCount(), 6);
 });
 
 Deno.test("BlockPins.release() cancels a prefetch", async () => {
   await using cold = await coldEngine();
   const pins = new BlockPins();
-  const done = pins.prefetch(keys, cold.get);
+  const done = loadAll(pins, keys, cold.get);
   pins.release();
   await done;
   equal(cold.readCount(), keys.length);
@@ -93,10 +103,10 @@ Deno.test("A failed or corrupt load is reported like a synchronous read", async 
     await using cold = await coldEngine();
     using pins = new BlockPins();
     cold.disk.faults.add({ kinds: ["read"], effect, times: Infinity });
-    await rejects(async () => await pins.run(() => cold.get(keys[0])), { code });
+    await rejects(async () => await run(pins, () => cold.get(keys[0])), { code });
     ok(cold.engine.damage);
     cold.disk.faults.clear();
-    equal(await pins.run(() => cold.get(keys[0])), valueOf(keys[0]));
+    equal(await run(pins, () => cold.get(keys[0])), valueOf(keys[0]));
     equal(cold.engine.damage, undefined);
   }
 });
@@ -156,7 +166,7 @@ Deno.test("Values stay intact when the buffers of asynchronous reads are recycle
     const values: (Uint8Array | undefined)[] = [];
     for (const [at, key] of keys.entries()) {
       using pins = new BlockPins();
-      values.push(await pins.run(() => engine.get(key, version)?.bytes));
+      values.push(await run(pins, () => engine.get(key, version)?.bytes));
       if (at % 2 === 0) continue;
       // A cursor shares the block that the lookup has decoded.
       const cursor = engine.cursor({ start: key, end: `${key}\0`, version });

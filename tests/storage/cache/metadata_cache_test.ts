@@ -3,7 +3,7 @@ import { EntryKind } from "../../../storage/model/cursor.ts";
 import { SstableCursor } from "../../../storage/reads/sstable_cursor.ts";
 import { SstableReader } from "../../../storage/reads/sstable_reader.ts";
 import { tableFileName } from "../../../storage/sstable/table_footer.ts";
-import { BlockCache, BlockPins, ReadPolicy } from "../../../storage/mod.ts";
+import { BlockCache, ReadPolicy, ReadTask } from "../../../storage/mod.ts";
 import { diskWith, expectCursorEquals, writeTable } from "../sstable/table_fixture.ts";
 
 /** Opens a run of eight tables. The metadata of each is charged a little over 1 KiB. */
@@ -60,8 +60,8 @@ Deno.test("Concurrent gets reload evicted metadata once and without blocking, ev
   const { metadata, policy, reads, tables } = await openRun(0);
   policy.mode = "async";
   await Promise.all([...tables, ...tables].map(async (table) => {
-    using pins = new BlockPins();
-    equal(await pins.run(() => firstVersionOf(table)), table.meta.oldestVersion);
+    using task = new ReadTask();
+    equal(await task.lookup(() => firstVersionOf(table)), table.meta.oldestVersion);
   }));
   deepEqual([reads.blockingCount, metadata.reloadCount], [0, 7]);
 });

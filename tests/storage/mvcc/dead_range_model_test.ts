@@ -9,7 +9,7 @@ import { EntryKind, versionMax } from "../../../storage/model/cursor.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { latin1Bytes, type Random, SeededRandom } from "../../../storage/env/mod.ts";
-import { BlockCache, PendingReads } from "../../../storage/mod.ts";
+import { BlockCache, ReadTask } from "../../../storage/mod.ts";
 import type { VisibleCursor } from "../../../storage/reads/visible_cursor.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { keysUnder, withDrop } from "../../support/storage/drop_fixture.ts";
@@ -23,7 +23,7 @@ type Row = readonly [key: string, version: number];
 
 interface OpenScan {
   readonly cursor: VisibleCursor;
-  readonly reads: PendingReads;
+  readonly task: ReadTask;
   readonly expected: readonly Row[];
   readonly rows: Row[];
   /** Keys with a late write since the scan began. Locks keep real readers away from those. */
@@ -53,12 +53,12 @@ class Workload {
       else if (choice < 77) await installKeys(engine, keys.filter(() => random.below(9) === 0));
       else this.#advance(this.#open(), random.below(2) === 0 ? Infinity : 0);
       for (const scan of this.#scans) {
-        if (scan.reads.isPending) await scan.reads.wait();
+        if (scan.task.isWaiting) await scan.task.pause();
         this.#advance(scan, random.below(3));
       }
     }
     for (const scan of this.#scans) {
-      for (; this.#scans.has(scan); this.#advance(scan, Infinity)) await scan.reads.wait();
+      for (; this.#scans.has(scan); this.#advance(scan, Infinity)) await scan.task.pause();
     }
   }
 
@@ -125,13 +125,13 @@ class Workload {
     });
     if (reverse) expected.reverse();
     const range = { start: keys[first], end: keys.at(last), version, reverse };
-    const reads = new PendingReads();
+    const task = new ReadTask();
     const cursor = this.#engine.cursor({
       ...range,
       pauseAfterCount: 1 + random.below(6),
-      ...mayWait && { reads },
+      ...mayWait && { task },
     });
-    const scan: OpenScan = { cursor, reads, expected, rows: [], lateKeys: new Set() };
+    const scan: OpenScan = { cursor, task, expected, rows: [], lateKeys: new Set() };
     this.#scans.add(scan);
     return scan;
   }
@@ -139,7 +139,7 @@ class Workload {
   #advance(scan: OpenScan, stepCount: number): void {
     const { cursor, rows, expected, lateKeys } = scan;
     for (let step = 0; cursor.isValid || cursor.isPaused; step++) {
-      if (step === stepCount || scan.reads.isPending) return;
+      if (step === stepCount || scan.task.isWaiting) return;
       if (cursor.isPaused) cursor.resume();
       else {
         rows.push([cursor.key, cursor.version]);

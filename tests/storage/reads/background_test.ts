@@ -1,10 +1,11 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { runInSlices, WorkLane } from "../../../storage/reads/background.ts";
+import { WorkLane } from "../../../storage/reads/background.ts";
 import { InvariantError, silentLogger } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/model/errors.ts";
 import { Lifecycle } from "../../../storage/model/lifecycle.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
+import { runInSlices } from "../../../storage/reads/read_task.ts";
 
 /** A lane whose jobs are what a test puts into `jobs`: undefined succeeds, an error is thrown. */
 function laneOf(jobs: (unknown)[]) {
@@ -166,7 +167,7 @@ Deno.test("runInSlices() pauses every two milliseconds and at the end, and tells
   const events: string[] = [];
   clock.yield = () => Promise.resolve(void events.push("pause"));
   const steps = [1, 2, 3].values().map((step) => events.push(`step ${step}`));
-  await runInSlices(steps, { clock, onPause: () => events.push("tell") });
+  await runInSlices(() => steps, { clock, onPause: () => events.push("tell") });
   const pause = ["tell", "pause"];
   deepEqual(events, ["step 1", "step 2", ...pause, "step 3", ...pause]);
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { DiskError, SeededRandom } from "../../../storage/env/mod.ts";
-import { BlockCache, PendingReads, readWithoutBlocking, versionMax } from "../../../storage/mod.ts";
+import { BlockCache, ReadTask, readWithoutBlocking, versionMax } from "../../../storage/mod.ts";
 import type { VisibleRange } from "../../../storage/reads/visible_cursor.ts";
 import { treeOptionsDefault } from "../../../storage/model/options.ts";
 import { fill, keysUnder } from "../../support/storage/drop_fixture.ts";
@@ -25,17 +25,17 @@ async function coldEngine() {
   await engine.flush();
   counts.reset();
   const scan = async (range: Partial<VisibleRange> = {}, limit = Infinity) => {
-    const reads = new PendingReads();
+    const task = new ReadTask();
     const cursor = engine.cursor({
       start: "",
       end: undefined,
       version: versionMax,
-      reads,
+      task,
       ...range,
     });
     const seen: string[] = [];
     for (;; cursor.next()) {
-      for (; cursor.isPaused; cursor.resume()) await reads.wait();
+      for (; cursor.isPaused; cursor.resume()) await task.pause();
       if (!cursor.isValid || seen.push(cursor.key) === limit) break;
     }
     cursor.close();
@@ -45,12 +45,12 @@ async function coldEngine() {
 }
 
 async function collect<Item>(
-  open: (reads: PendingReads) => Iterable<Item | undefined>,
+  open: (task: ReadTask) => Iterable<Item | undefined>,
 ): Promise<Item[]> {
-  const reads = new PendingReads();
+  const task = new ReadTask();
   const items: Item[] = [];
-  for (const item of open(reads)) {
-    if (item === undefined) await reads.wait();
+  for (const item of open(task)) {
+    if (item === undefined) await task.pause();
     else items.push({ ...item });
   }
   return items;
@@ -63,7 +63,7 @@ Deno.test("A long scan reads ahead in either direction, and a short one reads li
     counts.reset();
     deepEqual(await scan({ reverse }), reverse ? keys.toReversed() : keys);
     deepEqual(counts.blocking, []);
-    ok(counts.asyncCount <= 10, `${counts.asyncCount} reads`);
+    ok(counts.asyncCount <= 10, `${counts.asyncCount} task`);
     ok(counts.asyncBytes <= engine.tableSizeBytes);
     counts.reset();
     equal((await scan({ reverse }, 1)).length, 1);
@@ -100,7 +100,7 @@ Deno.test("A scan completes if its loads fail, or if its owner never waits for t
     after: 0,
     through: 1,
     start: keys[396],
-    reads: new PendingReads(),
+    task: new ReadTask(),
   });
   deepEqual([...unawaited].flatMap((entry) => entry?.key ?? []), keys.slice(396));
 });
@@ -119,9 +119,9 @@ Deno.test("Scans and histories pass a key with many blocks of versions without b
     deepEqual(await scan({ end: keys[9], version, reverse: true }), keys.slice(0, 9).reverse());
   }
   ok(counts.inFlightCountMax >= 3, "A seek loads from all tables at once");
-  const history = await collect((reads) => engine.versionsInSteps(keys[5], versionMax, reads));
+  const history = await collect((task) => engine.versionsInSteps(keys[5], versionMax, task));
   deepEqual(history.map(({ version }) => version), versions.toReversed());
-  const entries = await collect((reads) => engine.entries({ after: 0, through: 81, reads }));
+  const entries = await collect((task) => engine.entries({ after: 0, through: 81, task }));
   deepEqual(
     entries.map(({ key, version }) => [key, version]),
     keys.flatMap((key) => (key === keys[5] ? versions : [1]).map((version) => [key, version])),
@@ -165,6 +165,6 @@ Deno.test("Maintenance passes over tables use few reads, and none that blocks", 
     counts.reset();
     await pass();
     deepEqual(counts.blocking, [], name);
-    ok(counts.asyncCount > 0 && counts.asyncCount <= 12, `${name}: ${counts.asyncCount} reads`);
+    ok(counts.asyncCount > 0 && counts.asyncCount <= 12, `${name}: ${counts.asyncCount} task`);
   }
 });

@@ -5,6 +5,8 @@
  */
 import type { Disk } from "../../../storage/env/mod.ts";
 
+const isInCompaction = passesThrough("storage/merge/compaction.ts");
+
 /** The reads of the tables that are opened after its creation. */
 export class TableReads {
   /** The stack of each synchronous read. Compactions are excluded, because a node runs them in a worker. */
@@ -24,7 +26,7 @@ export class TableReads {
       const readSync = file.readSync.bind(file);
       file.readSync = (target, position) => {
         const stack = stackNow();
-        if (!stack.includes("merge/compaction.ts")) this.blocking.push(stack);
+        if (!isInCompaction(stack)) this.blocking.push(stack);
         return readSync(target, position);
       };
       file.read = async (target, position) => {
@@ -44,9 +46,20 @@ export class TableReads {
   }
 }
 
-function stackNow(): string {
+/**
+ * Returns a test of whether a stack has a frame in any of some source files or folders. It throws for a path that
+ * does not exist, which would otherwise match nothing and let a test pass.
+ */
+export function passesThrough(...paths: string[]): (stack: string) => boolean {
+  const urls = paths.map((path) => new URL(`../../../${path}`, import.meta.url));
+  for (const url of urls) Deno.statSync(url);
+  return (stack) => urls.some(({ href }) => stack.includes(href));
+}
+
+/** Returns the whole current stack. */
+export function stackNow(): string {
   const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 30;
+  Error.stackTraceLimit = Infinity;
   const { stack = "" } = new Error();
   Error.stackTraceLimit = stackTraceLimit;
   return stack;

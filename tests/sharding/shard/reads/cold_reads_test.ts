@@ -4,19 +4,24 @@ import { simulation } from "../../../../storage/env/buggify.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { identity, putText } from "../../../support/sharding/entry_building.ts";
 import { TestNode } from "../../../support/sharding/test_node.ts";
+import { passesThrough, stackNow } from "../../../support/storage/table_reads.ts";
+import { evaluateReadsInSteps } from "../../../../sharding/shard/commands/transaction.ts";
 
 const keys = Array.from({ length: 12 }, (_, at) => `key${at}`);
 /** Background scans may pin the blocks at either end of the user keys. */
 const middle = keys[4];
 const textOf = (value?: { bytes: Uint8Array }) => new TextDecoder().decode(value?.bytes).trim();
 
+const passesRequest = passesThrough(
+  "sharding/shard/database_local.ts",
+  "sharding/shard/reads/key.ts",
+  "sharding/shard/reads/values.ts",
+);
+
 /** Distinguishes the read of a request from the node's background work. */
 function isInRequest(): boolean {
-  const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 50;
-  const { stack = "" } = new Error();
-  Error.stackTraceLimit = stackTraceLimit;
-  return /evaluateReads|database_local\.ts|reads\/(key|values)\.ts/.test(stack);
+  const stack = stackNow();
+  return passesRequest(stack) || stack.includes(evaluateReadsInSteps.name);
 }
 
 /** Opens a node without a block cache whose disk counts as slow. Each key has its own block. */

@@ -5,7 +5,7 @@ import { simulation } from "../../../../storage/env/buggify.ts";
 import { ReadPolicy } from "../../../../storage/cache/read_policy.ts";
 import { keysOf, LinkedData, links, offerOf } from "../../../server/links/linked_data.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
-import { TableReads } from "../../../support/storage/table_reads.ts";
+import { passesThrough, stackNow, TableReads } from "../../../support/storage/table_reads.ts";
 import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
 import { TestNode, tinyOptions } from "../../../support/sharding/test_node.ts";
 
@@ -27,11 +27,14 @@ async function coldNode(shardCount: number, retentionMs = 86_400_000) {
     counts,
     from,
     /** Runs a task while the disk counts as slow, and checks that it reads only asynchronously. */
-    async slowly<Result>(task: () => Promise<Result>, ignored = /^$/): Promise<Result> {
+    async slowly<Result>(
+      task: () => Promise<Result>,
+      isIgnored = passesThrough(),
+    ): Promise<Result> {
       simulation.takesRareWay = (point) => point === "read_slow";
       counts.reset();
       const result = await task();
-      equal(counts.blocking.find((stack) => !ignored.test(stack)), undefined);
+      equal(counts.blocking.find((stack) => !isIgnored(stack)), undefined);
       ok(counts.asyncCount > 0, String(task));
       return result;
     },
@@ -61,7 +64,7 @@ async function buildIndex(test: TestNode, isUnique: boolean): Promise<void> {
 }
 
 /** The write path has its own tests. */
-const inCommands = /shard\/(commands|indexes)\//;
+const inCommands = passesThrough("sharding/shard/commands/", "sharding/shard/indexes/");
 
 for (const shardCount of [1, 3]) {
   Deno.test(`Scans of ${shardCount} shards return the same on a slow disk, and never block`, async () => {
@@ -127,7 +130,13 @@ Deno.test("Index builds, checks and statistics do not block on a slow disk", asy
 Deno.test("A live watch gets previous values from a slow disk, with or without retention", async () => {
   for (const retentionMs of [86_400_000, 0]) {
     await using cold = await coldNode(1, retentionMs);
-    const { test, counts } = cold;
+    const { test, counts, counts: { delay } } = cold;
+    const inWatch = passesThrough("sharding/shard/watch/event.ts");
+    const loading: string[] = [];
+    counts.delay = () => {
+      loading.push(stackNow());
+      return delay();
+    };
     simulation.takesRareWay = (point) => point === "read_slow";
     const watching = eventsOf(test.database.watch({ range, withPrevious: true, owner: "" }), 10);
     for (const key of keys.slice(0, 10)) await test.commit(putJson(key, 1));
@@ -135,9 +144,8 @@ Deno.test("A live watch gets previous values from a slow disk, with or without r
       (await watching).map(({ previous }) => JSON.parse(new TextDecoder().decode(previous?.bytes))),
       keys.slice(0, 10).map((_, at) => documentOf(at)),
     );
-    if (retentionMs > 0) {
-      equal(counts.blocking.find((stack) => stack.includes("watch/event.ts")), undefined);
-    }
+    ok([...loading, ...counts.blocking].some(inWatch), "the reads of a watch are recognized");
+    if (retentionMs > 0) equal(counts.blocking.find(inWatch), undefined);
   }
 });
 
@@ -217,7 +225,7 @@ Deno.test("Live watches and the backlog metric read the expiry index without blo
       equal(backlog(), keys.length);
       await test.commit(putJson("last", 1));
       return await watching;
-    }, retentionMs > 0 ? inCommands : /watch\/hub/);
+    }, retentionMs > 0 ? inCommands : passesThrough("sharding/shard/watch/hub.ts"));
     deepEqual(
       events.map(({ kind, key }) => `${kind} ${key}`).sort(),
       keys.map((key) => `expire ${key}`),

@@ -26,6 +26,7 @@ function twoShards(respond: () => Promise<unknown>) {
   const context: DatabaseContext = {
     placed,
     gate,
+    clock: { monotonicMs: () => 0 },
     replica: { horizons: {}, store: { get() {} } },
   } as never;
   return { sent, placed, context };
