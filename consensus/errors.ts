@@ -50,3 +50,9 @@ export class ConsensusError extends Error {
     this.code = code;
   }
 }
+
+/** Returns the error for a proposal that may still commit. */
+export function outcomeUnknown(cause: unknown): ConsensusError {
+  const message = `The outcome of the proposal is unknown: ${String(cause)}`;
+  return new ConsensusError("outcome_unknown", message, { cause });
+}

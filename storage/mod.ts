@@ -7,23 +7,13 @@
  * @module
  */
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
-export {
-  type FollowedRoute,
-  followRoute,
-  type PlannedRoute,
-  planRoute,
-  type RouteRequest,
-} from "./archive/archive_route.ts";
+export { type FollowedRoute, followRoute, planRoute } from "./archive/archive_route.ts";
 export { type CatalogChanges, changesWithin, joinedChanges } from "./archive/catalog_changes.ts";
 export { isArchiveName, withoutForeignObjects } from "./archive/archive_layout.ts";
 export { unrelatedTimelines } from "./archive/lineage.ts";
 export { probeRestore } from "./archive/restore_probe.ts";
-export { Gatherer, type GatherOutcome } from "./archive/gatherer.ts";
-export {
-  backUpNewer,
-  type NewerBackupOutcome,
-  type NewerBackupRequest,
-} from "./archive/newer_backup.ts";
+export { Gatherer } from "./archive/gatherer.ts";
+export { backUpNewer } from "./archive/newer_backup.ts";
 export {
   type BuildOutcome,
   type BuildRequest,
@@ -36,12 +26,7 @@ export {
   type SurveyedBackup,
   type SurveyedPast,
 } from "./archive/archive_survey.ts";
-export {
-  dropPast,
-  expireArchive,
-  type ExpireOutcome,
-  type ExpireRequest,
-} from "./archive/expire.ts";
+export { dropPast, expireArchive } from "./archive/expire.ts";
 export { FolderStore } from "./archive/folder_store.ts";
 export { type FetchedPiece, fetchPiece } from "./archive/fetched_piece.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
@@ -60,10 +45,10 @@ export {
   type Backup,
   encodeManifest,
 } from "./archive/manifest.ts";
-export { keepMoment, type KeepRequest, type KeptMoment } from "./archive/keep.ts";
+export { keepMoment } from "./archive/keep.ts";
 export {
   ArchiveError,
-  type ArchiveErrorCode,
+  ifSound,
   type ObjectStore,
   type StoredObject,
 } from "./archive/object_store.ts";
@@ -71,7 +56,6 @@ export {
   deletePoint,
   getPoint,
   hasPast,
-  type Past,
   pasts,
   points,
   putPast,
@@ -87,13 +71,8 @@ export {
   piecesIn,
   versionName,
 } from "./archive/piece.ts";
-export {
-  type MergeOptions,
-  type MergeStep,
-  PieceMerge,
-  type TreeKeyRange,
-} from "./archive/piece_merge.ts";
-export { type PieceNote, type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
+export { PieceMerge } from "./archive/piece_merge.ts";
+export { type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
 export {
   configurationName,
   configurationsIn,
@@ -113,14 +92,9 @@ export {
 export { reachOf, type Span } from "./archive/reach.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { keyIdOf as archiveKeyIdOf, SealedStore } from "./archive/sealed_store.ts";
-export { checkStore, type StoreCheck } from "./archive/store_check.ts";
+export { checkStore } from "./archive/store_check.ts";
 export { S3Store } from "./archive/store_s3_deno.ts";
-export {
-  type ArchiveProblem,
-  verifyArchive,
-  verifyBackup,
-  type VerifyReport,
-} from "./archive/verify.ts";
+export { verifyArchive, verifyBackup } from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./lsm/check.ts";
 export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/executor.ts";
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";

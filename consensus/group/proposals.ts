@@ -23,7 +23,7 @@ import {
   type Timer,
 } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/log/mod.ts";
-import { ConsensusError } from "../errors.ts";
+import { ConsensusError, outcomeUnknown } from "../errors.ts";
 import type { Entry, EntryId } from "../raft/types.ts";
 import { FlowControl } from "./flow_control.ts";
 import { type BatchReader, ProposalBatch } from "./proposal_batch.ts";
@@ -572,15 +572,5 @@ function dropped(): ConsensusError {
   return new ConsensusError(
     "proposal_dropped",
     "Cannot propose: another leader's entry took its place",
-  );
-}
-
-function outcomeUnknown(cause: unknown): ConsensusError {
-  return new ConsensusError(
-    "outcome_unknown",
-    `The outcome of the proposal is unknown: ${String(cause)}`,
-    {
-      cause,
-    },
   );
 }

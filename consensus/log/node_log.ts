@@ -43,7 +43,7 @@ import {
   type LogMark,
   startFrame,
 } from "../../storage/log/mod.ts";
-import { ConsensusError } from "../errors.ts";
+import { ConsensusError, outcomeUnknown } from "../errors.ts";
 import type { StoredLog } from "../raft/ready.ts";
 import type { Entry, EntryId } from "../raft/types.ts";
 import type { GroupLog, GroupLogs } from "./group_log.ts";
@@ -657,14 +657,4 @@ export class NodeLog {
     this.#config.logger.log("warn", "log_mark_failed", { reason: error.message });
     return false;
   }
-}
-
-function outcomeUnknown(cause: unknown): ConsensusError {
-  return new ConsensusError(
-    "outcome_unknown",
-    `The outcome of the proposal is unknown: ${String(cause)}`,
-    {
-      cause,
-    },
-  );
 }

@@ -25,6 +25,7 @@ import {
   KeyRing,
   MalformedBytesError,
   noKeyId,
+  removeQuietly,
   stampSizeBytesMax,
   sumByKeyId,
 } from "../../storage/env/mod.ts";
@@ -149,6 +150,7 @@ export async function createSegment(
     }
   } catch (error) {
     file.close();
+    // One that stays is removed when the log is opened again.
     removeQuietly(disk, temporary);
     if (!(error instanceof DiskError) || error.code !== "disk_full") throw error;
     const message = `Cannot create ${path}: ${sizeBytes} bytes are needed; ${error.message}`;
@@ -409,13 +411,4 @@ function readHead<Content>(
     if (!(error instanceof MalformedBytesError)) throw error;
   }
   throw new ConsensusError("corruption", `Cannot read ${file.path}: its header is corrupt`);
-}
-
-function removeQuietly(disk: Disk, path: string): void {
-  try {
-    disk.remove(path);
-  } catch (error) {
-    // It stays until the log is opened again, which removes it.
-    if (!(error instanceof DiskError)) throw error;
-  }
 }

@@ -14,7 +14,7 @@
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { AuditSeal } from "../node/mod.ts";
-import { type Clock, type Disk, DiskError } from "../../storage/env/mod.ts";
+import { type Clock, type Disk, DiskError, readFile } from "../../storage/env/mod.ts";
 
 /** The fields of a line that seals. */
 export interface Seal {
@@ -86,9 +86,7 @@ export function trailFiles({ disk, directory }: TrailPlace): number[] {
 /** Tells whether a symbolic link leads to an audit file: an operator may have moved that to another disk. */
 function isTrailFile(disk: Disk, path: string): boolean {
   try {
-    using opened = new DisposableStack();
-    const head = new Uint8Array(64);
-    opened.adopt(disk.open(path, "read"), (file) => file.close()).readSync(head, 0);
+    const head = readFile(disk, path, 64);
     return /^\{"time":"[^"]{24}","(?:event|token)":/.test(decoder.decode(head));
   } catch (error) {
     if (error instanceof DiskError) return false;
@@ -99,13 +97,7 @@ function isTrailFile(disk: Disk, path: string): boolean {
 /** Reads a file. @returns `undefined` if it is gone. */
 export function readTrailFile(place: TrailPlace, firstLine: number): Uint8Array | undefined {
   try {
-    const file = place.disk.open(trailPath(place, firstLine), "read");
-    try {
-      const bytes = new Uint8Array(file.sizeBytes());
-      return bytes.subarray(0, file.readSync(bytes, 0));
-    } finally {
-      file.close();
-    }
+    return readFile(place.disk, trailPath(place, firstLine));
   } catch (error) {
     if (error instanceof DiskError && error.code === "not_found") return undefined;
     throw error;

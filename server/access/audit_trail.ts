@@ -16,7 +16,13 @@
  */
 import { createHash } from "node:crypto";
 import type { AuditSeal } from "../node/mod.ts";
-import { ByteWriter, type Clock, type Logger, type Timer } from "../../storage/env/mod.ts";
+import {
+  ByteWriter,
+  type Clock,
+  type Logger,
+  type Timer,
+  withFile,
+} from "../../storage/env/mod.ts";
 import {
   addMarks,
   linesOf,
@@ -267,13 +273,7 @@ export class AuditTrail {
   #sizeOf(first: number): number {
     const { disk } = this.#config;
     const path = trailPath(this.#config, first);
-    if (!disk.exists(path)) return 0;
-    const file = disk.open(path, "read");
-    try {
-      return file.sizeBytes();
-    } finally {
-      file.close();
-    }
+    return disk.exists(path) ? withFile(disk, path, (file) => file.sizeBytes()) : 0;
   }
 }
 

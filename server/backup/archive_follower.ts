@@ -17,7 +17,7 @@
  * @module
  */
 import type { Feature } from "../../consensus/mod.ts";
-import type { Clock } from "../../storage/env/mod.ts";
+import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
   carriedKeys,
@@ -582,17 +582,10 @@ export class ArchiveFollower {
   }
 
   /** Waits for the store, but not long: a promotion may wait too. @throws {ArchiveError} */
-  async #answer<Result>(answer: Promise<Result>): Promise<Result> {
-    const late = Promise.withResolvers<never>();
-    const timer = this.#config.clock.setTimer(answerMsMax, () => {
-      const message = `The archive has not responded for ${answerMsMax / 1_000} s`;
-      late.reject(new ArchiveError("store_unavailable", message));
-    });
-    try {
-      return await Promise.race([answer, late.promise]);
-    } finally {
-      timer.cancel();
-    }
+  #answer<Result>(answer: Promise<Result>): Promise<Result> {
+    const message = `The archive has not responded for ${answerMsMax / 1_000} s`;
+    const failure = () => new ArchiveError("store_unavailable", message);
+    return withTimeLimit(answer, { clock: this.#config.clock, limitMs: answerMsMax, failure });
   }
 
   /** Has all later versions of this cluster lie above one. */

@@ -7,11 +7,11 @@
  * @module
  */
 import {
-  ArchiveError,
   changesWithin,
   EntryKind,
   type FetchedPiece,
   fetchPiece,
+  ifSound,
   openScratch,
   type Piece,
   PieceMerge,
@@ -81,7 +81,7 @@ export async function findWrites(
       const few = steps.slice(start, start + pieceCountMax);
       start += few.length;
       const fetched = await Promise.all(few.map(async (step) => {
-        const piece = await fetchIfSound(step.piece, { store, scratch, signal });
+        const piece = await ifSound(fetchPiece(step.piece, { store, scratch, signal }));
         if (piece === undefined) gaps.push({ from: step.after, to: step.to });
         return piece && { ...step, fetched: piece };
       }));
@@ -129,17 +129,6 @@ function stepsBack(
     }
   }
   return { steps, gaps };
-}
-
-async function fetchIfSound(
-  ...given: Parameters<typeof fetchPiece>
-): Promise<FetchedPiece | undefined> {
-  try {
-    return await fetchPiece(...given);
-  } catch (error) {
-    if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-    return undefined;
-  }
 }
 
 /** Returns the newest writes in some pieces, newest first. */

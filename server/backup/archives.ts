@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { PeriodicTask } from "../../storage/env/mod.ts";
+import { PeriodicTask, withTimeLimit } from "../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../storage/mod.ts";
 import { archiveOf, type ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
 import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
@@ -160,17 +160,11 @@ export class Archives implements ArchiveAdmin {
     const { clock, gate } = this.#config;
     const data = Math.max(version ?? 0, await gate.version({ deadlineMs }));
     const wanted = Math.max(data, shipping.configurationVersion);
-    const late = Promise.withResolvers<never>();
-    const timer = clock.setTimer(Math.max(0, deadlineMs - clock.monotonicMs()), () => {
-      const message = `Timed out waiting for the archive ${target} to catch up`;
-      late.reject(new ShardError("deadline_exceeded", message));
-    });
-    try {
-      await Promise.race([shipping.archived(wanted), late.promise]);
-      return wanted;
-    } finally {
-      timer.cancel();
-    }
+    const message = `Timed out waiting for the archive ${target} to catch up`;
+    const failure = () => new ShardError("deadline_exceeded", message);
+    const limitMs = Math.max(0, deadlineMs - clock.monotonicMs());
+    await withTimeLimit(shipping.archived(wanted), { clock, limitMs, failure });
+    return wanted;
   }
 
   async forget(

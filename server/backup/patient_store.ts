@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Clock, Random } from "../../storage/env/mod.ts";
+import { type Clock, type Random, withTimeLimit } from "../../storage/env/mod.ts";
 import { ArchiveError } from "../../storage/mod.ts";
 import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { eventOf } from "./archive_event.ts";
@@ -83,16 +83,9 @@ export class PatientStore {
 
   /** Gives a call up that has no answer. @throws {ArchiveError} `store_unavailable`. */
   async #inTime<Result>(call: () => Promise<Result>): Promise<Result> {
-    const late = Promise.withResolvers<never>();
-    const timer = this.#config.clock.setTimer(callMsMax, () => {
-      const message = `The store has not responded for ${callMsMax / 1_000} s`;
-      late.reject(new ArchiveError("store_unavailable", message));
-    });
-    try {
-      return await Promise.race([call(), late.promise]);
-    } finally {
-      timer.cancel();
-    }
+    const message = `The store has not responded for ${callMsMax / 1_000} s`;
+    const failure = () => new ArchiveError("store_unavailable", message);
+    return await withTimeLimit(call(), { clock: this.#config.clock, limitMs: callMsMax, failure });
   }
 
   #answered(): void {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Disk } from "../../storage/env/mod.ts";
+import { type Disk, withFile } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
   folderLayouts,
@@ -68,12 +68,7 @@ function pathsIn(disk: Disk, directory: string, pattern: RegExp): readonly strin
 }
 
 function isMark(disk: Disk, path: string): boolean {
-  const file = disk.open(path, "read");
-  try {
-    const head = new Uint8Array(32);
-    file.readSync(head, 0);
-    return markPattern.test(new TextDecoder().decode(head));
-  } finally {
-    file.close();
-  }
+  const head = new Uint8Array(32);
+  withFile(disk, path, (file) => file.readSync(head, 0));
+  return markPattern.test(new TextDecoder().decode(head));
 }

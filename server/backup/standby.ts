@@ -22,7 +22,7 @@ import {
   versionName,
   withPendingLog,
 } from "../../storage/mod.ts";
-import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
+import { type AdminOutcome, refused } from "../../sharding/cluster/state/member.ts";
 import type { NodeIdentity } from "../../sharding/cluster/directory/identity.ts";
 import type { MetaCommand } from "../../sharding/cluster/state/meta_state.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
@@ -554,10 +554,6 @@ function severalTimelines(names: readonly string[]): { code: string; reason: str
     "Several timelines match: append one to the path of the archive's URL, or set " +
       `"past" to ${names.join(" or ")}`,
   );
-}
-
-function refused(code: string, reason: string): AdminOutcome {
-  return { isDone: false, code, reason };
 }
 
 function messageOf(error: unknown): string {

@@ -28,7 +28,7 @@
  * @module
  */
 import { ConsensusError, type PeerChannel } from "../../consensus/mod.ts";
-import type { Clock, Disk, Logger } from "../../storage/env/mod.ts";
+import { type Clock, type Disk, type Logger, readFile } from "../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, removeFolderSync, StorageError } from "../../storage/mod.ts";
 import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
 import type { Member } from "../../sharding/cluster/state/member.ts";
@@ -104,10 +104,7 @@ export function noteLostEntries(
 export function checkNote({ disk, dataDirectory }: DamagedFolder, clusterId: string): void {
   const path = `${dataDirectory}/${noteName}`;
   if (!disk.exists(path)) return;
-  const file = disk.open(path, "read");
-  const bytes = new Uint8Array(Math.min(file.sizeBytes(), noteSizeBytesMax));
-  file.readSync(bytes, 0);
-  file.close();
+  const bytes = readFile(disk, path, noteSizeBytesMax);
   const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes);
   // `recover-quorum` may have made the folder a new cluster since.
   if (!text.startsWith(`${clusterId} `)) return;

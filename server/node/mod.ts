@@ -4,38 +4,16 @@
  *
  * @module
  */
-export {
-  archivedKeys,
-  type ArchivedState,
-  type ArchiveReading,
-  planArchived,
-  type ReadingPlan,
-} from "../backup/archived_keys.ts";
-export {
-  type ArchivedWrite,
-  findWrites,
-  type FoundWrites,
-  type WriteSearch,
-} from "../backup/archived_writes.ts";
-export {
-  restoreFolder,
-  type RestoreReport,
-  type RestoreRequest,
-} from "../backup/restored_folder.ts";
+export { archivedKeys, planArchived } from "../backup/archived_keys.ts";
+export { type ArchivedWrite, findWrites, type FoundWrites } from "../backup/archived_writes.ts";
+export { restoreFolder } from "../backup/restored_folder.ts";
 export { archivedJournal } from "../backup/archived_journal.ts";
 export { pausedText } from "../backup/restored_catalog.ts";
 export { type NodeId, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
 export { auditDirectory, groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
 export { readIdentity } from "../../sharding/cluster/directory/identity.ts";
 export { readSeals } from "../../sharding/cluster/directory/meta_machine.ts";
-export type {
-  ArchiveAdmin,
-  ArchiveGap,
-  ArchiveJobKind,
-  ArchivePhase,
-  ArchiveStatus,
-  JobProgress,
-} from "../backup/archive_admin.ts";
+export type { ArchiveAdmin, ArchiveStatus } from "../backup/archive_admin.ts";
 export { type ArchivedConfiguration, readConfiguration } from "../backup/archived_configuration.ts";
 export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
@@ -70,7 +48,7 @@ export {
   type ShardView,
   type Standings,
 } from "../../sharding/cluster/state/member.ts";
-export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "../backup/standby.ts";
+export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";
 export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
@@ -183,12 +161,7 @@ export type { Estimate } from "../../sharding/shard/api/query_plan.ts";
 export { restOf } from "../../sharding/shard/query/run.ts";
 export { groupCountMax } from "../../sharding/shard/query/step.ts";
 export { jsonDepthMax, jsonOfV8, v8OfJson } from "../../sharding/shard/documents/v8_values.ts";
-export type { Analysis } from "../../sharding/shard/maintenance/sampler.ts";
-export {
-  type FieldStatistics,
-  fieldTypes,
-  type PrefixStatistics,
-} from "../../sharding/shard/statistics/summary.ts";
+export { type FieldStatistics, fieldTypes } from "../../sharding/shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "../../sharding/shard/model/retention_rules.ts";
 export { type CallEffect, retry } from "../../sharding/shard/rpc/retry.ts";
 export { ShardMap } from "../../sharding/shard/model/shard_map.ts";
@@ -238,8 +211,6 @@ export {
 export {
   type LinkAdmin,
   type LinkCaller,
-  type LinkCheck,
-  type LinkDirection,
   LinkError,
   type LinkPeer,
   type LinksView,
@@ -256,7 +227,6 @@ export {
 } from "../../sharding/shard/conflicts/conflicts.ts";
 export type {
   RangeReadName,
-  RangeReadOptions,
   RangeRequest,
   RangeResult,
 } from "../../sharding/shard/api/database.ts";

@@ -16,7 +16,7 @@ import {
   type Standings,
   type TimeScale,
 } from "../node/mod.ts";
-import type { Logger } from "../../storage/env/mod.ts";
+import { type Logger, withTimeLimit } from "../../storage/env/mod.ts";
 import type { Audit } from "../access/audit.ts";
 import type { QuotaUse } from "../access/quotas.ts";
 import type { AppConfig } from "../http/context.ts";
@@ -218,13 +218,11 @@ export class FrontHost implements FrontsView {
 
   /** Returns the answers of the fronts that give one soon. */
   async #askAll<Answer>(name: string): Promise<Answer[]> {
-    const late = Promise.withResolvers<void>();
-    const timer = this.#config.server.context.clock.setTimer(askMsMax, late.resolve);
+    const { clock } = this.#config.server.context;
     const answers: Answer[] = [];
     const asked = [...this.fronts.keys()]
       .map(async (port) => answers.push(await port.call<Answer>(name)));
-    await Promise.race([Promise.allSettled(asked), late.promise]);
-    timer.cancel();
+    await withTimeLimit(Promise.allSettled(asked), { clock, limitMs: askMsMax });
     return answers;
   }
 

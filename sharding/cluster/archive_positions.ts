@@ -7,11 +7,10 @@
  *
  * @module
  */
-import { ConsensusError, PeerCallError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { ShardError } from "../shard/model/errors.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
 import type { ArchivedLog, ArchivePosition } from "../shard/replica/horizon_drawing.ts";
+import { hasCode } from "../shard/model/failures.ts";
 import type { MetaMachine } from "./directory/meta_machine.ts";
 
 /** The meta group, as the positions need it. */
@@ -86,16 +85,11 @@ export class ArchivePositions implements ArchivedLog {
         await group.whenApplied(index, { deadlineMs });
         this.#isCurrent = true;
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!hasCode(error)) throw error;
         // An older program leads, and would have stopped at an archive.
         if (error.code === "not_implemented") this.#isCurrent = true;
         else await clock.sleep(pauseMs);
       }
     }
   }
-}
-
-function isPassing(error: unknown): error is ConsensusError | PeerCallError | ShardError {
-  return error instanceof ConsensusError || error instanceof PeerCallError ||
-    error instanceof ShardError;
 }

@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, Slices } from "../../storage/env/mod.ts";
+import { type Clock, InvariantError, Slices, withTimeLimit } from "../../storage/env/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -125,11 +125,8 @@ async function runRemembered(
   const running = run(0);
   if (operations.length === 1) return [await running];
   const { clock } = target;
-  const late = Promise.withResolvers<undefined>();
   const waitMs = Math.min(Math.max(0, options.deadlineMs - clock.monotonicMs()) / 2, firstMsMax);
-  const timer = clock.setTimer(waitMs, () => late.resolve(undefined));
-  const first = await Promise.race([running, late.promise]);
-  timer.cancel();
+  const first = await withTimeLimit(running, { clock, limitMs: waitMs });
   // A refusal by the caller is about that operation alone.
   const ownRefusal = options.refusalOf?.(commandOfOperation(operations[0]));
   const isRefused = (first?.kind === "failed" && first.error !== ownRefusal) ||

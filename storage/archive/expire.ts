@@ -19,7 +19,7 @@ import type { Clock } from "../env/mod.ts";
 import { listConfigurations } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
-import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
+import { ArchiveError, ifSound, type ObjectStore, type StoredObject } from "./object_store.ts";
 import { deletePast, pasts } from "./past.ts";
 import { listPendingLogs } from "./pending_log.ts";
 import { findRoute, isFull, parsePieceName, type Piece, pieceName, type Route } from "./piece.ts";
@@ -166,13 +166,8 @@ async function findFlawed(
 ): Promise<Piece | undefined> {
   for (const piece of steps) {
     const folder = pieceName(piece);
-    try {
-      const { tables } = await fetchManifest(folder, store);
-      if (tables.every(({ name }) => listed.has(folder + name))) continue;
-    } catch (error) {
-      if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-    }
-    return piece;
+    const manifest = await ifSound(fetchManifest(folder, store));
+    if (!manifest?.tables.every(({ name }) => listed.has(folder + name))) return piece;
   }
   return undefined;
 }

@@ -8,7 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { versionMax } from "../model/cursor.ts";
-import { type Clock, DiskError, Slices } from "../env/mod.ts";
+import { type Clock, removeQuietly, Slices } from "../env/mod.ts";
 import { asStorageError, isCorruption } from "../model/errors.ts";
 import { archiveSpace } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -157,13 +157,8 @@ export function removeTables(
   tables: readonly TableMeta[],
 ): void {
   for (const { number } of tables) {
-    if (staysInScratch(number)) continue;
-    try {
-      disk.remove(`${directory}/${tableFileName(number)}`);
-    } catch (error) {
-      // The next start empties the folder.
-      if (!(error instanceof DiskError)) throw error;
-    }
+    // After a failure, the next start empties the folder.
+    if (!staysInScratch(number)) removeQuietly(disk, `${directory}/${tableFileName(number)}`);
   }
 }
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, type Disk, DiskError } from "../env/mod.ts";
+import { type Clock, type Disk, DiskError, withFile } from "../env/mod.ts";
 import {
   ArchiveError,
   type ListOptions,
@@ -168,12 +168,7 @@ export class FolderStore implements ObjectStore {
   }
 
   #sizeOf(path: string): number {
-    const file = this.#disk.open(path, "read");
-    try {
-      return file.sizeBytes();
-    } finally {
-      file.close();
-    }
+    return withFile(this.#disk, path, (file) => file.sizeBytes());
   }
 
   /** Creates a folder if it is not there, with durable names up to the root of the store. */

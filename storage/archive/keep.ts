@@ -15,7 +15,7 @@ import { listPast } from "./archive_route.ts";
 import { configurationName, listConfigurations } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { ArchiveError, ifSound, type ObjectStore } from "./object_store.ts";
 import { checkName, getPoint, pasts, putPoint } from "./past.ts";
 import { findRoute, type Piece, pieceName, versionName } from "./piece.ts";
 import type { Scratch } from "./scratch.ts";
@@ -77,7 +77,7 @@ export async function keepMoment(request: KeepRequest): Promise<KeptMoment> {
   }
   const snapshot = (await listConfigurations(store, `${past}/`))
     .findLast((listed) => listed.version <= version);
-  const bytes = snapshot && await readUnlessDamaged(store, snapshot.name);
+  const bytes = snapshot && await ifSound(store.get(snapshot.name));
   if (snapshot && bytes) await store.put(configurationName(folder, snapshot.version), bytes);
   await putPoint(store, folder, { name, version });
   const sizeBytes = (await store.list(folder)).reduce((sum, object) => sum + object.sizeBytes, 0);
@@ -128,7 +128,7 @@ async function copyPiece(
     signal?.throwIfAborted();
     const target = pieceName(copy) + part;
     if (store.copy !== undefined) return await store.copy(name + part, target);
-    const bytes = await readUnlessDamaged(store, name + part);
+    const bytes = await ifSound(store.get(name + part));
     if (bytes !== undefined) await store.put(target, bytes);
   };
   const [last, ...others] = names.toReversed();
@@ -145,25 +145,8 @@ async function copyPiece(
 
 /** Returns the names of a backup's objects, the manifest last; none if that is damaged. */
 async function partNames(folder: string, store: ObjectStore): Promise<string[]> {
-  try {
-    const { tables } = await fetchManifest(folder, store);
-    return [...tables.map(({ name }) => name), "manifest.json"];
-  } catch (error) {
-    if (error instanceof ArchiveError && error.code === "object_damaged") return [];
-    throw error;
-  }
-}
-
-async function readUnlessDamaged(
-  store: ObjectStore,
-  name: string,
-): Promise<Uint8Array | undefined> {
-  try {
-    return await store.get(name);
-  } catch (error) {
-    if (error instanceof ArchiveError && error.code === "object_damaged") return undefined;
-    throw error;
-  }
+  const manifest = await ifSound(fetchManifest(folder, store));
+  return manifest ? [...manifest.tables.map(({ name }) => name), "manifest.json"] : [];
 }
 
 function notCovered(version: number | undefined, reached: number): ArchiveError {

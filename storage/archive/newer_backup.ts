@@ -20,9 +20,8 @@ import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, encodeManifest } from "./manifest.ts";
 import type { ObjectStore } from "./object_store.ts";
 import { findRoute, isFull, type Piece, pieceName, versionName } from "./piece.ts";
-import { copyEntries, jobThreadShare, PieceMerge } from "./piece_merge.ts";
+import { jobThreadShare, PieceMerge } from "./piece_merge.ts";
 import { archivedTableOptions, readWhole } from "./piece_table.ts";
-import { RunWriter } from "./run_writer.ts";
 
 /** A backup that is wanted. */
 export interface NewerBackupRequest extends FollowOptions {
@@ -121,17 +120,5 @@ async function newestWrites(
 ): Promise<readonly TableMeta[]> {
   const options = { scratch, clock, signal, threadShare: jobThreadShare, keeps: "newest" } as const;
   const merge = await PieceMerge.open(steps, { ...options, drops: changes?.drops });
-  const writer = new RunWriter(scratch, {
-    nextNumber: () => scratch.reserve(1),
-    options: { ...treeOptionsDefault, table: archivedTableOptions },
-  });
-  try {
-    await copyEntries(merge, writer, options);
-    return await writer.finish();
-  } catch (error) {
-    await writer.abandon();
-    throw error;
-  } finally {
-    merge.close();
-  }
+  return await merge.write(options, { ...treeOptionsDefault, table: archivedTableOptions });
 }

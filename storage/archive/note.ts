@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { ArchiveError, ifSound, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./piece.ts";
 
 const notePattern = /^past\/[^/]+\.json$|\/(?:point|drill|config|clock)\/[^/]+$/;
@@ -55,14 +55,9 @@ export function decodeNote<Content>(name: string, bytes: Uint8Array): Content {
 }
 
 /** Reads a note; undefined if there is none, or it is damaged. @throws {ArchiveError} As the store. */
-export async function getSoundNote<Content>(
+export function getSoundNote<Content>(
   store: ObjectStore,
   name: string,
 ): Promise<Content | undefined> {
-  try {
-    return await getNote<Content>(store, name);
-  } catch (error) {
-    if (error instanceof ArchiveError && error.code === "object_damaged") return undefined;
-    throw error;
-  }
+  return ifSound(getNote<Content>(store, name));
 }

@@ -69,3 +69,11 @@ export interface ObjectStore {
   /** Copies an object inside the store, if that can. Does nothing if there is none. */
   copy?(name: string, target: string): Promise<void>;
 }
+
+/** Waits for a read; undefined if its object is damaged. @throws {ArchiveError} Any other failure. */
+export function ifSound<Result>(read: Promise<Result>): Promise<Result | undefined> {
+  return read.catch((error) => {
+    if (error instanceof ArchiveError && error.code === "object_damaged") return undefined;
+    throw error;
+  });
+}

@@ -19,7 +19,7 @@ import { BlockCursor } from "../sstable/block_reader.ts";
 import { SstableReader } from "../reads/sstable_reader.ts";
 import { tableFileName, type TableMeta } from "../sstable/table_footer.ts";
 import { hiddenThrough, hidesAll } from "../mvcc/drops.ts";
-import { treeOptionsDefault } from "../model/options.ts";
+import { type TreeOptions, treeOptionsDefault } from "../model/options.ts";
 import { type FetchedPiece, removeTables } from "./fetched_piece.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
@@ -137,18 +137,22 @@ export class PieceMerge {
 
   /** Merges some runs into one, in the scratch folder. */
   static async #join(runs: readonly Run[], options: MergeOptions): Promise<readonly TableMeta[]> {
+    return await new PieceMerge(runs, options, () => {}).write(options, treeOptionsDefault);
+  }
+
+  /** Writes all entries as one run in the scratch folder, and closes the merge. */
+  async write(options: MergeOptions, treeOptions: TreeOptions): Promise<readonly TableMeta[]> {
     const { scratch } = options;
-    const merge = new PieceMerge(runs, options, () => {});
     const nextNumber = () => scratch.reserve(1);
-    const writer = new RunWriter(scratch, { nextNumber, options: treeOptionsDefault });
+    const writer = new RunWriter(scratch, { nextNumber, options: treeOptions });
     try {
-      await copyEntries(merge, writer, options);
+      await copyEntries(this, writer, options);
       return await writer.finish();
     } catch (error) {
       await writer.abandon();
       throw error;
     } finally {
-      merge.close();
+      this.close();
     }
   }
 

@@ -39,6 +39,7 @@ export {
   DurationHistogram,
   type DurationStatistics,
 } from "./duration_histogram.ts";
+export { readFile, removeQuietly, withFile } from "./files.ts";
 export { invariant, InvariantError, within } from "./invariant.ts";
 export {
   isPlainNumber,
@@ -78,5 +79,6 @@ export {
   stepsOf,
 } from "./steps.ts";
 export { isIpAddress, type Lookup, mayConnect, systemLookup } from "./lookup_deno.ts";
+export { withTimeLimit } from "./time_limit.ts";
 export { LookupSlots } from "./lookup_slots.ts";
 export { requestGate } from "./request_gate_deno.ts";

@@ -31,7 +31,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { Disk, DiskFile, FileCipher } from "../env/mod.ts";
+import { type Disk, type DiskFile, type FileCipher, removeQuietly } from "../env/mod.ts";
 import {
   ByteReader,
   DiskError,
@@ -276,7 +276,8 @@ export class Manifest {
       this.#appendMark(this.#open, writer);
     } catch (error) {
       file?.close();
-      if (!isOffered) this.#removeQuietly(path);
+      // One that stays is removed with the next new manifest.
+      if (!isOffered) removeQuietly(this.#disk, path);
       throw asStorageError(error);
     }
     file.close();
@@ -314,17 +315,8 @@ export class Manifest {
       for (const { name } of ownEntries(folder)) {
         const number = manifestNumberOf(name);
         if (number === undefined || number === this.#number) continue;
-        this.#removeQuietly(`${this.#directory}/${name}`);
+        removeQuietly(this.#disk, `${this.#directory}/${name}`);
       }
-    } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
-    }
-  }
-
-  /** Removes a manifest. One that stays is removed with the next new manifest. */
-  #removeQuietly(path: string): void {
-    try {
-      this.#disk.remove(path);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
     }

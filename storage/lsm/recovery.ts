@@ -15,7 +15,7 @@
  * @module
  */
 import { appliedNothing, type AppliedState } from "../mvcc/applied_state.ts";
-import type { Disk } from "../env/mod.ts";
+import { type Disk, withFile } from "../env/mod.ts";
 import { attempt, checkKeyOf, StorageError, syncNames } from "../model/errors.ts";
 import {
   currentFileName,
@@ -82,14 +82,8 @@ export function readAppliedState(tree: { disk: Disk; directory: string }): Appli
  */
 export function checkTreeKeys({ disk, directory }: { disk: Disk; directory: string }): void {
   for (const { meta } of checkKeyOf(() => readManifest({ disk, directory }))?.fold.tables() ?? []) {
-    checkKeyOf(() => {
-      const file = disk.open(`${directory}/${tableFileName(meta.number)}`, "read");
-      try {
-        readFooter(file, meta, disk.keys);
-      } finally {
-        file.close();
-      }
-    });
+    const path = `${directory}/${tableFileName(meta.number)}`;
+    checkKeyOf(() => withFile(disk, path, (file) => readFooter(file, meta, disk.keys)));
   }
 }
 

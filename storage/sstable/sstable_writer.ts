@@ -19,10 +19,10 @@ import type { EntryKind } from "../model/cursor.ts";
 import {
   ByteWriter,
   type Disk,
-  DiskError,
   type DiskFile,
   type FileCipher,
   invariant,
+  removeQuietly,
 } from "../env/mod.ts";
 import { attempt, isSyncFailure, syncNewFile } from "../model/errors.ts";
 import type { Compression, TableOptions } from "../model/options.ts";
@@ -159,12 +159,8 @@ export class SstableWriter {
   abandon(): void {
     if (!this.#isOpen) return;
     this.#close();
-    try {
-      this.#disk.remove(this.#file.path);
-    } catch (error) {
-      // The next start removes it: it has no footer and is in no manifest.
-      if (!(error instanceof DiskError)) throw error;
-    }
+    // After a failure the next start removes it: it has no footer and is in no manifest.
+    removeQuietly(this.#disk, this.#file.path);
   }
 
   #position(): number {

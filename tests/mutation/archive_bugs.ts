@@ -34,8 +34,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "expire relies on a backup of which a table is gone",
-    find: "if (tables.every(({ name }) => listed.has(folder + name))) continue;",
-    replace: "if (tables.length > 0) continue;",
+    find: "!manifest?.tables.every(({ name }) => listed.has(folder + name))",
+    replace: "!manifest?.tables.length",
   },
   {
     ...source("expire"),

@@ -6,6 +6,7 @@
  * @module
  */
 import { setTimeout as delay } from "node:timers/promises";
+import { SystemClock, withTimeLimit } from "../../../storage/env/mod.ts";
 import { backoffMs } from "../support/backoff.ts";
 import { usageError } from "../support/cli_error.ts";
 import {
@@ -161,10 +162,11 @@ class EtcdSource implements ImportSource {
     // A watch that starts exactly at a compaction can miss that revision's deletions. Starting one
     // revision early turns this case into an error.
     const results = this.#gateway.watch(this.#range, this.#revision, stop.signal);
+    const clock = new SystemClock();
     let next = results.next();
     try {
       for (let heardAtMs = Date.now(), pollAtMs = 0; Date.now() < heardAtMs + silenceMsMax;) {
-        const result = await resultWithin(next, leasePollMs);
+        const result = await withTimeLimit(next, { clock, limitMs: leasePollMs });
         if (result !== undefined) yield await this.#chunkOf(result.value);
         if (Date.now() >= pollAtMs) {
           for await (const records of this.#leases.renewals(this.#revision)) yield { records };
@@ -207,17 +209,4 @@ function rangeOf(prefix: string): EtcdRange {
   // UTF-8 has no byte 0xff, so the increment cannot overflow.
   const end = prefix === "" ? start : start.with(-1, start[start.length - 1] + 1);
   return { key: start.toBase64(), range_end: end.toBase64() };
-}
-
-async function resultWithin<Result>(
-  promise: Promise<Result>,
-  waitMs: number,
-): Promise<Result | undefined> {
-  const late = Promise.withResolvers<undefined>();
-  const timer = setTimeout(() => late.resolve(undefined), waitMs);
-  try {
-    return await Promise.race([promise, late.promise]);
-  } finally {
-    clearTimeout(timer);
-  }
 }

@@ -14,7 +14,7 @@
  * @module
  */
 import { ConsensusError, type PeerChannel } from "../../../consensus/mod.ts";
-import type { Clock, Disk } from "../../../storage/env/mod.ts";
+import { type Clock, type Disk, withTimeLimit } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { groupDirectory, metaGroupId } from "../directory/data_folder.ts";
 import { type NodeIdentity, readRemoval, writeRemoval } from "../directory/identity.ts";
@@ -113,9 +113,6 @@ async function askAround(
   const asking = [...addresses].map(async (address) => {
     answers.push(await askMembers(channel, address, { question, deadlineMs }));
   });
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const timer = clock.setTimer(askMsMax, resolve);
-  await Promise.race([promise, Promise.all(asking)]);
-  timer.cancel();
+  await withTimeLimit(Promise.all(asking), { clock, limitMs: askMsMax });
   return [...answers];
 }

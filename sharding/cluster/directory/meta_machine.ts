@@ -21,7 +21,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../consensus/mod.ts";
-import type { Clock, Disk } from "../../../storage/env/mod.ts";
+import { type Clock, type Disk, readFile, removeQuietly } from "../../../storage/env/mod.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -235,6 +235,7 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
       await synced(() => disk.syncDirectory(directory));
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
+      // One that stays is overwritten the next time.
       removeQuietly(disk, temporary);
       const code = error.code === "disk_full" ? "disk_full" : "io";
       throw new StorageError(code, `Cannot write ${path}: ${error.message}`, { cause: error });
@@ -250,7 +251,8 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
  */
 export function readMetaFile(disk: Disk, directory: string): MetaFile | undefined {
   const path = `${directory}/${fileName}`;
-  return disk.exists(path) ? parse(readText(disk, path), path, disk.keys) : undefined;
+  if (!disk.exists(path)) return undefined;
+  return parse(decoder.decode(readFile(disk, path)), path, disk.keys);
 }
 
 /** Returns the seals of the audit that a data folder has stored. @throws {StorageError} */
@@ -312,26 +314,6 @@ function parse(text: string, path: string, keys?: KeyRing): MetaFile {
   // The checksum is right, so this module wrote it, but perhaps before a field was added.
   const whole = { ...emptyMetaState, ...state as MetaState };
   return { index: Number(index), term: Number(term), state: whole };
-}
-
-function readText(disk: Disk, path: string): string {
-  const file = disk.open(path, "read");
-  try {
-    const bytes = new Uint8Array(file.sizeBytes());
-    const count = file.readSync(bytes, 0);
-    return decoder.decode(bytes.subarray(0, count));
-  } finally {
-    file.close();
-  }
-}
-
-/** Gives the room of a half-written file back. One that stays is written anew the next time. */
-function removeQuietly(disk: Disk, path: string): void {
-  try {
-    if (disk.exists(path)) disk.remove(path);
-  } catch (error) {
-    if (!(error instanceof DiskError)) throw error;
-  }
 }
 
 /** Runs a sync. A failure ends the process, unless there is no room for a new file. */

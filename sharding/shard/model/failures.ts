@@ -136,7 +136,7 @@ export function isUncertain(error: unknown): boolean {
   return hasCode(error) && error.code === "outcome_unknown";
 }
 
-function hasCode(error: unknown): error is ConsensusError | PeerCallError | ShardError {
+export function hasCode(error: unknown): error is ConsensusError | PeerCallError | ShardError {
   return error instanceof ConsensusError || error instanceof PeerCallError ||
     error instanceof ShardError;
 }
