@@ -1,4 +1,4 @@
-import { deepEqual } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
 import { Slices } from "../../../storage/env/slices.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
@@ -21,4 +21,17 @@ Deno.test("Slices.next() pauses after two milliseconds, for long enough to keep 
     await slices.next();
   }
   deepEqual(events, ["yield", "yield", "yield", "sleep 6", "sleep 6", "sleep 150"]);
+});
+
+Deno.test("Slices.isOver follows the slice's length, without the time spent waiting", async () => {
+  let nowMs = 0;
+  const clock = { monotonicMs: () => nowMs, yield: () => Promise.resolve() };
+  const slices = new Slices(clock, { sliceMs: 10 });
+  nowMs += 9;
+  await slices.idle(Promise.resolve().then(() => nowMs += 100));
+  equal(slices.isOver, false);
+  nowMs += 1;
+  equal(slices.isOver, true);
+  await slices.pause();
+  equal(slices.isOver, false);
 });

@@ -1,0 +1,43 @@
+import { ok, rejects } from "node:assert/strict";
+import { type Feature, protocolSince } from "../../../../consensus/mod.ts";
+import { serveJoins } from "../../../../server/node/admin/joins.ts";
+import type { ClusterParts } from "../../../../sharding/cluster/parts.ts";
+import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
+import { firstShards } from "../../../../sharding/cluster/state/shards_state.ts";
+import { FakeCluster } from "../../../sharding/cluster/admin_fixture.ts";
+import { introduction } from "../../../sharding/cluster/member_fixture.ts";
+
+const yes = () => true;
+const withState = ({ machine }: ClusterParts, fields: object) => ({
+  machine: { state: { ...machine.state, ...fields } },
+});
+
+const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
+  [
+    "resumableResharding",
+    /split/,
+    (parts) => withState(parts, { shards: firstShards(parts.identity) }),
+  ],
+  ["catalog", /indexes or partitions/, () => ({ hasCatalog: yes })],
+  ["links", /links/, () => ({ hasLinks: yes })],
+  ["access", /permissions/, (parts) => withState(parts, { access: {} })],
+  ["reconciliation", /retention/, () => ({ mayHaveDeclaredRules: yes })],
+  ["reconciliation", /forced recovery/, (parts) => withState(parts, { reconciliation: {} })],
+  ["configurationImport", /import/, (parts) => withState(parts, { standby: { imported: {} } })],
+  ["exactJson", /exact numbers/, () => ({ usesExactJson: yes })],
+  ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
+];
+
+for (const [feature, message, use] of uses) {
+  Deno.test(`A node needs ${feature} to join a cluster with ${message.source}`, async () => {
+    const { parts, channel } = await FakeCluster.open();
+    const calls = { handle: () => {}, atLeader: () => Promise.resolve({}) };
+    serveJoins(Object.assign({ ...parts }, use(parts), { calls }), () => undefined);
+    const handler = channel.askHandlers.get("join");
+    ok(handler !== undefined);
+    const join = (protocolVersion: number) =>
+      handler(packBody({ ...introduction("x"), protocolVersion }));
+    await rejects(join(protocolSince[feature] - 1), { code: "refused", message });
+    await join(protocolSince[feature]);
+  });
+}
