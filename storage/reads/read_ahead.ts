@@ -102,15 +102,6 @@ export class ReadAhead implements MissHandler, Disposable {
     await Promise.all(loads);
   }
 
-  /** Repeats a read until it misses nothing. Its blocks stay pinned until `release`. */
-  async run<Result>(read: () => Result): Promise<Result> {
-    for (;;) {
-      const result = this.attempt(read, undefined);
-      if (result !== blockMiss) return result;
-      await this.load();
-    }
-  }
-
   /** Unpins all blocks. */
   release(): void {
     if (this.#windows === undefined) return;
@@ -214,9 +205,12 @@ export class ReadAhead implements MissHandler, Disposable {
  */
 export function readWithoutBlocking<Result>(read: () => Result): Result | Promise<Result> {
   const readAhead = new ReadAhead();
-  const result = readAhead.attempt(read, undefined);
-  if (result !== blockMiss) return result;
-  return readAhead.load().then(() => readAhead.run(read)).finally(() => readAhead.release());
+  const run = (): Result | Promise<Result> => {
+    const result = readAhead.attempt(read, undefined);
+    return result === blockMiss ? readAhead.load().then(run) : result;
+  };
+  const result = run();
+  return result instanceof Promise ? result.finally(() => readAhead.release()) : result;
 }
 
 /** As `Array.map`, but tries every item before it reports a miss, so that their blocks load in parallel. */

@@ -83,12 +83,8 @@ export class ReadTask implements Disposable {
 
   /** Waits for the disk, and lets other work run if it is time. Called after less than a millisecond of work. */
   async pause(): Promise<void> {
-    const { slices, limitWait, check } = this.#options;
-    const pending = this.#takePending();
-    const wait = pending && (limitWait?.(pending) ?? pending);
-    if (wait !== undefined) await (slices?.idle(wait) ?? wait);
-    if (slices !== undefined) await slices.next();
-    check?.();
+    await this.#wait();
+    this.#options.check?.();
   }
 
   /**
@@ -157,9 +153,9 @@ export class ReadTask implements Disposable {
   }
 
   /**
-   * Runs a trial for each item, whose keys depend on the values that it reads. While its block loads, a key seems absent to the
-   * trial, so that each round loads all that it can name in parallel. Such a run is discarded and repeated: a trial
-   * must have no effects.
+   * Runs a trial for each item, whose keys depend on the values that it reads. While its block loads, a key seems
+   * absent to the trial, so that each round loads all that it can name in parallel. Such a run is discarded and
+   * repeated: a trial must have no effects.
    */
   *rehearse<Value, Item, Result>(
     source: KeySource<Value>,
@@ -215,6 +211,15 @@ export class ReadTask implements Disposable {
     return this.#batch ??= new BlockPins(Infinity, { holdsShared: true });
   }
 
+  /** Its callers run `check` themselves, so that nothing comes between that and their next read. */
+  #wait(load?: Promise<unknown>): Promise<unknown> | undefined {
+    this.waitFor(load);
+    const { slices, limitWait } = this.#options;
+    const pending = this.#takePending();
+    const wait = pending && (limitWait?.(pending) ?? pending);
+    return slices === undefined ? wait : slices.idle(wait).then(() => slices.next());
+  }
+
   #takePending(): Promise<unknown> | undefined {
     const pending = this.#pending;
     this.#pending = undefined;
@@ -231,8 +236,8 @@ export class ReadTask implements Disposable {
     restart: () => Result | Promise<Result>,
   ): Promise<Result> {
     try {
-      this.waitFor(pins.loaded());
-      await this.pause();
+      await this.#wait(pins.loaded());
+      this.#options.check?.();
       return await restart();
     } finally {
       pins.release();
@@ -255,8 +260,8 @@ export class ReadTask implements Disposable {
     let result!: Result;
     const { releaseCount } = pins;
     for (const wait of retry(pins, [() => result = read()])) {
-      this.waitFor(wait);
-      await this.pause();
+      await this.#wait(wait);
+      this.#options.check?.();
     }
     invariant(pins.releaseCount === releaseCount, "A task is not disposed during a lookup");
     if (this.#coveredCount > 0) this.#coveredCount--;

@@ -36,6 +36,7 @@ import {
 } from "../../../storage/mod.ts";
 import { versionCharacters } from "./key_codec.ts";
 import type { ReadStore } from "./replica_store.ts";
+import { entriesOf } from "./cursor_entries.ts";
 
 const recordFormat = 1;
 const entryCode = 3;
@@ -176,7 +177,7 @@ export function* changesOf(
   { after, through }: ChangeSpan,
   task?: ReadTask,
 ): Generator<SweptCommit | undefined, void, undefined> {
-  const records = store.cursor({
+  const records = entriesOf(store, {
     start: changeTreeKey(after + 1),
     end: changeSpaceEnd,
     // The last commit that counts may stand in a record that ends later.
@@ -184,31 +185,25 @@ export function* changesOf(
     pauseAfterCount: passedPerPause,
     task,
   });
-  try {
-    /** The last commit that was read. Each shard of a transaction has a record with its part. */
-    let last: SweptCommit | undefined;
-    while (records.isValid || records.isPaused) {
-      if (records.isPaused) {
-        yield undefined;
-        records.resume();
+  /** The last commit that was read. Each shard of a transaction has a record with its part. */
+  let last: SweptCommit | undefined;
+  for (const entry of records) {
+    if (entry === undefined) {
+      yield undefined;
+      continue;
+    }
+    const record = entry.source.subarray(entry.valueStart, entry.valueEnd);
+    for (const { version, changes } of decodeChangeRecord(record)) {
+      if (last?.version === version) {
+        last = { version, changes: [...last.changes, ...changes] };
         continue;
       }
-      const record = records.source.subarray(records.valueStart, records.valueEnd);
-      records.next();
-      for (const { version, changes } of decodeChangeRecord(record)) {
-        if (last?.version === version) {
-          last = { version, changes: [...last.changes, ...changes] };
-          continue;
-        }
-        if (last !== undefined) yield last;
-        if (version > through) return;
-        last = { version, changes };
-      }
+      if (last !== undefined) yield last;
+      if (version > through) return;
+      last = { version, changes };
     }
-    if (last !== undefined) yield last;
-  } finally {
-    records.close();
   }
+  if (last !== undefined) yield last;
 }
 
 /**

@@ -8,7 +8,7 @@ import { ReadTask } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { isRetryable } from "../model/failures.ts";
 import type { ReadStore } from "../model/replica_store.ts";
-import { atDeadline } from "../model/deadline_timers.ts";
+import { untilDeadline } from "../model/deadline_timers.ts";
 
 /** The deadline of a wait. */
 export interface WaitLimits {
@@ -21,19 +21,9 @@ export function waitForDisk(
   loaded: Promise<unknown>,
   { clock, deadlineMs }: WaitLimits,
 ): Promise<unknown> {
-  return new Promise<void>((resolve, reject) => {
-    const timer = atDeadline(clock, deadlineMs, () => {
-      const message = "Cannot read: the disk did not respond before the deadline";
-      reject(new ShardError("deadline_exceeded", message));
-    });
-    loaded.then(() => {
-      timer.cancel();
-      resolve();
-    }, (error) => {
-      timer.cancel();
-      reject(error);
-    });
-  });
+  const message = "Cannot read: the disk did not respond before the deadline";
+  const failure = () => new ShardError("deadline_exceeded", message);
+  return untilDeadline(loaded, { clock, deadlineMs, failure });
 }
 
 /** Loads the blocks of tree keys in parallel, and pins them until disposal. @throws {ShardError} `deadline_exceeded`. */
