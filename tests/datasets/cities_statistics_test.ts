@@ -10,7 +10,7 @@ const encoder = new TextEncoder();
 Deno.test({
   name: "the statistics of 171,075 real places are within a tenth, with indexes",
   ignore: !isLongRun,
-  fn: withShare(1, async (share) => {
+  fn: withShare({ few: 1, ci: 1 }, async (share) => {
     const all = (await import("./places.ts")).places(1);
     for (const shardCount of share.of([1, 4])) {
       await using test = await TestNode.open({}, { shardCount });

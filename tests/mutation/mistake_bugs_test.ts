@@ -7,4 +7,4 @@ Deno.test("every mistake of the model of shards is planted in the code", () => {
   deepEqual(Object.keys(plantings), Object.keys(mistakes));
 });
 
-testBugs("the model of shards", mistakeBugs);
+testBugs("the model of shards", mistakeBugs, { ci: 2 });

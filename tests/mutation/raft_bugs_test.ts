@@ -1,4 +1,4 @@
 import { testBugs } from "./mutant_runner.ts";
 import { raftBugs } from "./raft_bugs.ts";
 
-testBugs("Raft", raftBugs);
+testBugs("Raft", raftBugs, { ci: 8 });

@@ -1,4 +1,4 @@
 import { testBugs } from "./mutant_runner.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 
-testBugs("replicas", replicaBugs);
+testBugs("replicas", replicaBugs, { ci: 6 });

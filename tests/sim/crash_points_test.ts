@@ -9,7 +9,7 @@ const partCount = 100;
 // Guarantee: DUR-2
 Deno.test(
   "a crash at any change of the disk loses nothing acknowledged",
-  withShare(1, async (share) => {
+  withShare({ few: 1, ci: 60 }, async (share) => {
     const runs = new Map<number, ReferenceRun>();
     const counts = { caseCount: 0, compoundCount: 0 };
     const cases = combinations({ part: numbersTo(partCount), seed: [1, 3, 6, 8] });
@@ -21,15 +21,18 @@ Deno.test(
       counts.caseCount += caseCount;
       counts.compoundCount += compoundCount;
     }
-    if (!share.isWhole) return;
-    ok(counts.caseCount > 4 * 2_800, `${counts.caseCount} crashes`);
-    ok(counts.compoundCount > 4 * 300, `${counts.compoundCount} crashes of a recovery`);
+    ok(counts.caseCount > share.scaled(4 * 2_800), `${counts.caseCount} crashes`);
+    if (!share.hasRun(60)) return;
+    ok(
+      counts.compoundCount > share.scaled(4 * 300),
+      `${counts.compoundCount} crashes of a recovery`,
+    );
   }),
 );
 
 Deno.test(
   "a crash with keys loses nothing, also if the next start has a new key",
-  withShare(1, async (share) => {
+  withShare({ few: 1, ci: 15 }, async (share) => {
     const changes = [[["a"], ["a"]], [["old"], ["new", "old"]], [[], ["new"]]];
     for (
       const { part, ids } of share.of(combinations({ part: numbersTo(partCount), ids: changes }))

@@ -14,7 +14,7 @@ for (const isClosed of [true, false]) {
   // Guarantee: DUR-5
   Deno.test(
     `rot in the folder of a node that was ${how} never shows as a wrong value`,
-    withShare(100, async (share) => {
+    withShare({ few: 100, ci: 1_000 }, async (share) => {
       const specimen = await makeSpecimen({ seed: 34, commandCount: 90, isClosed });
       const strideBytes = (path: string) => /\.(sst|log)$/.test(path) ? 11 : 1;
       const rots = rotsOf(specimen.image, { strideBytes });
@@ -32,19 +32,20 @@ for (const isClosed of [true, false]) {
       // In a closed folder every frame but the last mark is known to have been durable.
       const lostCount = [...counts.values()].reduce((sum, count) => sum + count.tail_lost, 0);
       if (isClosed) ok(lostCount === 0, found);
+      const kinds = ["sst flip", "sst cut", "sst lost", "NODE flip", "CURRENT flip"];
+      for (const kind of kinds) ok(!counts.get(kind)?.harmless, `${kind}: ${found}`);
+      ok(counts.get("sst flip")?.detected, found);
+      // The other kinds have so few cases that a sample may miss them.
       if (!share.isWhole) return;
       ok(isClosed || lostCount > 0, found);
-      for (const kind of ["sst flip", "sst cut", "sst lost", "NODE flip", "CURRENT flip"]) {
-        const count = counts.get(kind);
-        ok(count !== undefined && count.detected > 0 && count.harmless === 0, `${kind}: ${found}`);
-      }
+      for (const kind of kinds) ok(counts.get(kind)?.detected, `${kind}: ${found}`);
     }),
   );
 }
 
 Deno.test(
   "rot in an encrypted folder never shows as a wrong value, nor as a missing key",
-  withShare(20, async (share) => {
+  withShare({ few: 20, ci: 200 }, async (share) => {
     const keys = ringOf("a");
     const specimen = await makeSpecimen({ seed: 34, commandCount: 90, isClosed: true, keys });
     for (const rot of share.of(rotsOf(specimen.image, { strideBytes: () => 11 }))) {

@@ -56,9 +56,10 @@ export class Share {
     this.#settings = options.settings;
   }
 
-  /** The fraction of all cases that were drawn, to scale an expected count. */
-  get fraction(): number {
-    return this.drawnCount / this.#totalCount;
+  /** Scales a lower bound for all cases to those that were drawn. It is halved for a sample, which varies. */
+  scaled(countMin: number): number {
+    const fraction = this.drawnCount / this.#totalCount;
+    return fraction === 1 ? countMin : countMin * fraction / 2;
   }
 
   /** Like `hasRun`, for a check that needs every case. */

@@ -60,7 +60,7 @@ async function untilLost({ scheduler }: SimWorld, power: Power, member: Promise<
 
 Deno.test(
   "ArchiveFollower goes on where it was, wherever its node loses power",
-  withShare(4, async (share) => {
+  withShare({ few: 4, ci: 40 }, async (share) => {
     for (const lostAt of share.of(numbersTo(240))) {
       const pairs = await PairArchive.begun();
       await pairs.log(3);
@@ -160,7 +160,7 @@ Deno.test("ArchiveFollower has another node go on once its own is gone", async (
 
 Deno.test(
   "ArchiveFollower ends a promotion though its node loses power in it",
-  withShare(4, async (share) => {
+  withShare({ few: 4, ci: 30 }, async (share) => {
     for (const lostAfter of share.of(numbersTo(60))) {
       const pairs = await PairArchive.begun();
       await pairs.log(3);

@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
@@ -30,13 +30,20 @@ const least: Partial<SeedTotals["counts"]> = {
 // Guarantee: CON-1, CON-6, REQ-1, REQ-2
 Deno.test(
   "a cluster keeps its word under faults by chance",
-  withShare(1, async (share) => {
+  withShare({ few: 1, ci: 20 }, async (share) => {
     const totals = noTotals();
     for (const seed of share.of(numbersTo(coveredSeedCount))) {
       addReport(totals, await simulateCluster(seed));
     }
-    if (!share.isWhole) return;
+    if (!share.hasRun(20)) return;
     const { counts } = totals;
+    const faultCount = totals.faults.values().reduce((sum, count) => sum + count);
+    ok(faultCount > share.drawnCount, `${faultCount} faults`);
+    for (const name of ["registerCount", "appendCount", "watchedCount", "termCount"] as const) {
+      ok(counts[name] > 0, JSON.stringify(counts));
+    }
+    // The rarer events need every seed.
+    if (!share.isWhole) return;
     const few = Object.entries(least)
       .filter(([name, count]) => counts[name as keyof typeof counts] < count);
     deepEqual(few, [], JSON.stringify(counts));
