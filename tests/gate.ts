@@ -24,6 +24,7 @@ const stepsOf = (reports: string): readonly Step[] => [
   { name: "format", arguments: ["fmt", "--check"] },
   { name: "lint", arguments: ["lint"] },
   { name: "types", arguments: ["check", "--lock=deno.lock", "--frozen", "."] },
+  { name: "dashboard types", arguments: ["task", "check:dashboard"] },
   { name: "docs", arguments: ["check", "--doc-only", "."] },
   {
     name: "examples",

@@ -14,7 +14,7 @@ const commentForm = /^\/\*\*[^]*?\*\/\n/gm;
 /**
  * Returns one module that does what `entry` does. A module without a source stays an import.
  *
- * @param sources By their paths from the folder of `entry`.
+ * @param sources By their paths from the folder of `entry`, without any leading `../`.
  */
 export function joinModules(sources: Readonly<Record<string, string>>, entry: string): string {
   const parts = new Map<string, string>();

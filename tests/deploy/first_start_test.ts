@@ -22,10 +22,7 @@ Deno.test("server/deno.jsonc enforces the lockfile and repeats the root's settin
   deepEqual(server.compilerOptions, project.compilerOptions);
   deepEqual(server.lint.rules, project.lint.rules);
   equal(server.fmt.lineWidth, project.fmt.lineWidth);
-  deepEqual(
-    server.fmt.exclude.map((path: string) => `server/${path}`),
-    project.fmt.exclude.filter((path) => path.startsWith("server/")),
-  );
+  deepEqual(project.fmt.exclude.filter((path) => path.startsWith("server/")), []);
 });
 
 Deno.test("an old Deno gets one line with the required version", async () => {

@@ -4,7 +4,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { formatTuple } from "../../dashboard/core/tuples.js";
+import { formatTuple } from "../../wire/tuples.js";
 import { utf8Text } from "../../node/mod.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";

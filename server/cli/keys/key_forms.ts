@@ -8,7 +8,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { formatTuple, parseTuple, tupleParts } from "../../dashboard/core/tuples.js";
+import { formatTuple, parseTuple, tupleParts } from "../../wire/tuples.js";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../support/cli_io.ts";
 import { historyPath } from "./history_verb.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { formatTuple } from "../../dashboard/core/tuples.js";
+import { formatTuple } from "../../wire/tuples.js";
 import { utf8Text, valueForm } from "../../node/mod.ts";
 import { shorten } from "./output.ts";
 

@@ -8,6 +8,8 @@ import { decodeUtf8, encodeName } from "./key_names.js";
 /** Extra time for the node to report why a request timed out. */
 const graceMs = 1_000;
 const tokenName = "ankylo-token";
+/** TypeScript does not declare these yet. */
+const { rawJSON, isRawJSON } = /** @type {any} */ (JSON);
 
 /** An answer that is a problem, or none at all: `code` is then `no_answer` and `status` 0. */
 export class AskError extends Error {
@@ -43,14 +45,14 @@ export const token = {
  *
  * `onlyIf` is the versionstamp that the key must still have; null if it must have no value. With `isRaw`, the
  * result is the `{ text, etag }` of a stored value.
+ *
+ * @param {string} path
+ * @param {{ method?: string, body?: string, onlyIf?: string, isRaw?: boolean, timeoutMs?: number }} [options]
  */
-export async function ask(
-  path,
-  { method = "GET", body, contentType, onlyIf, isRaw, timeoutMs = 4_000 } = {},
-) {
+export async function ask(path, { method = "GET", body, onlyIf, isRaw, timeoutMs = 4_000 } = {}) {
   const headers = { accept: "application/json", "ankylo-timeout": `${timeoutMs / 1_000}s` };
   if (token.read()) headers.authorization = `Bearer ${token.read()}`;
-  if (body !== undefined) headers["content-type"] = contentType ?? "application/json";
+  if (body !== undefined) headers["content-type"] = "application/json";
   if (onlyIf === null) headers["if-none-match"] = "*";
   else if (onlyIf !== undefined) headers["if-match"] = `"${onlyIf}"`;
   const signal = AbortSignal.timeout(timeoutMs + graceMs), sentMs = Date.now();
@@ -68,14 +70,21 @@ export async function ask(
   return response.headers.has("ankylo-cut") ? { ...value, isCut: true } : value;
 }
 
+/** Sends a value as JSON. */
+export const post = (path, value, options) =>
+  ask(path, { method: "POST", body: JSON.stringify(value), ...options });
+
 /** Reads JSON. A number that JavaScript would round keeps its digits. */
 export function readJson(text) {
   const keepDigits = (_name, value, context) =>
     typeof value === "number" && context !== undefined && String(value) !== context.source
-      ? JSON.rawJSON(context.source)
+      ? rawJSON(context.source)
       : value;
   return JSON.parse(text, keepDigits);
 }
+
+/** Tells whether `readJson` kept a value as its digits. */
+export const isRawNumber = (value) => isRawJSON?.(value) === true;
 
 /** A key as it stands in a path. `/` stays, unless a browser would fold `a/../b` into another key. */
 export function keyPath(key) {

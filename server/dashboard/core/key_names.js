@@ -6,21 +6,13 @@
  *
  * @module
  */
-import { formatTuple, parseTuple, tupleParts } from "./tuples.js";
+import { databaseOf, parseTuple, toArray, tupleOf } from "../../wire/tuples.js";
 import { visible } from "./words.js";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-/** Matches the prefix of a named Deno KV database, or else the empty string. */
-const databasePattern = /^(?:db\/[\w.-]{1,64}\/)?/;
 
 export const fromArray = (array) => Array.from(array, (byte) => String.fromCharCode(byte)).join("");
-
-export function toArray(bytes) {
-  const array = new Uint8Array(bytes.length);
-  for (let at = 0; at < bytes.length; at++) array[at] = bytes.charCodeAt(at);
-  return array;
-}
 
 /** Returns the text of a byte array, including any BOM, or undefined if it is not UTF-8. */
 export function decodeUtf8(array) {
@@ -57,20 +49,6 @@ export const decodeName = (text) =>
     bytesOf(text).replace(/%(..)/g, (_, hex) => String.fromCharCode(parseInt(hex, 16))),
   );
 
-/**
- * Returns the database prefix and the parts of a Deno KV key, or undefined for any other key.
- *
- * @param {string} bytes
- * @returns {{ database: string, parts: { text: string, end: number }[] } | undefined}
- */
-export function tupleOf(bytes) {
-  const [database] = databasePattern.exec(bytes);
-  const array = toArray(bytes.slice(database.length));
-  if (formatTuple(array) === undefined) return undefined;
-  const parts = tupleParts(array).map(({ text, end }) => ({ text, end: database.length + end }));
-  return { database, parts };
-}
-
 /** Returns a name for display: a tuple, or text in which control characters and binary bytes are escaped. */
 export function showKey(name) {
   const tuple = tupleOf(bytesOf(name));
@@ -81,7 +59,7 @@ export function showKey(name) {
 
 /** Returns the name for a typed tuple such as `["user", 1]` or `db/shop/["user"]`, or undefined. */
 export function readTuple(text) {
-  const [database] = databasePattern.exec(text);
+  const database = databaseOf(text);
   const array = parseTuple(text.slice(database.length));
   return array && nameOfBytes(database + fromArray(array));
 }

@@ -3,8 +3,8 @@
  *
  * @module
  */
+import { isRawNumber } from "./ask.js";
 
-const isRawNumber = (value) => JSON.isRawJSON?.(value) === true;
 export const isNumber = (value) => typeof value === "number" || isRawNumber(value);
 const isRecord = (value) =>
   typeof value === "object" && value !== null && !Array.isArray(value) && !isRawNumber(value);

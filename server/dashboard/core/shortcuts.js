@@ -52,7 +52,7 @@ export function followShortcuts({ palette, help, theme }) {
     else if (event.key === "/") palette();
     else if (event.key === "?") help();
     else if (event.key === "t") theme();
-    else if (button) button.click();
+    else if (button instanceof HTMLElement) button.click();
     else return;
     event.preventDefault();
   };

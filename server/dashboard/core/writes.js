@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ask, keyPath, readJson, serverNow } from "./ask.js";
+import { keyPath, post, readJson, serverNow } from "./ask.js";
 import { bytesOf } from "./key_names.js";
 
 export const denoType = "application/x-deno-v8";
@@ -37,16 +37,14 @@ export function writeText(name, { text, contentType, ttl, onlyIf }) {
   const content = contentType === denoType
     ? { value: readJson(text) }
     : { valueBase64: btoa(bytesOf(text.toWellFormed())) };
-  const body = JSON.stringify({
+  return post("/v1/txn", {
     checks: [{ keyBase64, versionstamp: onlyIf }],
     mutations: [{ op: "set", keyBase64, ...content, contentType, ttl }],
   });
-  return ask("/v1/txn", { method: "POST", body });
 }
 
-export function revertKey(name, { version, ttlMs, ttl = ttlText(ttlMs), onlyIf }) {
-  const body = JSON.stringify({ revertTo: version.versionstamp, ttl });
-  return ask(`/v1/history/${keyPath(name)}`, { method: "POST", body, onlyIf });
+export function revertKey(name, { version, ttlMs = undefined, ttl = ttlText(ttlMs), onlyIf }) {
+  return post(`/v1/history/${keyPath(name)}`, { revertTo: version.versionstamp, ttl }, { onlyIf });
 }
 
 export const isConcurrent = ({ code }) => code === "precondition_failed" || code === "check_failed";

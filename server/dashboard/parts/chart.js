@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { html, useEffect, useRef, useState } from "../core/view.js";
+import { htm, useEffect, useRef, useState } from "../core/view.js";
 import { clock, unknown } from "../core/words.js";
 
 const font = "Inter, system-ui, sans-serif";
@@ -50,7 +50,7 @@ function drawMarks({ ctx, bbox, valToPos }, marks) {
 const isWithin = ({ bbox, valToPos }, tick) =>
   valToPos(tick, "x") < bbox.width / devicePixelRatio - 14;
 
-function makeOptions({ series, axisFormat, height, width, marks, onPoint }) {
+function makeOptions({ series, axisFormat, height, marks, onPoint }) {
   const axis = { stroke: () => colour("--soft"), font: `11px ${font}`, ticks: { show: false } };
   const xAxis = {
     ...axis,
@@ -74,11 +74,15 @@ function makeOptions({ series, axisFormat, height, width, marks, onPoint }) {
     points: { show: false },
   }));
   return {
-    width,
     height,
     padding: [16, 2, 0, 0],
     legend: { show: false },
-    cursor: { sync: { key: "dashboard" }, y: false, points: { size: 7 }, drag: { x: false, y: false } },
+    cursor: {
+      sync: { key: "dashboard" },
+      y: false,
+      points: { size: 7 },
+      drag: { x: false, y: false },
+    },
     scales: { y: { range: (_plot, _low, high) => [0, Math.max(high * 1.12, 1)] } },
     axes: [xAxis, yAxis],
     series: [{}, ...lines],
@@ -115,7 +119,13 @@ export function Chart({ title, times, series, format, axisFormat = format, marks
   marked.current = marks;
   const data = [times, ...series.map(({ values }) => values)];
   useEffect(() => {
-    const options = makeOptions({ series, axisFormat, height: 132, marks: marked, onPoint: setPoint });
+    const options = makeOptions({
+      series,
+      axisFormat,
+      height: 132,
+      marks: marked,
+      onPoint: setPoint,
+    });
     opened.current = openPlot(place.current, options, data);
     return opened.current.close;
   }, []);
@@ -125,16 +135,19 @@ export function Chart({ title, times, series, format, axisFormat = format, marks
     return value === null || value === undefined ? unknown : format(value);
   };
   const spoken = series.map(({ name, values }) => `${name} ${show(values)}`).join(", ");
-  return html`<section class="chart">
+  return htm`<section class="chart">
     <div class="legend">
       <h2>
         ${title}
-        ${point !== null && html`<span class="soft"> at ${clock(times[point] * 1000)}</span>`}
+        ${point !== null && htm`<span class="soft"> at ${clock(times[point] * 1000)}</span>`}
       </h2>
       ${children}
-      ${series.map(({ name, token, values }) =>
-        html`<span><i style=${{ background: `var(${token})` }} />${name} <b>${show(values)}</b></span>`
-      )}
+      ${
+    series.map(({ name, token, values }) =>
+      htm`<span><i
+          style=${{ background: `var(${token})` }} />${name} <b>${show(values)}</b></span>`
+    )
+  }
     </div>
     <div ref=${place} role="img" aria-label=${`${title}: ${spoken}`} />
   </section>`;

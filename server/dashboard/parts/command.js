@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 
 /** Without `say` there is no button to copy it. */
 export function Command({ text, say }) {
@@ -15,7 +15,7 @@ export function Command({ text, say }) {
       say({ text: "The browser denied access to the clipboard" });
     }
   };
-  return html`<div class="command">
-    <code>${text}</code>${say && html`<button onClick=${copy}>Copy</button>`}
+  return htm`<div class="command">
+    <code>${text}</code>${say && htm`<button onClick=${copy}>Copy</button>`}
   </div>`;
 }

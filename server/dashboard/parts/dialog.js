@@ -3,17 +3,17 @@
  *
  * @module
  */
-import { html, useEffect, useRef } from "../core/view.js";
+import { htm, useEffect, useRef } from "../core/view.js";
 
 export function Dialog({ close, label, children, ...rest }) {
   const place = useRef();
   useEffect(() => {
-    const before = document.activeElement;
+    const before = /** @type {HTMLElement} */ (document.activeElement);
     place.current.showModal();
     return () => before?.focus?.();
   }, []);
   const click = (event) => event.target === place.current && close();
-  return html`<dialog ref=${place} aria-label=${label} onClose=${close} onClick=${click} ...${rest}>
+  return htm`<dialog ref=${place} aria-label=${label} onClose=${close} onClick=${click} ...${rest}>
     ${children}
   </dialog>`;
 }

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 
 export const Field = ({ label, change, ...rest }) =>
-  html`<label class="field">
+  htm`<label class="field">
     <span class="soft small">${label}</span>
     <input type="text" class="mono" autocomplete="off" autocapitalize="off" spellcheck=${false}
       onInput=${(event) => change(event.target.value)} ...${rest} />

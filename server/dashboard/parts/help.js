@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { html, useState } from "../core/view.js";
+import { htm, useState } from "../core/view.js";
 import { isOn, shortcuts, turn } from "../core/shortcuts.js";
 import { Dialog } from "./dialog.js";
 
@@ -13,13 +13,16 @@ export function Help({ close }) {
     turn(event.target.checked);
     setOn(event.target.checked);
   };
-  return html`<${Dialog} class="help" close=${close} label="Keyboard shortcuts">
+  return htm`<${Dialog} class="help" close=${close} label="Keyboard shortcuts">
     <h2>Keyboard shortcuts</h2>
     <dl>
-      ${shortcuts.map(([keys, meaning]) =>
-        html`<div><dt>${meaning}</dt><dd><kbd>${keys}</kbd></dd></div>`
-      )}
+      ${
+    shortcuts.map(([keys, meaning]) =>
+      htm`<div><dt>${meaning}</dt><dd><kbd>${keys}</kbd></dd></div>`
+    )
+  }
     </dl>
-    <label><input type="checkbox" checked=${on} onChange=${change} />Enable single-key shortcuts</label>
-  </${Dialog}>`;
+    <label><input type="checkbox" checked=${on}
+      onChange=${change} />Enable single-key shortcuts</label>
+  <//>`;
 }

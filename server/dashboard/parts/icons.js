@@ -3,13 +3,15 @@
  *
  * @module
  */
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 
 const paths = {
   overview: "M1.5 8.5h3l2-5.5 3 10 2-4.5h3",
   keys: "M2 3.5h5M4.5 3.5v9h3M4.5 8h3M10 8h4M10 12.5h4",
-  cluster: "M8 1.8a6.2 6.2 0 0 1 5.9 4.3M14.2 8.3a6.2 6.2 0 0 1-4.6 5.7M7.4 14.2A6.2 6.2 0 0 1 1.8 8.6M2.1 6.2A6.2 6.2 0 0 1 5.8 2.2",
-  storage: "M2.5 4c0-1.2 2.5-2 5.5-2s5.5.8 5.5 2-2.5 2-5.5 2-5.5-.8-5.5-2zM2.5 4v8c0 1.2 2.5 2 5.5 2s5.5-.8 5.5-2V4M2.5 8c0 1.2 2.5 2 5.5 2s5.5-.8 5.5-2",
+  cluster:
+    "M8 1.8a6.2 6.2 0 0 1 5.9 4.3M14.2 8.3a6.2 6.2 0 0 1-4.6 5.7M7.4 14.2A6.2 6.2 0 0 1 1.8 8.6M2.1 6.2A6.2 6.2 0 0 1 5.8 2.2",
+  storage:
+    "M2.5 4c0-1.2 2.5-2 5.5-2s5.5.8 5.5 2-2.5 2-5.5 2-5.5-.8-5.5-2zM2.5 4v8c0 1.2 2.5 2 5.5 2s5.5-.8 5.5-2V4M2.5 8c0 1.2 2.5 2 5.5 2s5.5-.8 5.5-2",
   backups: "M2.5 8a5.7 5.7 0 1 0 1.7-4L2.5 5.6M2.5 2v3.6h3.6M8 5v3.2l2.2 1.3",
   activity: "M2 4h1M2 8h1M2 12h1M6 4h8M6 8h8M6 12h5",
   query: "M2 3h12L9.5 8.5V13l-3-1.5v-3z",
@@ -21,6 +23,6 @@ const paths = {
 
 /** An icon by its name; it says nothing to a screen reader. */
 export const Icon = ({ name, size = 16 }) =>
-  html`<svg class="icon" width=${size} height=${size} viewBox="0 0 16 16" aria-hidden="true">
+  htm`<svg class="icon" width=${size} height=${size} viewBox="0 0 16 16" aria-hidden="true">
     <path d=${paths[name]} />
   </svg>`;

@@ -5,8 +5,9 @@
  */
 import { isJson } from "../core/changes.js";
 import { findMismatch, fromEditor, indentJson } from "../core/editing.js";
-import { html, useLayoutEffect, useRef, useState } from "../core/view.js";
+import { htm, useLayoutEffect, useRef, useState } from "../core/view.js";
 import { Field } from "./field.js";
+import { onCtrlEnter, submitting } from "../core/actions.js";
 
 /** Returns a ref for a form, and a function that focuses its first input, as happens when the form opens. */
 function useFocus() {
@@ -27,22 +28,22 @@ export function ValueForm({ edit, save }) {
     focus();
     return mismatch === undefined;
   };
-  const send = (event) => {
-    event.preventDefault();
+  const send = submitting(() => {
     if (isValid()) save(fromEditor(text, version.text));
-  };
-  const press = (event) => {
-    if ((event.ctrlKey || event.metaKey) && event.key === "Enter") send(event);
-  };
-  return html`<form class="editor" ref=${form} onSubmit=${send}>
+  });
+  const press = onCtrlEnter(send);
+  return htm`<form class="editor" ref=${form} onSubmit=${send}>
     <textarea class="mono" aria-label="New value" spellcheck=${false}
       rows=${Math.min(40, Math.max(8, text.split("\n").length + 1))} value=${text}
       onInput=${(event) => edit.change({ text: event.target.value })} onKeyDown=${press} />
     <div class="fields">
       <button class="main">Save <kbd>Ctrl ↵</kbd></button>
       <button type="button" onClick=${() => edit.cancel() || focus()}>Cancel</button>
-      ${isJson(version) && html`
-        <button type="button" onClick=${() => isValid() && edit.change({ text: indentJson(text) })}>Format</button>`}
+      ${
+    isJson(version) && htm`
+        <button type="button"
+          onClick=${() => isValid() && edit.change({ text: indentJson(text) })}>Format</button>`
+  }
       <span class="critical" role="alert">${complaint}</span>
     </div>
   </form>`;
@@ -52,16 +53,17 @@ export function ValueForm({ edit, save }) {
 export function TtlForm({ edit, save }) {
   const { version, ttl } = edit.draft;
   const [form, focus] = useFocus();
-  const send = (event) => {
-    event.preventDefault();
-    save(ttl.trim());
-  };
-  return html`<form class="form" ref=${form} onSubmit=${send}>
-    <${Field} label="New TTL, such as 90s or 30d" required value=${ttl} change=${(ttl) => edit.change({ ttl })} />
+  const send = submitting(() => save(ttl.trim()));
+  return htm`<form class="form" ref=${form} onSubmit=${send}>
+    <${Field} label="New TTL, such as 90s or 30d" required value=${ttl}
+      change=${(ttl) => edit.change({ ttl })} />
     <div class="fields">
       <button class="main">Save</button>
       <button type="button" onClick=${() => edit.cancel() || focus()}>Cancel</button>
-      ${version.expiresAt && html`<button type="button" onClick=${() => save(undefined)}>Remove TTL</button>`}
+      ${
+    version.expiresAt && htm`<button type="button"
+        onClick=${() => save(undefined)}>Remove TTL</button>`
+  }
     </div>
   </form>`;
 }

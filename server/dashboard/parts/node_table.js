@@ -5,16 +5,18 @@
  */
 import { linkTo } from "../core/place.js";
 import { fullness } from "../core/verdict.js";
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 import { ago, bytes, count, duration, many, percent, unknown } from "../core/words.js";
-import { Table } from "./table.js";
+import { figures, Table } from "./table.js";
 
 /** Parts of a whole side by side: `{ name, size }`, by the names of the style sheet. */
 export const Bar = ({ parts, whole, label }) =>
-  html`<span class="bar" role="img" aria-label=${label} title=${label}>
-    ${parts.map(({ name, size }) =>
-      html`<i class=${name} style=${{ width: `${(size / whole) * 100}%` }} />`
-    )}
+  htm`<span class="bar" role="img" aria-label=${label} title=${label}>
+    ${
+    parts.map(({ name, size }) =>
+      htm`<i class=${name} style=${{ width: `${(size / whole) * 100}%` }} />`
+    )
+  }
   </span>`;
 
 /** The disk of a node: newest values, old versions, and all else that is on it. */
@@ -26,7 +28,7 @@ export function DiskBar({ disk }) {
     { name: "other", size: Math.max(0, used - disk.liveBytes - disk.historyBytes) },
   ];
   const label = `${bytes(used)} of ${bytes(disk.totalBytes)}`;
-  return html`<${Bar} parts=${parts} whole=${disk.totalBytes} label=${label} />`;
+  return htm`<${Bar} parts=${parts} whole=${disk.totalBytes} label=${label} />`;
 }
 
 function describe({ role, zone, draining, threadCount }) {
@@ -36,37 +38,39 @@ function describe({ role, zone, draining, threadCount }) {
 }
 
 const showName = (node) =>
-  html`<i class=${`dot ${node.alive ? "" : "away"}`} />
+  htm`<i class=${`dot ${node.alive ? "" : "away"}`} />
     <a href=${linkTo("cluster", node.name)}><b>${node.name}</b></a>
     <span class="soft small wide">${describe(node)}</span>`;
 
 function showDisk(node) {
   if (!node.alive) {
     const heard = node.seenAt === null ? "" : `, last seen ${ago(node.seenAt)}`;
-    return html`<span class="warning">down${heard}</span>`;
+    return htm`<span class="warning">down${heard}</span>`;
   }
   const full = fullness(node);
   if (full === null) return unknown;
-  return html`<span class="with-bar"><${DiskBar} disk=${node.disk} />${percent(full)}</span>`;
+  return htm`<span class="with-bar"><${DiskBar} disk=${node.disk} />${percent(full)}</span>`;
 }
 
 const showLead = (node) =>
-  node.alive && node.shardCount > 0 && html`${count(node.leadsCount)}<span class="soft"> of ${count(node.shardCount)}</span>`;
+  node.alive && node.shardCount > 0 && htm`${count(node.leadsCount)}<span
+  class="soft"> of ${count(node.shardCount)}</span>`;
 
 const columns = [
   { title: "Node", show: showName },
-  { title: "Leads", kind: "number", show: showLead },
-  { title: "Lag", kind: "number", show: (node) => node.alive && duration(node.lagMs) },
-  { title: "Reads/s", kind: "number wide", show: (node) => node.alive && count(node.getsPerSecond) },
-  { title: "Writes/s", kind: "number wide", show: (node) => node.alive && count(node.putsPerSecond) },
-  { title: "CPU", kind: "number wide", show: (node) => node.alive && percent(node.cpuRatio) },
+  figures("Leads", showLead),
+  figures("Lag", (node) => node.alive && duration(node.lagMs)),
+  figures("Reads/s", (node) => node.alive && count(node.getsPerSecond), "wide"),
+  figures("Writes/s", (node) => node.alive && count(node.putsPerSecond), "wide"),
+  figures("CPU", (node) => node.alive && percent(node.cpuRatio), "wide"),
   { title: "Disk", show: showDisk },
 ];
 
 const versionColumn = {
   title: "Version",
   kind: "soft wide",
-  show: ({ version, protocol }) => version ? `${version}${protocol ? `, protocol ${protocol}` : ""}` : unknown,
+  show: ({ version, protocol }) =>
+    version ? `${version}${protocol ? `, protocol ${protocol}` : ""}` : unknown,
 };
 
 const urgency = (node) => (node.alive ? (node.lagMs > 1000 ? 1 : 2) : 0);
@@ -75,9 +79,12 @@ const urgency = (node) => (node.alive ? (node.lagMs > 1000 ? 1 : 2) : 0);
 export function NodeTable({ nodes, most = Infinity, hasVersions = false }) {
   const shown = nodes.toSorted((a, b) => urgency(a) - urgency(b)).slice(0, most);
   const rest = nodes.length - shown.length;
-  return html`
-    <${Table} columns=${hasVersions ? [...columns, versionColumn] : columns} rows=${shown} nameOf=${(node) => node.name} />
-    ${rest > 0 && html`<p class="rest">
+  return htm`
+    <${Table} columns=${hasVersions ? [...columns, versionColumn] : columns} rows=${shown}
+      nameOf=${(node) => node.name} />
+    ${
+    rest > 0 && htm`<p class="rest">
       <a href="#/cluster">${many(rest, "more node")}</a>
-    </p>`}`;
+    </p>`
+  }`;
 }

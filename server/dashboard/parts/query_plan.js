@@ -6,10 +6,11 @@
 import { ask, queryOf } from "../core/ask.js";
 import { showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
-import { html, useEffect, useState } from "../core/view.js";
+import { htm, useEffect, useState } from "../core/view.js";
 import { count, tellJob } from "../core/words.js";
 import { Section } from "./heading.js";
-import { Table } from "./table.js";
+import { figures, Table } from "./table.js";
+import { attempt } from "../core/actions.js";
 
 /** Calls `rerun` once the index is ready. */
 function CreateIndex({ index, rerun, say }) {
@@ -24,43 +25,47 @@ function CreateIndex({ index, rerun, say }) {
     else if (job?.state === "failed") finish(`The index build failed: ${job.reason}`);
     else if (problem?.status === 404) rerun();
   }, [job?.state, problem]);
-  const create = async () => {
-    try {
+  const create = () =>
+    attempt(say, async () => {
       // The declaration commits on every shard.
       const options = { method: "PUT", timeoutMs: 60_000 };
       const created = await ask(`/v1/admin/indexes?${queryOf(index)}`, options);
       if (created.id) setId(created.id);
       else finish();
-    } catch (failure) {
-      say({ text: failure.message });
-    }
-  };
+    });
   return id
-    ? html`<b role="status">Building the index${job && `: ${tellJob(job).detail}`}</b>`
-    : html`<button onClick=${create} title=${`${index.fields} under ${showKey(index.prefix) || "all keys"}`}>Create index</button>`;
+    ? htm`<b role="status">Building the index${job && `: ${tellJob(job).detail}`}</b>`
+    : htm`<button onClick=${create}
+      title=${`${index.fields} under ${
+      showKey(index.prefix) || "all keys"
+    }`}>Create index</button>`;
 }
 
 /** `source` is an explanation or the details of an error. */
 export const Advice = ({ source: { advice, advisedIndex }, canIndex, ...rest }) =>
   advice
-    ? html`<div class="notice plain">
+    ? htm`<div class="notice plain">
       <span>${advice}</span>
-      ${advisedIndex && canIndex && html`<${CreateIndex} index=${advisedIndex} ...${rest} />`}
+      ${advisedIndex && canIndex && htm`<${CreateIndex} index=${advisedIndex} ...${rest} />`}
     </div>`
     : null;
 
 const columns = [
-  { title: "Plan", show: ({ plan, rivals }) => html`<code>${plan}</code> ${rivals ? html`<b>(chosen)</b>` : ""}` },
-  { title: "Cost", kind: "number", show: ({ cost }) => count(cost) },
-  { title: "Estimated", kind: "number wide", show: ({ estimated }) => count(estimated) },
-  { title: "Examined", kind: "number", show: ({ examined }) => count(examined) },
-  { title: "Matched", kind: "number", show: ({ matched }) => count(matched) },
+  {
+    title: "Plan",
+    show: ({ plan, rivals }) => htm`<code>${plan}</code> ${rivals ? htm`<b>(chosen)</b>` : ""}`,
+  },
+  figures("Cost", ({ cost }) => count(cost)),
+  figures("Estimated", ({ estimated }) => count(estimated), "wide"),
+  figures("Examined", ({ examined }) => count(examined)),
+  figures("Matched", ({ matched }) => count(matched)),
 ];
 
 export function QueryPlan({ explanation, ...rest }) {
   const { partitions, rivals } = explanation;
-  return html`<${Section} title="Plan" end=${partitions && `${partitions.read} of ${partitions.of} partitions read`}>
+  return htm`<${Section} title="Plan"
+    end=${partitions && `${partitions.read} of ${partitions.of} partitions read`}>
     <${Advice} source=${explanation} ...${rest} />
     <${Table} columns=${columns} rows=${[explanation, ...rivals]} nameOf=${({ plan }) => plan} />
-  </${Section}>`;
+  <//>`;
 }

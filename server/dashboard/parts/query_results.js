@@ -9,11 +9,12 @@ import { download } from "../core/download.js";
 import { nameOf, showKey } from "../core/key_names.js";
 import { linkTo } from "../core/place.js";
 import { cellText, fieldsOf, isNumber, pathsOf, toCsv, totalOf } from "../core/result_columns.js";
-import { html, useState } from "../core/view.js";
+import { htm, useState } from "../core/view.js";
 import { count, many, percent, visible } from "../core/words.js";
 import { Section } from "./heading.js";
 import { Bar } from "./node_table.js";
 import { Table } from "./table.js";
+import { attempt } from "../core/actions.js";
 
 export const patience = { timeoutMs: 60_000 };
 const columnCountMax = 20, cellLengthMax = 120, groupCountMax = 100;
@@ -29,7 +30,8 @@ const showCell = (value) => {
 function entriesCsv(entries) {
   const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
   const hasPlain = rows.some(({ fields }) => fields.size === 0);
-  const plain = ({ entry, fields }) => fields.size > 0 ? undefined : entry.value ?? entry.valueBase64;
+  const plain = ({ entry, fields }) =>
+    fields.size > 0 ? undefined : entry.value ?? entry.valueBase64;
   return toCsv([
     ["(key)", ...paths, ...hasPlain ? ["(value)"] : []],
     ...rows.map((row) => [
@@ -47,33 +49,41 @@ function Downloads({ path, say }) {
   const [isBusy, setBusy] = useState(false);
   const save = async (name, format) => {
     setBusy(true);
-    try {
+    await attempt(say, async () => {
       let page = await ask(`${path}&limit=10000`, patience), { entries } = page;
       while (page.cursor) {
         if (entries.length >= downloadCountMax) {
-          throw new Error(`A download is limited to ${count(downloadCountMax)} results; use ankylo export`);
+          throw new Error(
+            `A download is limited to ${count(downloadCountMax)} results; use ankylo export`,
+          );
         }
         page = await ask(`/v1/kv?${queryOf({ cursor: page.cursor })}`, patience);
         entries = entries.concat(page.entries);
       }
       download(name, format(entries));
-    } catch (problem) {
-      say({ text: problem.message });
-    }
+    });
     setBusy(false);
   };
-  return html`
-    <button class="bare" disabled=${isBusy} onClick=${() => save("results.csv", entriesCsv)}>Download CSV</button>
-    <button class="bare" disabled=${isBusy} onClick=${() => save("results.ndjson", entriesNdjson)}>Download NDJSON</button>`;
+  return htm`
+    <button class="bare" disabled=${isBusy}
+      onClick=${() => save("results.csv", entriesCsv)}>Download CSV</button>
+    <button class="bare" disabled=${isBusy}
+      onClick=${() => save("results.ndjson", entriesNdjson)}>Download NDJSON</button>`;
 }
 
 /** `total` counts all matches, if known. Sorting reruns the query, so that it covers the results not yet loaded. */
-export function EntryResults({ entries, total, hasMore, isCut, order = "", sortBy, path, say, children }) {
+export function EntryResults(
+  { entries, total, hasMore, isCut, order = "", sortBy, path, say, children },
+) {
   const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
   const [firstOrder] = /^(?:"(?:[^"\\]|\\.)*"|[^,])*/.exec(order);
   const fieldColumn = (path) => {
     const values = rows.map(({ fields }) => fields.get(path));
-    const sorted = firstOrder === path ? "ascending" : firstOrder === `-${path}` ? "descending" : undefined;
+    const sorted = firstOrder === path
+      ? "ascending"
+      : firstOrder === `-${path}`
+      ? "descending"
+      : undefined;
     return {
       title: path,
       kind: values.some(isNumber) ? "number" : "cell",
@@ -88,14 +98,22 @@ export function EntryResults({ entries, total, hasMore, isCut, order = "", sortB
     {
       title: "Key",
       kind: "cell",
-      show: ({ entry }) => html`<a class="mono link" href=${linkTo("keys", nameOf(entry))}>${showKey(nameOf(entry))}</a>`,
-      total: fieldColumns.some(({ total }) => total) ? hasMore ? `Total of these ${count(rows.length)}` : "Total" : undefined,
+      show: ({ entry }) =>
+        htm`<a class="mono link"
+        href=${linkTo("keys", nameOf(entry))}>${showKey(nameOf(entry))}</a>`,
+      total: fieldColumns.some(({ total }) => total)
+        ? hasMore ? `Total of these ${count(rows.length)}` : "Total"
+        : undefined,
       sorted: order ? undefined : "ascending",
       sort: () => sortBy(""),
     },
     ...fieldColumns,
     ...rows.some(({ fields }) => fields.size === 0)
-      ? [{ title: "Value", kind: "preview", show: ({ entry, fields }) => fields.size === 0 && html`<code>${preview(entry, 300)}</code>` }]
+      ? [{
+        title: "Value",
+        kind: "preview",
+        show: ({ entry, fields }) => fields.size === 0 && htm`<code>${preview(entry, 300)}</code>`,
+      }]
       : [],
   ];
   const title = !hasMore
@@ -103,14 +121,22 @@ export function EntryResults({ entries, total, hasMore, isCut, order = "", sortB
     : total === undefined
     ? `First ${many(rows.length, "result")}`
     : `First ${count(rows.length)} of ${many(total, "result")}`;
-  return html`<${Section} title=${title} end=${rows.length > 0 && html`<${Downloads} path=${path} say=${say} />`}>
-    ${isCut && html`<p class="soft small">Filtered by token permissions</p>`}
-    ${paths.length > columnCountMax && html`<p class="soft small">
+  return htm`<${Section} title=${title} end=${
+    rows.length > 0 && htm`<${Downloads} path=${path}
+    say=${say} />`
+  }>
+    ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
+    ${
+    paths.length > columnCountMax && htm`<p class="soft small">
       Showing ${columnCountMax} of ${count(paths.length)} fields. Select fields to see others.
-    </p>`}
-    ${rows.length > 0 && html`<${Table} columns=${columns} rows=${rows} nameOf=${({ entry }) => nameOf(entry)} />`}
+    </p>`
+  }
+    ${
+    rows.length > 0 && htm`<${Table} columns=${columns} rows=${rows}
+      nameOf=${({ entry }) => nameOf(entry)} />`
+  }
     ${children}
-  </${Section}>`;
+  <//>`;
 }
 
 /** `groups` arrive in the order of their values. */
@@ -124,7 +150,10 @@ export function GroupResults({ groups, field, isCut }) {
     {
       title: field,
       kind: "cell",
-      show: (group) => valueOf(group) === null ? html`<span class="soft">(missing)</span>` : showCell(valueOf(group)),
+      show: (group) =>
+        valueOf(group) === null
+          ? htm`<span class="soft">(missing)</span>`
+          : showCell(valueOf(group)),
       total: "Total",
       sorted: isByCount ? undefined : "ascending",
       sort: () => sortByCount(false),
@@ -140,17 +169,29 @@ export function GroupResults({ groups, field, isCut }) {
     {
       title: "Share",
       kind: "preview",
-      show: (group) => html`<span class="with-bar">
-        <${Bar} parts=${[{ name: "live", size: group.count }]} whole=${total} label=${count(group.count)} />
+      show: (group) =>
+        htm`<span class="with-bar">
+        <${Bar} parts=${[{ name: "live", size: group.count }]} whole=${total}
+          label=${count(group.count)} />
         ${percent(group.count / total)}
       </span>`,
     },
   ];
-  const save = () => download("groups.csv", toCsv([[field, "count"], ...rows.map((group) => [valueOf(group), group.count])]));
-  return html`<${Section} title=${many(groups.length, "group")}
-    end=${rows.length > 0 && html`<button class="bare" onClick=${save}>Download CSV</button>`}>
-    ${isCut && html`<p class="soft small">Filtered by token permissions</p>`}
-    ${rows.length > 0 && html`<${Table} columns=${columns} rows=${rows.slice(0, shownCount)} nameOf=${JSON.stringify} />`}
-    ${rows.length > shownCount && html`<button onClick=${() => setShownCount(shownCount + groupCountMax)}>Show more</button>`}
-  </${Section}>`;
+  const save = () =>
+    download(
+      "groups.csv",
+      toCsv([[field, "count"], ...rows.map((group) => [valueOf(group), group.count])]),
+    );
+  return htm`<${Section} title=${many(groups.length, "group")}
+    end=${rows.length > 0 && htm`<button class="bare" onClick=${save}>Download CSV</button>`}>
+    ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
+    ${
+    rows.length > 0 && htm`<${Table} columns=${columns} rows=${rows.slice(0, shownCount)}
+      nameOf=${JSON.stringify} />`
+  }
+    ${
+    rows.length > shownCount && htm`<button
+      onClick=${() => setShownCount(shownCount + groupCountMax)}>Show more</button>`
+  }
+  <//>`;
 }

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { html, useState } from "../core/view.js";
+import { htm, useState } from "../core/view.js";
 import { bytes, count, duration } from "../core/words.js";
 
 const size = 340, centre = size / 2, outermost = 162;
@@ -56,23 +56,28 @@ function Plates({ shards, nodes, chosen, choose, highlight }) {
     const inner = outer - thickness * (state === "lagging" ? 0.5 : 1);
     const [from, to] = [shard.start, shard.end].map((hash) => turnOf(hash) * (1 - seam));
     const kind = `plate ${state} ${highlight && highlight !== name ? "dim" : ""}`;
-    return html`<path class=${kind} d=${piece(inner, outer, from, to)} />`;
+    return htm`<path class=${kind} d=${piece(inner, outer, from, to)} />`;
   };
-  return html`<g class="plates">
-    ${shards.map((shard, index) =>
-      html`<g tabindex=${index === 0 ? 0 : -1} role="button" class=${chosen === shard ? "chosen" : ""}
+  return htm`<g class="plates">
+    ${
+    shards.map((shard, index) =>
+      htm`<g tabindex=${index === 0 ? 0 : -1} role="button"
+        class=${chosen === shard ? "chosen" : ""}
         aria-label=${`Shard ${shard.id}, leader: ${shard.leader ?? "none"}`}
         onMouseEnter=${() => choose(shard)} onMouseLeave=${() => choose(null)}
         onFocus=${() => choose(shard)} onBlur=${() => choose(null)}
         onKeyDown=${(event) => step(event, index)}>
         ${shard.replicas.map(plateOf(shard))}
       </g>`
-    )}
-    ${nodes.map((node, track) =>
-      html`<text x=${centre - 8} y=${centre - radiusOf(track) + thickness / 2 + 4} text-anchor="end">
+    )
+  }
+    ${
+    nodes.map((node, track) =>
+      htm`<text x=${centre - 8} y=${centre - radiusOf(track) + thickness / 2 + 4} text-anchor="end">
         ${node.name.slice(-7)}
       </text>`
-    )}
+    )
+  }
   </g>`;
 }
 
@@ -83,9 +88,9 @@ const Bins = ({ bins }) =>
     const share = 1 - (bin.states.ok ?? 0) / bin.count;
     const border = outermost - (outermost - inner) * (share && Math.max(share, 0.16));
     const kind = `plate thin ${bin.states.leaderless ? "leaderless" : "lagging"}`;
-    return html`
+    return htm`
       <path class="plate thin" d=${piece(inner, border, from, to)} />
-      ${share > 0 && html`<path class=${kind} d=${piece(border, outermost, from, to)} />`}`;
+      ${share > 0 && htm`<path class=${kind} d=${piece(border, outermost, from, to)} />`}`;
   });
 
 /** Explains the colours that are there: a ring without trouble has none for it. */
@@ -117,21 +122,28 @@ function describe(shard) {
 export function Ring({ map, nodes, copies, highlight }) {
   const [chosen, choose] = useState(null);
   const current = chosen && map.shards?.find((shard) => shard.id === chosen.id);
-  const lines = current
-    ? describe(current)
-    : [count(map.count), map.count === 1 ? "shard" : "shards", copies === 1 ? "1 replica each" : `${copies} replicas each`];
+  const lines = current ? describe(current) : [
+    count(map.count),
+    map.count === 1 ? "shard" : "shards",
+    copies === 1 ? "1 replica each" : `${copies} replicas each`,
+  ];
   const line = (index, y, kind) =>
-    html`<text class=${kind} x=${centre} y=${centre + y} text-anchor="middle">${lines[index]}</text>`;
-  return html`<figure>
+    htm`<text class=${kind} x=${centre} y=${centre + y}
+      text-anchor="middle">${lines[index]}</text>`;
+  return htm`<figure>
     <svg class="ring" viewBox=${`0 0 ${size} ${size}`} role="group" aria-label="The hash ring">
-      ${map.bins ? html`<${Bins} bins=${map.bins} />` : html`<${Plates} shards=${map.shards}
-        nodes=${nodes} chosen=${current} choose=${choose} highlight=${highlight} />`}
+      ${
+    map.bins ? htm`<${Bins} bins=${map.bins} />` : htm`<${Plates} shards=${map.shards}
+        nodes=${nodes} chosen=${current} choose=${choose} highlight=${highlight} />`
+  }
       ${line(0, -6, "middle")}${line(1, 13)}${line(2, 29)}
     </svg>
     <figcaption class="key">
-      ${explainColours(map).filter(Boolean).map(([name, meaning]) =>
-        html`<span><i class=${name} />${meaning}</span>`
-      )}
+      ${
+    explainColours(map).filter(Boolean).map(([name, meaning]) =>
+      htm`<span><i class=${name} />${meaning}</span>`
+    )
+  }
     </figcaption>
   </figure>`;
 }

@@ -6,25 +6,35 @@
  *
  * @module
  */
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 
 const arrows = { ascending: " ↑", descending: " ↓" };
 
+/** Returns a column of figures. `kind` has further words of the style sheet. */
+export const figures = (title, show, kind = "") => ({ title, show, kind: `number ${kind}` });
+
 /** `nameOf` tells rows apart; `titles` false leaves the head to screen readers. */
-export function Table({ columns, rows, nameOf, titles = true }) {
+export function Table({ columns, rows, nameOf = (row) => row.id, titles = true }) {
   const head = columns.map(({ title, kind = "", sort, sorted }) =>
-    html`<th class=${kind} aria-sort=${sorted}>
-      ${sort ? html`<button onClick=${sort}>${title}${arrows[sorted]}</button>` : title}
+    htm`<th class=${kind} aria-sort=${sorted}>
+      ${sort ? htm`<button onClick=${sort}>${title}${arrows[sorted]}</button>` : title}
     </th>`
   );
   const cells = (row) =>
-    columns.map(({ kind = "", show }) => html`<td class=${kind}>${show(row)}</td>`);
-  return html`<div class="scroll" tabindex="0">
+    columns.map(({ kind = "", show }) => htm`<td class=${kind}>${show(row)}</td>`);
+  return htm`<div class="scroll" tabindex="0">
     <table>
       <thead class=${titles ? "" : "hidden"}><tr>${head}</tr></thead>
-      <tbody>${rows.map((row) => html`<tr key=${nameOf(row)}>${cells(row)}</tr>`)}</tbody>
-      ${columns.some(({ total }) => total) && html`
-        <tfoot><tr>${columns.map(({ kind = "", total }) => html`<td class=${kind}>${total}</td>`)}</tr></tfoot>`}
+      <tbody>${rows.map((row) => htm`<tr key=${nameOf(row)}>${cells(row)}</tr>`)}</tbody>
+      ${
+    columns.some(({ total }) => total) && htm`
+        <tfoot><tr>${
+      columns.map(({ kind = "", total }) =>
+        htm`<td
+          class=${kind}>${total}</td>`
+      )
+    }</tr></tfoot>`
+  }
     </table>
   </div>`;
 }

@@ -4,18 +4,22 @@
  * @module
  */
 import { summarise } from "../core/changes.js";
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 import { ago } from "../core/words.js";
 
 /** `versions` are newest first; `index` is the one that is shown. */
 export const VersionList = ({ versions, index, choose }) =>
-  html`<ol class="versions" aria-label="Versions">
-    ${versions.map((version, place) =>
-      html`<li key=${version.versionstamp}>
+  htm`<ol class="versions" aria-label="Versions">
+    ${
+    versions.map((version, place) =>
+      htm`<li key=${version.versionstamp}>
         <button aria-current=${place === index} onClick=${() => choose(place)}>
           <b>${summarise(versions[place + 1], version)}</b>
-          <span class="soft small">${version.token || version.node || version.op}, ${ago(version.time)}</span>
+          <span class="soft small">${version.token || version.node || version.op}, ${
+        ago(version.time)
+      }</span>
         </button>
       </li>`
-    )}
+    )
+  }
   </ol>`;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { many, tellJob } from "../core/words.js";
 import { Events } from "../parts/events.js";
@@ -14,7 +14,7 @@ const endedCountMax = 3;
 
 function Job({ job }) {
   const { title, part, detail } = tellJob(job);
-  return html`<div class="job">
+  return htm`<div class="job">
     <span><b>${title}</b> <span class="soft small">${job.id}</span></span>
     <${Bar} parts=${[{ name: "live", size: part ?? 0 }]} whole=${1} label=${detail} />
     <span class=${job.state === "failed" ? "critical" : "soft"}>${detail}</span>
@@ -25,12 +25,19 @@ export function Activity() {
   const { value: { jobs } = { jobs: [] } } = useAnswer("/v1/admin/jobs", 1000);
   const { value } = useAnswer("/v1/events?limit=1000", 5000);
   const runningCount = jobs.filter(({ state }) => state === "running").length;
-  return html`
+  return htm`
     <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
       Leader elections, membership changes and backup results.
-    </${Headline}>
-    ${jobs.length > 0 && html`<${Section} title="Manually started jobs">
-      ${jobs.slice(0, runningCount + endedCountMax).map((job) => html`<${Job} key=${job.id} job=${job} />`)}
-    </${Section}><br />`}
-    ${value && html`<${Events} events=${value.events} most=${200} isLong />`}`;
+    <//>
+    ${
+    jobs.length > 0 && htm`<${Section} title="Manually started jobs">
+      ${
+      jobs.slice(0, runningCount + endedCountMax).map((job) =>
+        htm`<${Job} key=${job.id}
+        job=${job} />`
+      )
+    }
+    <//><br />`
+  }
+    ${value && htm`<${Events} events=${value.events} most=${200} isLong />`}`;
 }

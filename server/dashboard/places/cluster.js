@@ -3,27 +3,28 @@
  *
  * @module
  */
-import { html } from "../core/view.js";
-import { ask } from "../core/ask.js";
+import { htm } from "../core/view.js";
+import { post } from "../core/ask.js";
 import { useAnswer } from "../core/live.js";
 import { go } from "../core/place.js";
 import { bytes, count, duration, list, many, unknown } from "../core/words.js";
 import { Headline, Section } from "../parts/heading.js";
 import { NodeTable } from "../parts/node_table.js";
 import { nodeCountMax, Ring } from "../parts/ring.js";
-import { Table } from "../parts/table.js";
+import { figures, Table } from "../parts/table.js";
+import { attempt } from "../core/actions.js";
 
 /** A fleet by zones, where a table would be a wall: one button for each node. */
 function Fleet({ nodes, chosen }) {
   const zones = Object.groupBy(nodes, (node) => node.zone);
   const show = (node) =>
-    html`<button class=${node.alive ? "" : "away"} aria-pressed=${node === chosen}
+    htm`<button class=${node.alive ? "" : "away"} aria-pressed=${node === chosen}
       title=${node.alive ? `leads ${count(node.leadsCount)} shards` : "down"}
       onClick=${() => go("cluster", node === chosen ? "" : node.name)}>
       ${node.name.split("-").at(-1)}
     </button>`;
   return Object.keys(zones).sort().map((zone) =>
-    html`<div class="zone">
+    htm`<div class="zone">
       <span class="soft">${zone ? `Zone ${zone}` : "No zone"}</span>
       <div class="fleet">${zones[zone].map(show)}</div>
     </div>`
@@ -39,7 +40,7 @@ const states = {
 
 function showState({ state }) {
   const [word, tone] = states[state];
-  return html`<span class=${tone}>${word}</span>`;
+  return htm`<span class=${tone}>${word}</span>`;
 }
 
 const followers = ({ replicas, leader }) =>
@@ -48,36 +49,35 @@ const followers = ({ replicas, leader }) =>
 const worstLag = ({ replicas }) => Math.max(...replicas.map((copy) => copy.lagMs ?? 0));
 
 const shardColumns = [
-  { title: "Shard", show: (shard) => html`<b>${shard.id}</b>` },
+  { title: "Shard", show: (shard) => htm`<b>${shard.id}</b>` },
   { title: "State", show: showState },
   { title: "Leader", show: (shard) => shard.leader ?? unknown },
   { title: "Followers", kind: "soft wide", show: followers },
-  { title: "Lag", kind: "number", show: (shard) => duration(worstLag(shard)) },
-  { title: "Size", kind: "number", show: (shard) => bytes(shard.sizeBytes) },
-  { title: "Writes/s", kind: "number wide", show: (shard) => count(shard.putsPerSecond) },
+  figures("Lag", (shard) => duration(worstLag(shard))),
+  figures("Size", (shard) => bytes(shard.sizeBytes)),
+  figures("Writes/s", (shard) => count(shard.putsPerSecond), "wide"),
 ];
 
 /** Changes to one node. The answer of the cluster is shown as it comes. */
 function NodeDeeds({ node, isAdmin, say }) {
-  const change = async (verb, body, text) => {
-    try {
-      await ask(`/v1/admin/cluster/${verb}`, { method: "POST", body: JSON.stringify(body) });
-      say({ text });
-    } catch (problem) {
-      say({ text: problem.message });
-    }
-  };
+  const change = (verb, body, text) =>
+    attempt(say, async () => {
+      await post(`/v1/admin/cluster/${verb}`, body);
+      return text;
+    });
   const lead = () => change("transfer", { to: node.name }, `${node.name} is now the leader`);
   const drain = () =>
     change("drain", { name: node.name }, `${node.name} is drained and can be stopped`);
   const undrain = () => change("undrain", { name: node.name }, `${node.name} is no longer drained`);
   const isOff = !node.alive || !isAdmin;
-  return html`<div class="notice plain">
+  return htm`<div class="notice plain">
     <b>${node.name}</b><a href=${node.url}>${node.url}</a>
     <button disabled=${isOff || node.draining} onClick=${lead}>Make leader</button>
-    ${node.draining
-      ? html`<button disabled=${isOff} onClick=${undrain}>Undrain</button>`
-      : html`<button disabled=${isOff} onClick=${drain}>Drain</button>`}
+    ${
+    node.draining
+      ? htm`<button disabled=${isOff} onClick=${undrain}>Undrain</button>`
+      : htm`<button disabled=${isOff} onClick=${drain}>Drain</button>`
+  }
     <a class="end" href="#/cluster">Close</a>
   </div>`;
 }
@@ -90,26 +90,34 @@ export function Cluster({ place, overview, isAdmin, say }) {
   const chosen = nodes.find((node) => node.name === place.rest);
   const copies = shards.copies === 1 ? "1 replica" : `${shards.copies} replicas`;
   const isCut = worst && worst.count > worst.shards.length;
-  return html`
+  return htm`
     <${Headline} title="Cluster">
       ${many(nodes.length, "node")} ${nodes.length === 1 ? "stores" : "store"}
-      ${" "}${many(shards.count, "shard")}, ${copies} each. Metadata leader: ${metaLeader ?? "none"}.
-    </${Headline}>
-    ${chosen && html`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
+      ${" "}${many(shards.count, "shard")}, ${copies} each. Metadata leader: ${
+    metaLeader ?? "none"
+  }.
+    <//>
+    ${chosen && htm`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
     <div class="columns">
       <div>
-        ${isSmall
-          ? html`<${NodeTable} nodes=${nodes} hasVersions />`
-          : html`<${Fleet} nodes=${nodes} chosen=${chosen} />`}
+        ${
+    isSmall
+      ? htm`<${NodeTable} nodes=${nodes} hasVersions />`
+      : htm`<${Fleet} nodes=${nodes} chosen=${chosen} />`
+  }
         <br />
         <${Section} title="Shards" end=${isCut && `the ${worst.shards.length} least healthy`}>
-          ${worst && html`
-            <${Table} columns=${shardColumns} rows=${worst.shards} nameOf=${({ id }) => id} />`}
-        </${Section}>
+          ${
+    worst && htm`
+            <${Table} columns=${shardColumns} rows=${worst.shards} />`
+  }
+        <//>
       </div>
       <div>
-        ${map && html`
-          <${Ring} map=${map} nodes=${nodes} copies=${shards.copies} highlight=${chosen?.name} />`}
+        ${
+    map && htm`
+          <${Ring} map=${map} nodes=${nodes} copies=${shards.copies} highlight=${chosen?.name} />`
+  }
       </div>
     </div>`;
 }

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { html, useState } from "../core/view.js";
+import { htm, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
@@ -20,56 +20,69 @@ import { nodeCountMax, Ring } from "../parts/ring.js";
 
 function Verdict({ overview }) {
   const { tone, headline, detail } = judge(overview);
-  return html`<div class="headline" role="status">
+  return htm`<div class="headline" role="status">
     <h1><i class=${`dot ${tone}`} />${headline}</h1>
     <p>${detail}</p>
   </div>`;
 }
 
 const Problem = ({ problem }) =>
-  html`<li>
+  htm`<li>
     <b>${problem.detail}.</b>
     <span>${nextStep(problem)}. Runbook: <code>${runbookOf(problem)}</code></span>
   </li>`;
 
 /** The problems, each with its next step. */
 const Todo = ({ problems }) =>
-  html`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
-    ${problems.map((problem) => html`<${Problem} problem=${problem} />`)}
+  htm`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
+    ${problems.map((problem) => htm`<${Problem} problem=${problem} />`)}
   </ul>`;
 
 /** More keys are only estimated, because a count reads them all. */
 const exactCountMax = 50_000;
 
 function Questions({ overview, who, isAdmin }) {
-  const { value: statistics } = useAnswer(isAdmin && overview.canWrite ? "/v1/admin/statistics" : null, 30_000);
-  const isCounted = overview.canWrite && (isAdmin ? statistics?.entries < exactCountMax : maySome(who, "read"));
-  const { value: counted } = useAnswer(isCounted ? `/v1/kv?count_only${isAdmin ? "" : "&paged"}` : null, isAdmin ? 30_000 : 0);
-  return html`<div class="questions">
-    ${answerQuestions({ ...overview, counted, statistics }).map(({ question, answer, tone, detail, place }) =>
-      html`<a href=${placeNames.includes(place) ? `#/${place}` : undefined}>
+  const { value: statistics } = useAnswer(
+    isAdmin && overview.canWrite ? "/v1/admin/statistics" : null,
+    30_000,
+  );
+  const isCounted = overview.canWrite &&
+    (isAdmin ? statistics?.entries < exactCountMax : maySome(who, "read"));
+  const { value: counted } = useAnswer(
+    isCounted ? `/v1/kv?count_only${isAdmin ? "" : "&paged"}` : null,
+    isAdmin ? 30_000 : 0,
+  );
+  return htm`<div class="questions">
+    ${
+    answerQuestions({ ...overview, counted, statistics }).map((
+      { question, answer, tone, detail, place },
+    ) =>
+      htm`<a href=${placeNames.includes(place) ? `#/${place}` : undefined}>
         <span class="soft small">${question}</span>
         <b class=${tone}>${answer}</b>
         <span class="soft small">${detail}</span>
       </a>`
-    )}
+    )
+  }
   </div>`;
 }
 
 const windows = { "5m": "5 min", "1h": "1 hour" };
 
 const WindowChoice = ({ chosen, choose }) =>
-  html`<span class="choice" role="group" aria-label="Window">
-    ${Object.entries(windows).map(([name, title]) =>
-      html`<button aria-pressed=${name === chosen} onClick=${() => choose(name)}>${title}</button>`
-    )}
+  htm`<span class="choice" role="group" aria-label="Window">
+    ${
+    Object.entries(windows).map(([name, title]) =>
+      htm`<button aria-pressed=${name === chosen} onClick=${() => choose(name)}>${title}</button>`
+    )
+  }
   </span>`;
 
 /** Rates and latencies over time, with a mark where a leader was replaced. */
 function Load({ events }) {
   const [window, setWindow] = useState("5m");
   const { value } = useAnswer(`/v1/series?window=${window}`, window === "5m" ? 2000 : 15_000);
-  if (!value) return html`<div style="height: 360px" />`;
+  if (!value) return htm`<div style="height: 360px" />`;
   const { getsPerSecond, putsPerSecond, getP99Ms, putP99Ms } = value.columns;
   const start = Date.parse(value.start) / 1000;
   const times = getsPerSecond.map((_, index) => start + (index * value.stepMs) / 1000);
@@ -78,11 +91,11 @@ function Load({ events }) {
     { name: "reads", token: "--sky", values: reads },
     { name: "writes", token: "--moss", values: writes },
   ];
-  return html`<div>
+  return htm`<div>
     <${Chart} title="Requests per second" format=${count} axisFormat=${tick} times=${times}
       series=${series(getsPerSecond, putsPerSecond)} marks=${marks("new leader")}>
       <${WindowChoice} chosen=${window} choose=${setWindow} />
-    </${Chart}>
+    <//>
     <${Chart} title="Latency (p99)" format=${duration} times=${times}
       series=${series(getP99Ms, putP99Ms)} marks=${marks("")} />
   </div>`;
@@ -98,11 +111,14 @@ function FirstSteps({ overview }) {
       "Tolerate a node failure: start two more nodes, each with a unique name",
       `ankylo serve --join ${peerAddress} --name node2`,
     ],
-    ["Enable point-in-time recovery: start with an archive", "ankylo serve --archive s3://bucket/prefix"],
+    [
+      "Enable point-in-time recovery: start with an archive",
+      "ankylo serve --archive s3://bucket/prefix",
+    ],
   ];
-  return html`<${Section} title="First steps">
-    ${steps.map(([what, text]) => html`<p>${what}</p><${Command} text=${text} />`)}
-  </${Section}>`;
+  return htm`<${Section} title="First steps">
+    ${steps.map(([what, text]) => htm`<p>${what}</p><${Command} text=${text} />`)}
+  <//>`;
 }
 
 export function Overview({ overview, who, isAdmin }) {
@@ -112,17 +128,19 @@ export function Overview({ overview, who, isAdmin }) {
   const { value: happened } = useAnswer(isAdmin ? "/v1/events?limit=100" : null, 5000);
   const events = happened?.events ?? [];
   const isEmpty = !overview.standby && map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
-  return html`
+  return htm`
     <${Verdict} overview=${overview} />
-    ${problems.length > 0 && html`<${Todo} problems=${problems} />`}
+    ${problems.length > 0 && htm`<${Todo} problems=${problems} />`}
     <${ConflictNotice} />
     <${Questions} overview=${overview} who=${who} isAdmin=${isAdmin} />
     <div class="columns">
-      ${isEmpty ? html`<${FirstSteps} overview=${overview} />` : html`<${Load} events=${events} />`}
-      <div>${map && html`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>
-      <${Section} title="Nodes"><${NodeTable} nodes=${nodes} most=${5} /></${Section}>
-      ${isAdmin && html`<${Section} title="Recent events" end=${html`<a href="#/activity">All</a>`}>
+      ${isEmpty ? htm`<${FirstSteps} overview=${overview} />` : htm`<${Load} events=${events} />`}
+      <div>${map && htm`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>
+      <${Section} title="Nodes"><${NodeTable} nodes=${nodes} most=${5} /><//>
+      ${
+    isAdmin && htm`<${Section} title="Recent events" end=${htm`<a href="#/activity">All</a>`}>
         <${Events} events=${events} most=${5} />
-      </${Section}>`}
+      <//>`
+  }
     </div>`;
 }

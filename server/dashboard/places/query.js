@@ -7,11 +7,12 @@ import { ask, queryOf } from "../core/ask.js";
 import { readTuple } from "../core/key_names.js";
 import { go } from "../core/place.js";
 import { maySome, rightsInWords } from "../core/rights.js";
-import { html, useEffect, useLayoutEffect, useState } from "../core/view.js";
+import { htm, useEffect, useLayoutEffect, useState } from "../core/view.js";
 import { Field } from "../parts/field.js";
 import { Headline } from "../parts/heading.js";
 import { Advice, QueryPlan } from "../parts/query_plan.js";
 import { EntryResults, GroupResults, patience } from "../parts/query_results.js";
+import { onCtrlEnter, submitting } from "../core/actions.js";
 
 const pageSize = 100;
 const prefixOf = ({ prefix = "" }) => readTuple(prefix) ?? prefix;
@@ -19,21 +20,27 @@ const prefixOf = ({ prefix = "" }) => readTuple(prefix) ?? prefix;
 /** Removes the spaces around the operator of a condition such as `age >= 18`. */
 const tightenCondition = (line) =>
   line.trim().replace(/^((?:"(?:[^"\\]|\\.)*"|[^\s"=!<>^:])+)\s*([!<>^]?=|[<>:])\s*/, "$1$2");
-const tightenList = (text = "") => text.trim().replace(/("(?:[^"\\]|\\.)*")|\s*(,)\s*/g, "$1$2") || undefined;
+const tightenList = (text = "") =>
+  text.trim().replace(/("(?:[^"\\]|\\.)*")|\s*(,)\s*/g, "$1$2") || undefined;
 
 /** Returns the request for the prefix and the conditions of a query, with further parameters. */
 function pathOf(query, parameters) {
   const { where = "" } = query;
-  return `/v1/kv?${[
-    queryOf({ prefix: prefixOf(query), ...parameters }),
-    ...where.split("\n").map(tightenCondition).filter(Boolean).map((where) => queryOf({ where })),
-  ].join("&")}`;
+  return `/v1/kv?${
+    [
+      queryOf({ prefix: prefixOf(query), ...parameters }),
+      ...where.split("\n").map(tightenCondition).filter(Boolean).map((where) => queryOf({ where })),
+    ].join("&")
+  }`;
 }
 
 /** Returns the request for all results. A grouping has neither an order nor a selection. */
 function resultPathOf(query) {
   const group = tightenList(query.group);
-  return pathOf(query, group ? { group } : { order: tightenList(query.order), select: tightenList(query.select) });
+  return pathOf(
+    query,
+    group ? { group } : { order: tightenList(query.order), select: tightenList(query.select) },
+  );
 }
 
 function QueryForm({ query, run }) {
@@ -44,21 +51,21 @@ function QueryForm({ query, run }) {
     change: (text) => setDraft((before) => ({ ...before, [name]: text })),
   });
   const where = bind("where"), isGrouped = Boolean(tightenList(draft.group));
-  const submit = (event) => {
-    event.preventDefault();
-    run(draft);
-  };
-  const press = (event) => void ((event.ctrlKey || event.metaKey) && event.key === "Enter" && submit(event));
-  return html`<form class="form" onSubmit=${submit}>
+  const submit = submitting(() => run(draft));
+  const press = onCtrlEnter(submit);
+  return htm`<form class="form" onSubmit=${submit}>
     <div class="fields">
       <${Field} label="Key prefix" placeholder="all keys" ...${bind("prefix")} />
-      <${Field} label="Order by, such as -age, name" placeholder="key" disabled=${isGrouped} ...${bind("order")} />
-      <${Field} label="Select fields" placeholder="whole value" disabled=${isGrouped} ...${bind("select")} />
+      <${Field} label="Order by, such as -age, name" placeholder="key" disabled=${isGrouped}
+        ...${bind("order")} />
+      <${Field} label="Select fields" placeholder="whole value" disabled=${isGrouped}
+        ...${bind("select")} />
       <${Field} label="Group by" placeholder="no grouping" ...${bind("group")} />
     </div>
     <label class="field">
       <span class="soft small">Conditions, one per line</span>
-      <textarea class="mono" rows=${Math.max(2, where.value.split("\n").length)} spellcheck=${false} autocapitalize="off" value=${where.value}
+      <textarea class="mono" rows=${Math.max(2, where.value.split("\n").length)} spellcheck=${false}
+        autocapitalize="off" value=${where.value}
         onInput=${(event) => where.change(event.target.value)} onKeyDown=${press} />
     </label>
     <div class="fields">
@@ -95,16 +102,22 @@ function Results({ query, run, ...rest }) {
     update({ isBusy: false });
   };
   useEffect(() => void load(), []);
-  return html`
-    ${groups && html`<${GroupResults} groups=${groups} field=${field} isCut=${isCut} />`}
-    ${entries && html`<${EntryResults} entries=${entries} total=${total} hasMore=${Boolean(cursor)} isCut=${isCut}
-      order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path} say=${rest.say}>
-      ${cursor && html`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
-    </${EntryResults}>`}
-    ${explanation && html`<${QueryPlan} explanation=${explanation} ...${rest} />`}
-    ${isBusy && html`<p class="soft" role="status">Running …</p>`}
-    ${problem && html`<p class="critical" role="alert">${problem.message}</p>
-      <${Advice} source=${problem.details} ...${rest} />`}`;
+  return htm`
+    ${groups && htm`<${GroupResults} groups=${groups} field=${field} isCut=${isCut} />`}
+    ${
+    entries && htm`<${EntryResults} entries=${entries} total=${total} hasMore=${Boolean(cursor)}
+      isCut=${isCut}
+      order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path}
+      say=${rest.say}>
+      ${cursor && htm`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
+    <//>`
+  }
+    ${explanation && htm`<${QueryPlan} explanation=${explanation} ...${rest} />`}
+    ${isBusy && htm`<p class="soft" role="status">Running …</p>`}
+    ${
+    problem && htm`<p class="critical" role="alert">${problem.message}</p>
+      <${Advice} source=${problem.details} ...${rest} />`
+  }`;
 }
 
 export function Query({ place: { query }, who, isAdmin, overview, say }) {
@@ -115,13 +128,17 @@ export function Query({ place: { query }, who, isAdmin, overview, say }) {
     if (query.run && resultPathOf(draft) === path) rerun();
     go("query", "", { ...draft, run: "1" });
   };
-  return html`
-    <${Headline} title="Query">Filter, sort and group JSON and Deno KV values by their fields.</${Headline}>
+  return htm`
+    <${Headline} title="Query">Filter, sort and group JSON and Deno KV values by their fields.<//>
     <div class="stack">
       <${QueryForm} query=${query} run=${run} />
-      ${query.run && (maySome(who, "read", prefixOf(query))
-        ? html`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun} say=${say}
+      ${
+    query.run && (maySome(who, "read", prefixOf(query))
+      ? htm`<${Results} key=${`${runCount} ${path}`} query=${query} run=${run} rerun=${rerun}
+          say=${say}
           canIndex=${isAdmin && !overview.standby} />`
-        : html`<p class="critical" role="alert">The token may not read this prefix. It has ${rightsInWords(who)}.</p>`)}
+      : htm`<p class="critical"
+          role="alert">The token may not read this prefix. It has ${rightsInWords(who)}.</p>`)
+  }
     </div>`;
 }

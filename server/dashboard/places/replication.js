@@ -8,40 +8,51 @@ import { nameOf, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { go } from "../core/place.js";
 import { may } from "../core/rights.js";
-import { html } from "../core/view.js";
+import { htm } from "../core/view.js";
 import { bytes, count, duration, many, percent } from "../core/words.js";
 import { Command } from "../parts/command.js";
 import { Conflict } from "../parts/conflicts.js";
 import { Headline, Section } from "../parts/heading.js";
-import { Table } from "../parts/table.js";
+import { figures, Table } from "../parts/table.js";
 
 const pageSize = 10;
 const directions = { both: "two-way", in: "inbound", out: "outbound" };
 
 const showState = ({ state, copies, detail, reason }) =>
-  html`<i class=${`dot ${state === "running" || state === "copying" ? "" : "warning"}`} />${state}
+  htm`<i class=${`dot ${state === "running" || state === "copying" ? "" : "warning"}`} />${state}
     ${copies.map(({ direction, progress }) => `, ${percent(progress)} ${directions[direction]}`)}
     <div class="soft small">${detail ?? reason}</div>`;
 
 const linkColumns = [
-  { title: "Cluster", show: ({ name, url }) => html`<b title=${url}>${name}</b>` },
+  { title: "Cluster", show: ({ name, url }) => htm`<b title=${url}>${name}</b>` },
   { title: "State", show: showState },
   { title: "Direction", kind: "wide", show: ({ direction }) => directions[direction] },
-  { title: "Keys", kind: "wide", show: ({ prefixes }) => prefixes.map(nameOf).map(showKey).join(", ") || "all keys" },
-  { title: "Lag", kind: "number", show: ({ lagMs }) => duration(lagMs) },
-  { title: "Backlog", kind: "number wide", show: (link) => `${many(link.waitingKeys, "key")}, ${bytes(link.waitingBytes)}` },
-  { title: "Conflicts", kind: "number", show: ({ conflicts }) => count(conflicts) },
+  {
+    title: "Keys",
+    kind: "wide",
+    show: ({ prefixes }) => prefixes.map(nameOf).map(showKey).join(", ") || "all keys",
+  },
+  figures("Lag", ({ lagMs }) => duration(lagMs)),
+  figures(
+    "Backlog",
+    (link) => `${many(link.waitingKeys, "key")}, ${bytes(link.waitingBytes)}`,
+    "wide",
+  ),
+  figures("Conflicts", ({ conflicts }) => count(conflicts)),
 ];
 
 function Links({ say }) {
   const { value, problem } = useAnswer("/v1/admin/links", 2000);
-  return html`<${Section} title="Links" end=${value?.name && `This cluster is ${value.name}`}>
-    ${problem && html`<p class="notice">${problem.message}</p>`}
-    ${value && (value.links.length > 0
-      ? html`<${Table} columns=${linkColumns} rows=${value.links} nameOf=${({ name }) => name} />`
-      : html`<p class="soft">There are no links. To replicate with another cluster, run:</p>
-        <${Command} say=${say} text="ankylo link add west https://west.example:4512 --as east" />`)}
-  </${Section}>`;
+  return htm`<${Section} title="Links" end=${value?.name && `This cluster is ${value.name}`}>
+    ${problem && htm`<p class="notice">${problem.message}</p>`}
+    ${
+    value && (value.links.length > 0
+      ? htm`<${Table} columns=${linkColumns} rows=${value.links} nameOf=${({ name }) =>
+        name} />`
+      : htm`<p class="soft">There are no links. To replicate with another cluster, run:</p>
+        <${Command} say=${say} text="ankylo link add west https://west.example:4512 --as east" />`)
+  }
+  <//>`;
 }
 
 export function Replication({ place, who, isAdmin, overview, say }) {
@@ -49,20 +60,30 @@ export function Replication({ place, who, isAdmin, overview, say }) {
   const consistency = overview.canWrite ? undefined : "eventual";
   const query = queryOf({ key, cursor, limit: pageSize, consistency });
   const { value, problem, refresh } = useAnswer(`/v1/conflicts?${query}`, 5000);
-  const end = (key || cursor) && html`<a class="link" href="#/replication">All conflicts</a>`;
-  return html`
+  const end = (key || cursor) && htm`<a class="link" href="#/replication">All conflicts</a>`;
+  return htm`
     <${Headline} title="Replication">
       When linked clusters write the same key concurrently, one write wins and the other is kept for review.
-    </${Headline}>
+    <//>
     <div class="stack">
-      ${isAdmin && html`<${Links} say=${say} />`}
+      ${isAdmin && htm`<${Links} say=${say} />`}
       <${Section} title=${key ? `Conflicts on ${showKey(key)}` : "Conflicts"} end=${end}>
-        ${problem && html`<p class="notice">${problem.message}</p>`}
-        ${value?.conflicts.length === 0 && html`<p class="soft">No ${cursor && "more "}unresolved conflicts.</p>`}
-        ${value?.conflicts.map((conflict, at) =>
-          html`<${Conflict} key=${conflict.id} conflict=${conflict} number=${at + 1} refresh=${refresh} say=${say}
-            isReadOnly=${Boolean(overview.standby) || !may(who, "write", nameOf(conflict))} />`)}
-        ${value?.cursor && html`<button onClick=${() => go("replication", key, { cursor: value.cursor })}>Next page</button>`}
-      </${Section}>
+        ${problem && htm`<p class="notice">${problem.message}</p>`}
+        ${
+    value?.conflicts.length === 0 && htm`<p
+          class="soft">No ${cursor && "more "}unresolved conflicts.</p>`
+  }
+        ${
+    value?.conflicts.map((conflict, at) =>
+      htm`<${Conflict} key=${conflict.id} conflict=${conflict} number=${at + 1}
+            refresh=${refresh} say=${say}
+            isReadOnly=${Boolean(overview.standby) || !may(who, "write", nameOf(conflict))} />`
+    )
+  }
+        ${
+    value?.cursor && htm`<button
+          onClick=${() => go("replication", key, { cursor: value.cursor })}>Next page</button>`
+  }
+      <//>
     </div>`;
 }

@@ -14,7 +14,7 @@ import {
   prefixRange,
   type StoredEntry,
 } from "../../node/mod.ts";
-import { tupleOf } from "../../dashboard/core/key_names.js";
+import { tupleOf } from "../../wire/tuples.js";
 import type { AppContext } from "../../http/context.ts";
 
 /** The part of a range that folders hide. */

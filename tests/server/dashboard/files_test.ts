@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import * as view from "../../../server/dashboard/core/view.js";
 import { dashboardFiles } from "../../../server/dashboard/files.ts";
 
 const sizeBytesMax = 240_000;
@@ -22,6 +23,14 @@ Deno.test("dashboardFiles has every file that another one names", () => {
 Deno.test("dashboardFiles has no import or export that could not be joined", () => {
   const lines = dashboardFiles.get("app.js")?.text.match(/^(import|export)[ {*].*/gm);
   deepEqual(lines?.map((line) => line.split(" ").at(-1)), ['"./core/view.js";']);
+});
+
+Deno.test("dashboardFiles gives the browser each name of core/view.js", async () => {
+  const text = dashboardFiles.get("core/view.js")?.text ?? "";
+  const served = await import(`data:text/javascript,${encodeURIComponent(text)}`);
+  const names = Object.keys(view);
+  ok(names.includes("htm"));
+  deepEqual(names.filter((name) => !(name in served)), []);
 });
 
 Deno.test("dashboardFiles asks no other host, has no script within the page, and is small", () => {

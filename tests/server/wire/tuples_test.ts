@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { formatTuple, parseTuple } from "../../../../server/dashboard/core/tuples.js";
+import { formatTuple, parseTuple } from "../../../server/wire/tuples.js";
 
 /** Keys from a SQLite file that Deno 2.9.6 wrote. */
 const written: Readonly<Record<string, string>> = {

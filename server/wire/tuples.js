@@ -1,5 +1,7 @@
+// @ts-check
 /**
- * Converts Deno KV keys between their stored bytes and text such as `["user", 1]`. The CLI uses this module too.
+ * Converts Deno KV keys between their stored bytes and text such as `["user", 1]`.
+ * It is JavaScript because browsers load it too, as part of the dashboard.
  *
  * | Part       | Text                            | Bytes                                                      |
  * | ---------- | ------------------------------- | ---------------------------------------------------------- |
@@ -70,6 +72,34 @@ export function parseTuple(text) {
   return Uint8Array.from(parts.flat());
 }
 
+/**
+ * Returns the database prefix and the parts of a Deno KV key, or undefined for any other key.
+ *
+ * @param {string} bytes
+ * @returns {{ database: string, parts: { text: string, end: number }[] } | undefined}
+ */
+export function tupleOf(bytes) {
+  const database = databaseOf(bytes);
+  const array = toArray(bytes.slice(database.length));
+  if (formatTuple(array) === undefined) return undefined;
+  const parts = (tupleParts(array) ?? []).map(({ text, end }) => ({
+    text,
+    end: database.length + end,
+  }));
+  return { database, parts };
+}
+
+/** Returns the prefix of a named Deno KV database, or else the empty string. @param {string} key */
+export const databaseOf = (key) => /^db\/[\w.-]{1,64}\//.exec(key)?.[0] ?? "";
+
+/** @param {string} bytes One character per byte. */
+export function toArray(bytes) {
+  const array = new Uint8Array(bytes.length);
+  for (let at = 0; at < bytes.length; at++) array[at] = bytes.charCodeAt(at);
+  return array;
+}
+
+/** @param {Uint8Array} key @param {number} start */
 function decodePart(key, start) {
   const tag = key[start];
   let at = start + 1;
@@ -100,11 +130,13 @@ function decodePart(key, start) {
   return { text: `${mask === 0 ? "" : "-"}${magnitude}n`, end: at + length };
 }
 
+/** @param {number[]} bytes */
 function stringText(bytes) {
   return JSON.stringify(decoder.decode(Uint8Array.from(bytes)))
     .replace(invisible, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
+/** @param {string} text */
 function encodePart(text) {
   if (text === "false" || text === "true") return [text === "true" ? 0x27 : 0x26];
   if (/^["']/.test(text)) return encodeString(text);
@@ -115,6 +147,7 @@ function encodePart(text) {
   return bytes.every((byte) => byte <= 0xff) ? terminated(0x01, bytes) : undefined;
 }
 
+/** @param {string} text */
 function encodeString(text) {
   const escaped = text.slice(1, -1)
     .replace(/\\.|"/gs, (found) => found === '"' ? '\\"' : found === "\\'" ? "'" : found);
@@ -126,10 +159,12 @@ function encodeString(text) {
   }
 }
 
+/** @param {number} tag @param {number[]} bytes */
 function terminated(tag, bytes) {
   return [tag, ...bytes.flatMap((byte) => byte === 0 ? [0, 0xff] : byte), 0];
 }
 
+/** @param {bigint} value */
 function encodeBigint(value) {
   const [sign, mask] = value < 0n ? [-1, 0xff] : [1, 0];
   const bytes = [];
@@ -141,6 +176,7 @@ function encodeBigint(value) {
     : [0x14 + sign * 9, bytes.length ^ mask, ...bytes];
 }
 
+/** @param {string} text */
 function encodeNumber(text) {
   const value = Number(text);
   // A rounded 64-bit ID would address another key. It needs the suffix `n`.
@@ -154,6 +190,7 @@ function encodeNumber(text) {
   return [0x21, ...flipDouble([...new Uint8Array(view.buffer)], isNegative)];
 }
 
+/** @param {number[]} bytes @param {boolean} isNegative */
 function flipDouble(bytes, isNegative) {
   return bytes.map((byte, at) => byte ^ (isNegative ? 0xff : at === 0 ? 0x80 : 0));
 }
