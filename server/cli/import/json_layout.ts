@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseUserJson } from "../../../storage/env/mod.ts";
+import { jsonStringEnd, parseUserJson } from "../../../storage/env/mod.ts";
 import { isObject, unwrapDynamo, unwrapMongo } from "./json_wrappers.ts";
 import { isKeyPart, suggestKey } from "./key_advice.ts";
 import { fieldAt, type KeyTemplate, memberNameField } from "./key_template.ts";
@@ -27,17 +27,17 @@ export function parseStart(text: string): { value: unknown; isComplete: boolean 
   /** The last end of an item at each depth. */
   let cut = { end: 0, closers };
   let lastComma = cut;
-  for (const { 0: token, index } of text.matchAll(/"(?:[^"\\]|\\.)*"?|[[\]{},]/g)) {
-    if (token === "[" || token === "{") closers = (token === "[" ? "]" : "}") + closers;
+  for (let index = 0; index < text.length; index++) {
+    const token = text[index];
+    if (token === '"') index = jsonStringEnd(text, index) - 1;
+    else if (token === "[" || token === "{") closers = (token === "[" ? "]" : "}") + closers;
     else if (token === ",") lastComma = { end: index, closers };
     else if (token === "]" || token === "}") {
       closers = closers.slice(1);
-      if (closers === "") {
-        if (text.slice(index + 1).trim() !== "") return undefined;
-        cut = { end: index + 1, closers };
-        break;
-      }
       cut = { end: index + 1, closers };
+      if (closers !== "") continue;
+      if (text.slice(cut.end).trim() !== "") return undefined;
+      break;
     }
   }
   if (cut.end === 0) cut = lastComma;
