@@ -387,7 +387,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       standings: () => node.cluster.standings(),
     });
   const { commons } = context;
-  const frontHost = commons && new FrontHost({ server: requests, commons, app, handle, serve });
+  const frontHost = commons && new FrontHost({ server: requests, commons, handle, serve });
   const garbageCheck = new PeriodicTask({
     clock,
     periodMs: garbageCheckMs,

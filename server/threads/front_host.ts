@@ -7,7 +7,6 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@4.13.19";
 import {
   type AccessState,
   type AdminCommand,
@@ -70,7 +69,6 @@ export interface StateNote extends Partial<NodeState> {
 export interface FrontHostConfig {
   readonly server: RequestServer;
   readonly commons: Commons;
-  readonly app: Pick<Hono, "routes">;
   readonly handle: Handler;
   /** Serves the data of this thread, until the port closes. */
   serve(port: Port): ServedDatabase;
@@ -112,10 +110,10 @@ export class FrontHost implements FrontsView {
 
   /** Serves a front until its port closes. @param number From 1; that of no other front. */
   add(port: Port, number: number): HostedFront {
-    const { server, commons, app, handle, serve } = this.#config;
+    const { server, commons, handle, serve } = this.#config;
     const { cluster, clock, logger, config } = server.context;
     const { holdsData } = cluster;
-    const paths = app.routes.map(({ path }) => path);
+    const paths = server.routes.map(({ path }) => path);
     const front: HostedFront = {
       setup: { number, memory: commons.memory, config, paths, holdsData },
       database: holdsData ? serve(port) : undefined,

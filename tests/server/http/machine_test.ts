@@ -104,7 +104,7 @@ Deno.test("The counts of a front go on when it is started anew", async () => {
   const { server, app, database, clock, send } = harness();
   const serve = (port: Port) => serveDatabase(port, { database, clock });
   const commons = new Commons(commonMemory(1));
-  const host = new FrontHost({ server, commons, app, handle: app.fetch, serve });
+  const host = new FrontHost({ server, commons, handle: app.fetch, serve });
   const load = { cpuSeconds: 2, requestCount: 5, busyRatio: 0.9, delayMs: 1 };
   for (let life = 0; life < 2; life++) {
     const [near, far] = portEnds().map((end) => new Port(end, () => {}));

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import type { Hono } from "npm:hono@4.13.19";
 import type { Handler } from "../../../server/middleware/page_access.ts";
 import type { RequestServer } from "../../../server/middleware/serve.ts";
 import type { Commons } from "../../../server/http/commons.ts";
@@ -36,7 +35,7 @@ export class MemoryFronts {
   #isDelivering = false;
   #turn = 0;
 
-  constructor(server: RequestServer, commons: Commons, app: Hono, handle: Handler) {
+  constructor(server: RequestServer, commons: Commons, handle: Handler) {
     const { database, clock, closing, cluster } = server.context;
     // Tests jump over days, and count timers. The state is told before each request instead.
     const quiet: Clock = Object.assign(Object.create(clock), {
@@ -47,7 +46,7 @@ export class MemoryFronts {
       serveDatabase(port, { database: database as Database, clock: quiet });
     this.#server = server;
     openFronts.push(this);
-    this.host = new FrontHost({ server, commons, app, handle, serve });
+    this.host = new FrontHost({ server, commons, handle, serve });
     for (let number = 1; number <= commons.frontCount; number++) this.start(number);
     closing.addEventListener("abort", () => this.deliver());
     cluster.onAccess(() => this.deliver());

@@ -46,7 +46,7 @@ export function application(context: AppContext): Application {
   const app = buildApp(server.context, server);
   const handle = app.fetch;
   if (commons === undefined) return { server, servers: [server], fronts: undefined, app, handle };
-  const fronts = new MemoryFronts(server, commons, app, handle);
+  const fronts = new MemoryFronts(server, commons, handle);
   const request = (given: string | Request, init?: RequestInit) =>
     fronts.handle(
       typeof given === "string" ? new Request(new URL(given, "http://localhost"), init) : given,
