@@ -25,8 +25,14 @@ const encoder = new TextEncoder();
 
 /** These run first, slowest first. If one ran late, the other cores would idle while it ends. */
 const slowFiles = [
-  "tests/deploy/install_test.ts",
   "tests/server/threads/front_test.ts",
+  "tests/deploy/install_test.ts",
+  "tests/mutation/restore_bugs_test.ts",
+  "tests/sim/cluster/simulate_cluster_test.ts",
+  "tests/models/links/links_test.ts",
+  "tests/cluster/chaos_test.ts",
+  "tests/sim/simulate_test.ts",
+  "tests/sim/cluster/dense/simulate_dense_test.ts",
   "tests/datasets/cities_shards_test.ts",
   "tests/cluster/data_threads_test.ts",
   "tests/deploy/manual_test.ts",

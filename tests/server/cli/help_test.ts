@@ -27,7 +27,9 @@ function sectionsOf(help: string): [string, string[]][] {
 }
 
 Deno.test("every command and subcommand has help within 100 columns", async () => {
-  for (const path of pathsOf(program)) {
+  const paths = [...pathsOf(program)];
+  ok(paths.length > 20, `${paths.length} commands`);
+  for (const path of paths) {
     const help = await helpOf([...path, "--help"]);
     ok(help.startsWith(["Usage: ankylo", ...path, ""].join(" ")), help);
     equal(await helpOf(["help", ...path]), help);
@@ -52,7 +54,9 @@ Deno.test("a bare command group prints its help, unless it has a default subcomm
   const withoutDefault = ["audit", "gen", "link", "partition", "queue"];
   await withNode(async (_run, { url }, folder) => {
     const environment = { ANKYLO_URL: url, ANKYLO_DATA_DIR: `${folder}/data` };
-    for (const group of program.commands.filter(({ commands }) => commands.length > 0)) {
+    const groups = program.commands.filter(({ commands }) => commands.length > 0);
+    ok(groups.length > withoutDefault.length, `${groups.length} groups`);
+    for (const group of groups) {
       const name = group.name();
       const { exitCode, stdout, stderr } = await cli([name], { environment });
       if (withoutDefault.includes(name)) {

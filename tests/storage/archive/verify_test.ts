@@ -45,7 +45,9 @@ Deno.test("verifyArchive() marks backups that are whole, and tells what can be r
 Deno.test("verifyArchive() names every object that is missing, cut, flipped or swapped", async () => {
   const whole = await filled();
   await verifyArchive(whole);
-  for (const name of (await namesOf(whole)).filter((name) => !name.endsWith("/verified"))) {
+  const objects = (await namesOf(whole)).filter((name) => !name.endsWith("/verified"));
+  ok(objects.length > 0);
+  for (const name of objects) {
     const piece = parsePieceName(name)?.piece;
     ok(piece !== undefined);
     for (const damage of ["missing", "cut", "flipped", "swapped"]) {

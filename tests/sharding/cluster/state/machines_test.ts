@@ -125,6 +125,7 @@ Deno.test("No node opens a folder in which a crash has ended the gathering", lon
   const image = crashed(oneDisk(kill(cluster, "a")), { damage: processKill, random });
   const reference = new SimDisk(image.fork(), { keepChanges: true });
   await recover(reference);
+  ok(reference.changes.length > 0);
   for (const [at, change] of reference.changes.entries()) {
     image.apply(change);
     const disk = new SimDisk(crashed(image, { damage: damages[at % damages.length], random }));
