@@ -35,7 +35,7 @@ import {
   metaGroupId,
 } from "../../sharding/cluster/directory/data_folder.ts";
 import { checkFolderKeys } from "../../sharding/cluster/directory/folder_keys.ts";
-import { readIdentity } from "../../sharding/cluster/directory/identity.ts";
+import { type NodeIdentity, readIdentity } from "../../sharding/cluster/directory/identity.ts";
 import { readMetaFile } from "../../sharding/cluster/directory/meta_machine.ts";
 import { threadDirectory, threadsIn } from "../../sharding/cluster/bootstrap/thread_folders.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
@@ -172,9 +172,9 @@ async function checkFolder(request: FolderCheckRequest): Promise<NodeCheckReport
     noteFailure(found.problems, "STATE", () => {
       readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId));
     });
-    await checkLogFolder(request, found, { lastSegment: identity?.lastSegment ?? 0, groupIds });
-    const progress = new SharedProgress(groupIds.map(() => 0));
-    const trees = groupIds.map((groupId) => ({
+    const arrivedIds = await checkLogFolder(request, found, { identity, groupIds }) ?? groupIds;
+    const progress = new SharedProgress(arrivedIds.map(() => 0));
+    const trees = arrivedIds.map((groupId) => ({
       groupId,
       check: (onProgress: TellProgress) => {
         const directory = groupDirectory(dataDirectory, groupId);
@@ -213,26 +213,45 @@ export function lockForCheck(disk: Disk, dataDirectory: string): DiskLock {
   }
 }
 
+/**
+ * Tells whether a replica has not arrived yet. `NODE` lists a new one before its tree is created, and the tree precedes
+ * its first record in the log. So a missing tree was lost only if the log knows its group.
+ */
+export function isAwaited(
+  { disk, dataDirectory }: FolderCheckRequest,
+  { identity, log }: { readonly identity: NodeIdentity | undefined; readonly log: NodeLog },
+  groupId: number,
+): boolean {
+  const { placed, coming = [] } = identity?.shards ?? {};
+  if (placed === undefined && !coming.some((record) => record.groupId === groupId)) return false;
+  const { hardState, lastIndex } = log.storedLog(groupId);
+  return hardState === undefined && lastIndex === 0 &&
+    !disk.exists(`${groupDirectory(dataDirectory, groupId)}/CURRENT`);
+}
+
+/** Returns the groups whose replicas have arrived; undefined if the log cannot tell. */
 async function checkLogFolder(
   request: FolderCheckRequest,
   found: LogFindings,
-  { lastSegment, groupIds }: { lastSegment: number; groupIds: readonly number[] },
-): Promise<void> {
+  { identity, groupIds }: { identity: NodeIdentity | undefined; groupIds: readonly number[] },
+): Promise<number[] | undefined> {
   const { disk, clock } = request;
   const directory = logDirectory(request.dataDirectory);
   if (segmentsIn({ disk, directory }).length === 0) {
     found.problems.push({ file: "log", message: "It contains no log segment" });
-    return;
+    return undefined;
   }
   try {
-    const log = await openLog(request, lastSegment);
+    const log = await openLog(request, identity?.lastSegment ?? 0);
     try {
       for (const groupId of groupIds) await readEntries(log, { clock, groupId }, found);
+      return groupIds.filter((groupId) => !isAwaited(request, { identity, log }, groupId));
     } finally {
       await log.close();
     }
   } catch (error) {
     found.problems.push({ file: "log", message: messageOf(error) });
+    return undefined;
   }
 }
 

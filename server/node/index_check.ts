@@ -10,6 +10,7 @@ import {
   InlineCompactionExecutor,
   MemoryBudget,
   readWithoutBlocking,
+  StorageError,
   treeOptions,
   treeOptionsDefault,
   VersionClock,
@@ -24,7 +25,7 @@ import { spanOf, type SpanReader } from "../../sharding/shard/maintenance/claim_
 import { hashOfKey } from "../../sharding/shard/model/shard_map.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { expiryFlag } from "../../sharding/shard/model/value.ts";
-import { CheckDisk, type FolderCheckRequest, lockForCheck, openLog } from "./check.ts";
+import { CheckDisk, type FolderCheckRequest, isAwaited, lockForCheck, openLog } from "./check.ts";
 import type { NodeParts } from "./opening.ts";
 import type { ShardParts } from "./shard.ts";
 
@@ -105,9 +106,14 @@ async function shardsIn(
   const log = await openLog(request, identity.lastSegment ?? 0);
   opened.defer(() => log.close());
   for (const { groupId, founders, start, end } of heldShards(identity).serving) {
+    if (isAwaited(request, { identity, log }, groupId)) continue;
+    const directory = groupDirectory(dataDirectory, groupId);
+    if (!disk.exists(`${directory}/CURRENT`)) {
+      throw new StorageError("corruption", `Cannot check ${directory}: CURRENT is missing`);
+    }
     const engine = await Engine.open({
       ...{ disk, clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
-      directory: groupDirectory(dataDirectory, groupId),
+      directory,
       options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
       memory: new MemoryBudget(Number.MAX_SAFE_INTEGER),
       blockCache,
