@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
+import { buggify, ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../peers/channel.ts";
 import { peerSupports } from "../peers/protocol.ts";
 import type { NodeId } from "../raft/types.ts";
@@ -67,7 +67,7 @@ export class QuietHeartbeats implements QuietHost, Ticked {
   }
 
   get hasManyGroups(): boolean {
-    return this.#peers.groups.size > fewGroupCountMax;
+    return this.#peers.groups.size > fewGroupCountMax || buggify("groups_many");
   }
 
   isConnected(nodeId: NodeId): boolean {

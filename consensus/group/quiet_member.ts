@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { coverageMark } from "../../storage/env/mod.ts";
 import type { QuietRound } from "../raft/quiet_round.ts";
 import type { SleepPolicy } from "../raft/raft_state.ts";
 import type { NodeId } from "../raft/types.ts";
@@ -121,6 +122,7 @@ export class QuietMember implements QuietReads, SleepPolicy {
     nowMs: number,
   ): void {
     if (!this.#parts.isRunning()) return;
+    coverageMark("quiet round acknowledged after 200 ms", nowMs - round.sentAtMs > 200);
     const { node } = this.#group;
     if (node.acknowledgeQuietRound(round, response, nowMs)) this.reviewNotes(nowMs);
     if (node.hasInput) this.#group.run();
@@ -137,6 +139,7 @@ export class QuietMember implements QuietReads, SleepPolicy {
 
   /** A response is missing. That matters only to reads: `liveness.ts` detects a silent node. */
   lost(): void {
+    coverageMark("quiet round lost while reads wait", this.#parts.reads.isConfirming);
     if (this.#parts.reads.isConfirming) this.refused();
   }
 

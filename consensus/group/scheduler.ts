@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { buggify, type Clock, type Timer } from "../../storage/env/mod.ts";
+import { buggify, type Clock, coverageMark, type Timer } from "../../storage/env/mod.ts";
 import type { NodeLog } from "../log/node_log.ts";
 import type { PeerChannel } from "../peers/channel.ts";
 
@@ -85,6 +85,7 @@ export class WriteScheduler {
   join(group: ScheduledGroup): boolean {
     const isOpen = this.#waveTimer === undefined;
     (isOpen ? this.#wave : this.#held).add(group);
+    coverageMark("entry held for the next wave", !isOpen);
     return isOpen;
   }
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { buggify, type Clock, type Timer } from "../../storage/env/mod.ts";
 
 /** Least time between two ticks: everything that is due in between shares one. */
 const tickMsMin = 5;
@@ -60,7 +60,7 @@ export class GroupTicker {
   }
 
   get isCrowded(): boolean {
-    return this.#awake.size > uncrowdedCountMax;
+    return this.#awake.size > (buggify("groups_crowded") ? 2 : uncrowdedCountMax);
   }
 
   /** Takes a new `nextTickMs` into account. */

@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { buggify } from "../../storage/env/mod.ts";
+import { buggify, coverageMark } from "../../storage/env/mod.ts";
 import { reviewTransfer, reviewWitness, transferTimeoutMs } from "./leader_transfer.ts";
 import { quorumValue } from "./membership.ts";
 import { continueChange, isChanging } from "./membership_change.ts";
@@ -184,6 +184,8 @@ function fallAsleep(core: RaftState, leader: LeaderState): void {
   if (quietRound === 0 || core.isQuiet || !mayBeQuiet(core, leader)) return;
   if (leader.followers.some((one) => one.round < quietRound && !isDown(core, one))) return;
   for (const progress of leader.followers) progress.wasDownAtSleep = isDown(core, progress);
+  coverageMark("sleep with a follower down", leader.followers.some((one) => one.wasDownAtSleep));
+  coverageMark("sleep among many awake groups", core.sleepPolicy?.isCrowded === true);
   core.isQuiet = true;
 }
 

@@ -18,7 +18,7 @@
  *
  * @module
  */
-import { buggify } from "../../storage/env/mod.ts";
+import { buggify, coverageMark } from "../../storage/env/mod.ts";
 import { quorumValue } from "./membership.ts";
 import type { RaftState } from "./raft_state.ts";
 
@@ -85,6 +85,7 @@ export function leaseIndex(core: RaftState): number | undefined {
   const sentAtMs = quorumValue(core.membership, leader.roundSentAtOf);
   if (sentAtMs <= leader.doubtedAtMs) return undefined;
   const leaseMs = Math.min(leaseMsMax, leaseElectionTimeouts * options.electionTimeoutMs);
+  coverageMark("lease of a quiet leader expired", core.isQuiet && nowMs >= sentAtMs + leaseMs);
   return nowMs < sentAtMs + leaseMs ? commitIndex : undefined;
 }
 

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import { buggify, invariant } from "../../storage/env/mod.ts";
+import { buggify, coverageMark, invariant } from "../../storage/env/mod.ts";
 import { canDefer, postponeHeartbeat, rankFollower } from "./deferral.ts";
 import { bestDataVoter, reviewTransfer, reviewWitness, tellToCampaign } from "./leader_transfer.ts";
 import { dataVotersOf, isJoint, quorumValue } from "./membership.ts";
@@ -46,6 +46,7 @@ export function pump(core: RaftState): void {
   if (leader.freshReads.length > 0) startRound(core, leader);
   for (const progress of leader.followers) {
     if (!canDefer(core, leader, progress)) sendDue(core, progress);
+    else coverageMark("append deferred", progress.nextIndex <= core.log.lastIndex);
   }
   postponeHeartbeat(core, leader);
   if (leader.followers.length > 0) leader.dismiss(core);

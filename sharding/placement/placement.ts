@@ -10,6 +10,7 @@
  *
  * @module
  */
+import { buggify } from "../../storage/env/mod.ts";
 import type { NodeId } from "../../consensus/mod.ts";
 import { isThread, machineOf } from "../cluster/state/machines.ts";
 import {
@@ -116,8 +117,9 @@ function assignLeaders({ members, shards }: PlacedState, isLegacy: boolean): Map
     usual[shard] = to;
     return true;
   };
+  const hasManyShards = records.length > olderShardCountMax || buggify("leaders_hashed");
   // Starting from a hash keeps most leaders in place when one shard splits or moves.
-  if (records.length > olderShardCountMax) {
+  if (hasManyShards) {
     for (const [shard, nodes] of choices.entries()) {
       const hash = Math.imul(records[shard].groupId, 0x9e3779b1) >>> 16;
       if (nodes.length > 0) give(shard, nodes[hash % nodes.length]);
@@ -149,7 +151,7 @@ function assignLeaders({ members, shards }: PlacedState, isLegacy: boolean): Map
   for (let isDone = isLegacy && !members.some(isThread); !isDone;) {
     const fewest = Math.min(...able.map(countOf));
     // With many leaders on each node, one more is not worth a long chain of transfers.
-    const most = fewest + (records.length > olderShardCountMax && fewest >= 4 ? 2 : 1);
+    const most = fewest + (hasManyShards && fewest >= 4 ? 2 : 1);
     isDone = !able.some((id) => countOf(id) > most && relieve(id, countOf(id) - 1));
   }
   // A shard that was given a leader has counted where it would be: so all others keep their places.

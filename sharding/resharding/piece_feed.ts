@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import { type Clock, coverageMark } from "../../storage/env/mod.ts";
 import type { ContentEntry } from "../../storage/mod.ts";
 import { type Reshard, sizeOf } from "../shard/commands/reshard.ts";
 import { type CopyPlace, placeAt } from "../shard/commands/tenure.ts";
@@ -123,6 +123,8 @@ export class PieceFeed {
     if (isApplied) this.window.observe(clock.monotonicMs() - startMs, writeShare());
     // Retransmissions are sequential. Later pieces would keep overtaking them unless the pipeline drains.
     else this.window.pieceCount = 1;
+    coverageMark("copy piece pipelined", previous !== undefined);
+    coverageMark("copy piece refused", !isApplied);
     await previous;
     if (isApplied || await send(command)) return;
     throw new ShardError("no_leader", `Cannot ${command.step}: the new shard refused the data`);

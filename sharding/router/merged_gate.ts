@@ -17,7 +17,7 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import { buggify, type Clock, coverageMark } from "../../storage/env/mod.ts";
 import { largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
@@ -124,7 +124,8 @@ export class MergedGate {
     const { gates, replica, clock } = this.#config;
     const { deadlineMs, freshness } = options;
     const shards = this.#shardsOf(options);
-    const isWide = shards.size === gates.length && gates.length >= queuedShardCountMin;
+    const isWide = shards.size === gates.length &&
+      (gates.length >= queuedShardCountMin || buggify("closing_queued"));
     const gathering = isWide
       ? this.#queued ??= this.#queue(deadlineMs)
       : this.#gathering ??= this.#gather(deadlineMs);
@@ -141,6 +142,7 @@ export class MergedGate {
     );
     // If a transaction has held it up for long, VACUUM may have passed it.
     if (version < replica.watermark) {
+      coverageMark("shared version vacuumed before its read");
       checkDeadline(clock.monotonicMs(), deadlineMs);
       return this.#shared(options);
     }

@@ -287,7 +287,8 @@ export class Transactions implements AcrossShards {
     let contended: ShardError | undefined;
     let conflictCount = 0;
     for (;; isOrdered = true) {
-      if (plan.parts.size > narrowPartCountMax) isOrdered = conflictCount >= wideConflictCountMax;
+      const isWide = plan.parts.size > narrowPartCountMax || buggify("transaction_wide");
+      if (isWide) isOrdered = conflictCount >= wideConflictCountMax;
       const { checks } = claims;
       if (checks.length > smallNoteCountMax) await clock.yield();
       const claiming = this.#withClaims(plan, checks);

@@ -67,13 +67,31 @@ export const buggifyPoints = [
   "claim_settle_lost",
   /** A scan caches and skips even the shortest run of dead keys. */
   "dead_range_short",
+  /** A few awake groups count as more than 32, and sleep sooner. */
+  "groups_crowded",
+  /** A few groups count as more than 128, and renew their leases only under frequent reads. */
+  "groups_many",
+  /** Reads of a few shards queue for a shared closing, as those of 32 do. */
+  "closing_queued",
+  /** A transaction over a few shards retries like one over more than 64. */
+  "transaction_wide",
+  /** The leaders of a few shards are assigned by hash, as those of more than 64 are. */
+  "leaders_hashed",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */
 export type BuggifyPoint = typeof buggifyPoints[number];
 
 /** The running simulation, which decides at each point for all nodes of this thread. */
-export const simulation: { takesRareWay?: (point: BuggifyPoint) => boolean } = {};
+export const simulation: {
+  takesRareWay?: (point: BuggifyPoint) => boolean;
+  onMark?: (name: string) => void;
+} = {};
+
+/** Marks a rare path. A seed sweep finds the names, which must be literals, and reports those it never reached. */
+export function coverageMark(name: string, isReached = true): void {
+  if (isReached) simulation.onMark?.(name);
+}
 
 /** Tells whether to take the rare way now. Always false outside of a simulation. */
 export function buggify(point: BuggifyPoint): boolean {

@@ -4,7 +4,7 @@
  *
  * @module
  */
-export { buggify } from "./buggify.ts";
+export { buggify, coverageMark } from "./buggify.ts";
 export {
   ByteReader,
   ByteWriter,

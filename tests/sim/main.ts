@@ -1,16 +1,19 @@
 /**
- * `deno task sim --seed N --minutes M [--trace | --lone]`: seed after seed from N on, until the time is
- * up or one fails: of a cluster, on all cores, or of a lone node. `--trace` prints all that happens in the
- * cluster of one seed. `--dense KIND` makes dense runs of a kind (`cluster/dense/`), on one core, `--links`
- * runs of linked clusters (`links/`), and `--tokens` runs of access tokens (`cluster/tokens/`).
+ * `deno task sim --seed N [--count C] [--minutes M]`: seeds from N on, until C have run or the time is up. Seeds of a
+ * cluster run on all cores, or on `--jobs` threads, and the sweep goes on after a failure. `--trace` prints all that
+ * happens in the cluster of one seed.
+ *
+ * The other simulations use one core, and stop at the first failure: `--lone` for one node, `--dense KIND`
+ * (`cluster/dense/`), `--links` (`links/`) and `--tokens` (`cluster/tokens/`).
  *
  * @module
  */
+import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import process from "node:process";
 import { type DenseKind, denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
-import { coveredSeedCount, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
+import { coveredSeedCount, neverReached, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
@@ -27,11 +30,18 @@ const { values } = parseArgs({
     dense: { type: "string" },
     trace: { type: "boolean", default: false },
     seed: { type: "string", default: "1" },
-    minutes: { type: "string", default: "0" },
+    count: { type: "string" },
+    minutes: { type: "string" },
+    jobs: { type: "string", default: String(availableParallelism()) },
   },
 });
+for (const name of ["seed", "count", "jobs"] as const) {
+  const pattern = name === "seed" ? /^\d+$/ : /^[1-9]\d*$/;
+  if (!pattern.test(values[name] ?? "1")) throw new Error(`Invalid --${name}: ${values[name]}`);
+}
+const seedCountMax = Number(values.count ?? (values.minutes === undefined ? 1 : Infinity));
 const startMs = performance.now();
-const endMs = startMs + Number(values.minutes) * 60_000;
+const endMs = startMs + Number(values.minutes ?? Infinity) * 60_000;
 
 function print(line: string): void {
   process.stdout.write(`${line}\n`);
@@ -47,10 +57,10 @@ function printTime(simulatedMs: number): void {
   print(`${hours} h simulated in ${Math.round(wallMs / 1_000)} s`);
 }
 
-/** The seeds from the first on, while there is time; one at least. */
+/** The seeds from the first on, within the count and the time; one at least. */
 function* seedsFrom(first: number): Generator<number, void> {
   let seed = first;
-  do yield seed++; while (performance.now() < endMs);
+  do yield seed++; while (seed < first + seedCountMax && performance.now() < endMs);
 }
 
 async function runNode(): Promise<void> {
@@ -77,17 +87,31 @@ async function runNode(): Promise<void> {
 }
 
 async function runCluster(): Promise<void> {
-  const totals = await runSeeds(seedsFrom(Number(values.seed)));
-  printCounts(totals.kinds);
-  printCounts(totals.faults);
-  printCounts(totals.rarities);
-  printCounts(totals.outcomes);
-  printCounts(Object.entries({ seedCount: totals.seedCount, ...totals.counts }));
+  const failed: number[] = [];
+  let doneCount = 0;
+  const totals = await runSeeds(seedsFrom(Number(values.seed)), {
+    jobCount: Number(values.jobs),
+    onOutcome: (outcome) => {
+      if ("failure" in outcome) {
+        const { seed, failure } = outcome;
+        failed.push(seed);
+        print(`Seed ${seed} of the cluster failed. Again: deno task sim --seed ${seed} --trace`);
+        print(failure);
+      }
+      if (++doneCount % 50 === 0) print(`${doneCount} seeds done, ${failed.length} failed`);
+    },
+  });
+  const { kinds, faults, rarities, marks, outcomes, seedCount, counts } = totals;
+  for (const table of [kinds, faults, rarities, marks, outcomes]) printCounts(table);
+  printCounts(Object.entries({ seedCount, ...counts }));
   printTime(totals.simulatedMs);
-  const rare = rareFaults(totals);
-  if (totals.seedCount >= coveredSeedCount && rare.length > 0) {
-    throw new Error(`Too rare to show anything: ${rare.join(", ")}`);
-  }
+  const { user, system } = process.cpuUsage();
+  print(`${((user + system) / 1e6 / doneCount).toFixed(2)} CPU seconds per seed`);
+  if (doneCount > 1) print(`Never reached: ${neverReached(totals).join(", ") || "none"}`);
+  const rare = doneCount >= coveredSeedCount ? rareFaults(totals) : [];
+  if (rare.length > 0) print(`Too rare to show anything: ${rare.join(", ")}`);
+  if (failed.length > 0) print(`Failed seeds: ${failed.sort((a, b) => a - b).join(" ")}`);
+  if (failed.length + rare.length > 0) process.exitCode = 1;
 }
 
 async function runDense(name: string): Promise<void> {

@@ -33,7 +33,7 @@
  *
  * @module
  */
-import type { Clock } from "../../../storage/env/mod.ts";
+import { type Clock, coverageMark } from "../../../storage/env/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import type { Freshness, ReadScope } from "../api/database.ts";
 import { answerMsMax, isRetryable, toShardError } from "../model/failures.ts";
@@ -293,6 +293,7 @@ export class ReadGate {
     const closed = response.marks.at(place);
     if (closed === undefined) return false;
     if (closed.index > replica.appliedIndex) {
+      coverageMark("batched read index waits for its entry");
       return group.whenApplied(closed.index, options).then(
         // On a witness the group applies entries and the replica does not.
         () => closed.index <= replica.appliedIndex && this.#take(response, place, options),

@@ -13,6 +13,7 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
+import { protocolSince } from "../../../consensus/mod.ts";
 import {
   type Command,
   type CommandResult,
@@ -48,6 +49,8 @@ interface Row {
 interface Question {
   readonly where: readonly string[];
   readonly order?: string;
+  /** The cluster answers by older rules while a member speaks a protocol below this. */
+  readonly protocolMin?: number;
   takes(row: Row): boolean;
 }
 
@@ -71,7 +74,7 @@ const decoder = new TextDecoder();
 
 const questions: readonly Question[] = [
   { where: ["a=1"], takes: ({ a }) => a === 1 },
-  { where: [`id>${firstId + 1n}`], takes: ({ a }) => a > 1 },
+  { where: [`id>${firstId + 1n}`], takes: ({ a }) => a > 1, protocolMin: protocolSince.exactJson },
   { where: ["a>=2"], order: "-a", takes: ({ a }) => a >= 2 },
   { where: ["tags=x"], order: "a", takes: ({ tags }) => tags.includes("x") },
   { where: ["tags>x", "a<3"], takes: ({ a, tags }) => a < 3 && tags.some((tag) => tag > "x") },
@@ -322,7 +325,11 @@ export class CatalogClients {
     if (list === undefined) return;
     const { at, entries } = list;
     this.#lists.push({ at, versions: new Map(entries.map(({ key, version }) => [key, version])) });
-    const { where, order, takes } = this.#one(questions);
+    const { where, order, takes } = this.#one(
+      questions.filter(({ protocolMin = 0 }) =>
+        protocolMin <= (lister.world.previousProtocol ?? Infinity)
+      ),
+    );
     const query = { where: where.map(parseCondition), order: order ? parseOrder(order) : [] };
     const prefix = this.#one([rowPrefix, ...partitions.slice(1)]);
     const member = memberOf(this.#stage) ?? lister;

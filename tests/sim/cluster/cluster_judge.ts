@@ -57,6 +57,39 @@ export interface ClusterCounts {
   readonly uniqueReadCount: number;
   /** Drops of partitions that all lists were held against. */
   readonly dropCount: number;
+  /** Faults that struck while the groups slept. */
+  readonly sleepingFaultCount: number;
+  /** Reads of an idle run, each compared with all that was acknowledged or read before it began. */
+  readonly idleReadCount: number;
+}
+
+/** Returns the counts of a run that has checked nothing. */
+export function noClusterCounts(): Record<keyof ClusterCounts, number> {
+  return {
+    registerCount: 0,
+    addedCount: 0,
+    countedCount: 0,
+    sumReadCount: 0,
+    sessionReadCount: 0,
+    httpAnswerCount: 0,
+    expiryReadCount: 0,
+    heldReadCount: 0,
+    appendCount: 0,
+    wholeReadCount: 0,
+    watchedCount: 0,
+    resumeCount: 0,
+    resetCount: 0,
+    comparedReplicaCount: 0,
+    comparedEntryCount: 0,
+    restoredCount: 0,
+    reshardedCount: 0,
+    movedCount: 0,
+    indexReadCount: 0,
+    uniqueReadCount: 0,
+    dropCount: 0,
+    sleepingFaultCount: 0,
+    idleReadCount: 0,
+  };
 }
 
 const readMs = 20_000;
@@ -80,6 +113,8 @@ export async function judgeCluster(
     | "indexReadCount"
     | "uniqueReadCount"
     | "dropCount"
+    | "sleepingFaultCount"
+    | "idleReadCount"
   >
 > {
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);

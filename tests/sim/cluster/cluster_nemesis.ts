@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
 import { note } from "../nemesis.ts";
 import { clockFaults } from "./faults/clock_faults.ts";
 import { type ClusterNemesis, type Faults, sleep } from "./faults/fault.ts";
@@ -40,8 +41,19 @@ export async function strikeCluster(nemesis: ClusterNemesis): Promise<void> {
   await sleep(nemesis, nemesis.kind.quietMsMax);
 }
 
+/** Restarts the members of older protocols with the newest, which all later starts speak too. */
+export function finishUpgrade({ members }: Pick<ClusterNemesis, "members">): void {
+  Object.assign(members[0].world, { isUpgraded: true, previousProtocol: undefined });
+  for (const member of members.filter((one) => one.protocolVersion < protocolVersionMax)) {
+    member.kill();
+    member.start();
+  }
+}
+
 /** Ends all faults. */
-export function mendCluster({ network, members }: ClusterNemesis): void {
+export function mendCluster(
+  { network, members }: Pick<ClusterNemesis, "network" | "members">,
+): void {
   network.heal();
   for (const member of members) {
     member.resume();

@@ -19,6 +19,8 @@ export interface CommonOptions {
   readonly isSampled?: boolean;
   /** Set if the log takes large entries, such as a page of another cluster. */
   readonly isRoomy?: boolean;
+  /** Set if groups fall asleep soon. */
+  readonly isIdle?: boolean;
 }
 
 const kibibyte = 1_024;
@@ -84,7 +86,7 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
       // Under full load, a follower for which no entry is kept needs one raft snapshot after the other.
       followerKeptMs: one([common.isNarrow ? 1_000 : 0, 1_000, 1_000, 60_000]),
       cacheSizeBytes: one([0, 4, 64]) * kibibyte,
-      quietAfterMs: one([500, 1_500, 10_000]),
+      quietAfterMs: one(common.isIdle === true ? [300, 500, 700] : [500, 1_500, 10_000]),
       entrySizeBytesMax: entryBytes,
       proposalSizeBytesMax: entryBytes,
       ...common.isNarrow ? narrow : {},

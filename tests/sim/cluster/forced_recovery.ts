@@ -35,6 +35,7 @@ import { note } from "../nemesis.ts";
 import { SimClock } from "../sim_clock.ts";
 import { SimDisk } from "../sim_disk.ts";
 import { dataDirectory } from "../single_node.ts";
+import { finishUpgrade } from "./cluster_nemesis.ts";
 import { administer, type ClusterNemesis, isIntact, sleep, sleepExactly } from "./faults/fault.ts";
 import { isResharded } from "./resharding_operator.ts";
 import type { SimMember } from "./sim_member.ts";
@@ -105,11 +106,7 @@ export class ForcedRecovery {
   /** Upgrades all nodes, and gives the shards the replicas that the recovery needs. Returns the voters with data. */
   async #prepare(): Promise<SimMember[]> {
     const { members } = this.#nemesis;
-    Object.assign(this.#asked.world, { isUpgraded: true });
-    for (const member of members.filter(({ isOld }) => isOld)) {
-      member.kill();
-      member.start();
-    }
+    finishUpgrade(this.#nemesis);
     await this.#until(() => members.every(({ node }) => node !== undefined));
     await this.#commit({ kind: "delete", key: kept });
     await sleepExactly(this.#nemesis, 1_000);

@@ -19,6 +19,18 @@ const memtableShares = [30, 100, 1_000];
 const onShare = 3;
 
 /**
+ * Points that lower a threshold on the number of shards. Half of the runs cross each threshold for good, as a large
+ * cluster does, or cross it back and forth. All nodes must agree on the leaders, so that rule does not alternate.
+ */
+const thresholdShares: Partial<Record<BuggifyPoint, readonly number[]>> = {
+  groups_crowded: [1, 1, 3],
+  groups_many: [1, 1, 3],
+  closing_queued: [1, 1, 3],
+  transaction_wide: [1, 1, 3],
+  leaders_hashed: [1],
+};
+
+/**
  * Turns some points on until it is disposed.
  *
  * @param fired Counts how often each had its way.
@@ -26,10 +38,12 @@ const onShare = 3;
 export function withRarities(random: Random, fired: Map<string, number>): Disposable {
   const shareOf = new Map<BuggifyPoint, number>();
   for (const point of buggifyPoints) {
-    const those = point === "memtable_frozen_early" ? memtableShares : shares;
+    const threshold = thresholdShares[point];
+    const those = threshold ?? (point === "memtable_frozen_early" ? memtableShares : shares);
     const share = those[random.below(those.length)];
+    if (random.below(threshold === undefined ? onShare : 2) !== 0) continue;
     // Few reads miss the cache, so a rare slow one would leave the asynchronous path almost untested.
-    if (random.below(onShare) === 0) shareOf.set(point, point === "read_slow" ? share / 3 : share);
+    shareOf.set(point, point === "read_slow" ? share / 3 : share);
   }
   simulation.takesRareWay = (point) => {
     const share = shareOf.get(point);

@@ -114,6 +114,14 @@ export const busyKind: RunKind = {
   shardCount: 3,
 };
 
+/** Faults on sleeping groups, one at a time (`idle/`). It has its own clients, and draws its own layout. */
+export const idleKind: RunKind = { ...usual, name: "run of an idle cluster", share: 0 };
+
+/** Every fifth seed is an idle run, so any range of seeds has its part of them, whatever else changes. */
+export function isIdleSeed(seed: number): boolean {
+  return seed % 5 === 3;
+}
+
 /** Draws a kind, each as often as its share says, and for some runs several shards. */
 export function drawRunKind(random: Random): RunKind {
   const shards = random.fork("shards");

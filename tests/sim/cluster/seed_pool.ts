@@ -3,14 +3,15 @@
  *
  * @module
  */
-import { availableParallelism } from "node:os";
 import type { FaultTable } from "../nemesis.ts";
-import type { ClusterCounts } from "./cluster_judge.ts";
+import { type ClusterCounts, noClusterCounts } from "./cluster_judge.ts";
 import { clusterFaultNames } from "./cluster_nemesis.ts";
 import { buggifyPoints } from "../../../storage/env/buggify.ts";
-import { runKinds } from "./run_kind.ts";
+import { markNames } from "./coverage_marks.ts";
+import { idleFaults } from "./idle/idle_faults.ts";
+import { idleKind, runKinds } from "./run_kind.ts";
 import type { SeedOutcome } from "./seed_worker.ts";
-import type { ClusterReport } from "./simulate_cluster.ts";
+import type { ClusterReport } from "./cluster_report.ts";
 
 /** Sums over the reports of many seeds. */
 export interface SeedTotals {
@@ -20,6 +21,7 @@ export interface SeedTotals {
   readonly kinds: Map<string, number>;
   readonly faults: FaultTable;
   readonly rarities: FaultTable;
+  readonly marks: FaultTable;
   /** Answers to clients, by code. */
   readonly outcomes: Map<string, number>;
   readonly counts: Record<keyof ClusterCounts | "termCount", number>;
@@ -36,34 +38,12 @@ export function noTotals(): SeedTotals {
   return {
     seedCount: 0,
     simulatedMs: 0,
-    kinds: new Map(runKinds.map(({ name }) => [name, 0])),
-    faults: new Map(clusterFaultNames.map((name) => [name, 0])),
+    kinds: new Map([...runKinds, idleKind].map(({ name }) => [name, 0])),
+    faults: new Map([...clusterFaultNames, ...Object.keys(idleFaults)].map((name) => [name, 0])),
     rarities: new Map(buggifyPoints.map((name) => [name, 0])),
+    marks: new Map(markNames().map((name) => [name, 0])),
     outcomes: new Map(),
-    counts: {
-      registerCount: 0,
-      addedCount: 0,
-      countedCount: 0,
-      sumReadCount: 0,
-      sessionReadCount: 0,
-      httpAnswerCount: 0,
-      expiryReadCount: 0,
-      heldReadCount: 0,
-      appendCount: 0,
-      wholeReadCount: 0,
-      watchedCount: 0,
-      resumeCount: 0,
-      resetCount: 0,
-      comparedReplicaCount: 0,
-      comparedEntryCount: 0,
-      restoredCount: 0,
-      reshardedCount: 0,
-      movedCount: 0,
-      indexReadCount: 0,
-      uniqueReadCount: 0,
-      dropCount: 0,
-      termCount: 0,
-    },
+    counts: { ...noClusterCounts(), termCount: 0 },
   };
 }
 
@@ -72,7 +52,7 @@ export function addReport(totals: SeedTotals, report: ClusterReport): void {
   totals.seedCount++;
   totals.simulatedMs += report.simulatedMs;
   totals.kinds.set(report.kind, (totals.kinds.get(report.kind) ?? 0) + 1);
-  for (const table of ["faults", "rarities", "outcomes"] as const) {
+  for (const table of ["faults", "rarities", "marks", "outcomes"] as const) {
     for (const [name, count] of report[table]) {
       totals[table].set(name, (totals[table].get(name) ?? 0) + count);
     }
@@ -88,43 +68,56 @@ export function rareFaults({ faults, rarities }: SeedTotals): string[] {
     .map(([name, count]) => `${name}: ${count}`);
 }
 
-/**
- * Runs seeds until there are none left.
- *
- * @throws when one fails, with the command that repeats it.
- */
-export async function runSeeds(seeds: Iterator<number>): Promise<SeedTotals> {
-  const totals = noTotals();
-  const workers = Array.from(
-    { length: availableParallelism() },
-    () => new Worker(import.meta.resolve("./seed_worker.ts"), { type: "module" }),
+/** Returns the coverage marks, buggify points and faults that no seed has reached. */
+export function neverReached({ marks, rarities, faults }: SeedTotals): string[] {
+  return [...marks, ...rarities, ...faults].filter(([, count]) => count === 0).map(([name]) =>
+    name
   );
-  try {
-    await Promise.all(workers.map(async (worker) => {
-      for (let next = seeds.next(); next.done !== true; next = seeds.next()) {
-        const outcome = await ask(worker, next.value);
-        if ("failure" in outcome) throw failed(outcome.seed, outcome.failure);
+}
+
+/** Options of a sweep. */
+export interface SweepOptions {
+  /** Number of threads. */
+  readonly jobCount: number;
+  /** Receives each outcome as soon as it is known. */
+  onOutcome(outcome: SeedOutcome): void;
+  /** The module of the threads. */
+  readonly workerUrl?: string;
+}
+
+/** Runs seeds until there are none left, also after a failure. Returns the totals of those that have passed. */
+export async function runSeeds(
+  seeds: Iterator<number>,
+  options: SweepOptions,
+): Promise<SeedTotals> {
+  const { jobCount, onOutcome, workerUrl = import.meta.resolve("./seed_worker.ts") } = options;
+  const totals = noTotals();
+  await Promise.all(Array.from({ length: jobCount }, async () => {
+    let worker: Worker | undefined;
+    for (let next = seeds.next(); next.done !== true; next = seeds.next()) {
+      worker ??= new Worker(workerUrl, { type: "module" });
+      const outcome = await ask(worker, next.value);
+      onOutcome(outcome);
+      if ("report" in outcome) {
         addReport(totals, outcome.report);
+        continue;
       }
-    }));
-  } finally {
-    for (const worker of workers) worker.terminate();
-  }
+      // The nodes of the failed run are still open, and could disturb the next one.
+      worker.terminate();
+      worker = undefined;
+    }
+    worker?.terminate();
+  }));
   return totals;
 }
 
 function ask(worker: Worker, seed: number): Promise<SeedOutcome> {
-  return new Promise((resolve, reject) => {
+  return new Promise((resolve) => {
     worker.onmessage = ({ data }: MessageEvent<SeedOutcome>) => resolve(data);
     worker.onerror = (event) => {
       event.preventDefault();
-      reject(failed(seed, event.message));
+      resolve({ seed, failure: event.message });
     };
     worker.postMessage(seed);
   });
-}
-
-function failed(seed: number, why: string): Error {
-  const again = `deno task sim --seed ${seed} --trace`;
-  return new Error(`Seed ${seed} of the cluster failed. Again: ${again}\n${why}`);
 }

@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { type ClusterReport, simulateCluster } from "./simulate_cluster.ts";
+import type { ClusterReport } from "./cluster_report.ts";
+import { simulateCluster } from "./simulate_cluster.ts";
 
 /** Result of a seed. */
 export type SeedOutcome =

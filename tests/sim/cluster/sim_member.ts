@@ -8,7 +8,7 @@ import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import { type LinksConfig, type MemberRole, Node } from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
-import type { Logger, Random } from "../../../storage/env/mod.ts";
+import { coverageMark, type Logger, type Random } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { crashed, type Damage, processKill } from "../disk_damage.ts";
 import { DiskImage } from "../disk_image.ts";
@@ -38,8 +38,10 @@ export interface MemberWorld {
   readonly latencyMs: number;
   readonly shardCount: number;
   readonly replicaCount?: number;
-  /** Set if no member speaks an older protocol. */
+  /** Set if no member speaks the oldest protocol. */
   readonly isUpgraded?: boolean;
+  /** The protocol of an earlier release, which half of all starts speak. */
+  readonly previousProtocol?: number;
   /** Pins the peer protocol of all members. */
   readonly protocolVersion?: number;
   /** The archive that all members know. */
@@ -70,6 +72,13 @@ export interface MemberSetting {
 }
 
 const oldShare = 6;
+/** The protocols from which a rolling upgrade must work. */
+const releasedProtocols: readonly number[] = [14, 13];
+
+/** Draws the `previousProtocol` of a run. One run in four has one. */
+export function drawPreviousProtocol(random: Random): number | undefined {
+  return releasedProtocols.at(random.below(4 * releasedProtocols.length));
+}
 
 /** Longest turns that work leaves to others, one drawn for each: mostly there is nothing else to do. */
 const yieldsMsMax = [...Array<number>(50).fill(1), ...Array<number>(8).fill(20), 400];
@@ -108,6 +117,8 @@ export class SimMember {
   installedCount = 0;
   /** Time of its last start. */
   startedAtMs = 0;
+  /** The newest protocol that it has offered since its last start. */
+  protocolVersion = protocolVersionMax;
   /** Set while it speaks the oldest version of the peers' protocol. */
   isOld = false;
   /** Last time when it was seen to end a life in which it spoke that. */
@@ -197,8 +208,13 @@ export class SimMember {
     const isDrawn = random.below(oldShare) === 0;
     // No archive begins beside a program that does not know archives.
     this.isOld = isDrawn && this.world.archive === undefined && this.world.isUpgraded !== true;
-    const protocolVersion = this.world.protocolVersion ??
-      (this.isOld ? protocolVersionMin : protocolVersionMax);
+    const protocolVersion = this.protocolVersion = this.world.protocolVersion ??
+      (this.isOld ? protocolVersionMin : this.#drawProtocol());
+    if (protocolVersion < protocolVersionMax) {
+      this.world.note(this.name, "speaks an older protocol", { protocolVersion });
+      coverageMark("member of protocol 14", protocolVersion === 14);
+      coverageMark("member of protocol 13", protocolVersion === 13);
+    }
     const { whenRunning } = clock;
     const transport = network.transport(this.address, { protocolVersion, whenRunning });
     const process: Process = {
@@ -328,6 +344,13 @@ export class SimMember {
       if (this.#process !== process) throw new Error("The connection is gone");
       return response;
     };
+  }
+
+  #drawProtocol(): number {
+    const { random, previousProtocol } = this.world;
+    return previousProtocol !== undefined && random.below(2) === 0
+      ? previousProtocol
+      : protocolVersionMax;
   }
 
   #nextOptions(): Partial<NodeOptions> {

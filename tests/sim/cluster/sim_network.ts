@@ -58,6 +58,8 @@ export class SimNetwork {
   readonly #running = new Map<string, SimTransport>();
   /** Ways that are cut, `a>b` by addresses. */
   readonly cuts = new Set<string>();
+  /** Further delay of all frames to an address. */
+  readonly lateMs = new Map<string, number>();
   readonly weather: Weather = { ...fairWeather };
   readonly #cutSinceMs = new Map<string, number>();
   /** Sees all frames, if set. */
@@ -79,6 +81,7 @@ export class SimNetwork {
   /** All is well again. */
   heal(): void {
     this.cuts.clear();
+    this.lateMs.clear();
     Object.assign(this.weather, fairWeather);
   }
 
@@ -94,6 +97,12 @@ export class SimNetwork {
     for (const other of this.#running.values()) {
       this.scheduler.after(resetMs, () => other.lost(transport));
     }
+  }
+
+  /** Ends a connection at one end only. The other end notices once it has been silent for long, or is dialled again. */
+  reset(end: string, peer: string): void {
+    const other = this.at(peer);
+    if (other !== undefined) this.at(end)?.lost(other);
   }
 
   /** Returns whoever serves an address. */
@@ -116,7 +125,7 @@ export class SimNetwork {
     }
     const count = doubleShare > 0 && this.#random.below(doubleShare) === 0 ? 2 : 1;
     for (let copy = 0; copy < count; copy++) {
-      this.scheduler.after(this.#delayMs(), () => {
+      this.scheduler.after(this.#delayMs() + (this.lateMs.get(target) ?? 0), () => {
         if (this.passes(source, target)) arrive();
       });
     }
@@ -271,7 +280,9 @@ export class SimTransport implements Transport {
     const { nodeId, clusterId } = this.identity;
     const isPossible = nodeId > 0 && other.identity.nodeId > 0 &&
       clusterId === other.identity.clusterId && this.knows(other) && other.knows(this);
-    if (!isPossible || this.#connected.get(other.identity.nodeId) === other) return;
+    const isOpen = this.#connected.get(other.identity.nodeId) === other &&
+      other.#connected.get(nodeId) === this;
+    if (!isPossible || isOpen) return;
     this.#join(other);
     other.#join(this);
   }

@@ -10,6 +10,8 @@
  *    bound while only one key is written.
  * 4. **Forced recovery**, with several shards: see `forced_recovery.ts`.
  *
+ * Every fifth seed is an idle run instead: see `idle/simulate_idle.ts`.
+ *
  * Disk loss, corruption and quorum loss relax no check: they are injected only where an intact copy
  * survives. These faults do:
  * - If all clocks jump or some drift, expiry times and version ages are not checked.
@@ -22,7 +24,7 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
-import { ConsensusError } from "../../../consensus/mod.ts";
+import { ConsensusError, protocolSince } from "../../../consensus/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
@@ -39,11 +41,14 @@ import {
   setPrefix,
 } from "./cluster_clients.ts";
 import { CatalogClients } from "./catalog_clients.ts";
-import { type ClusterCounts, judgeCluster } from "./cluster_judge.ts";
-import { mendCluster, strikeCluster } from "./cluster_nemesis.ts";
+import { judgeCluster, noClusterCounts } from "./cluster_judge.ts";
+import { finishUpgrade, mendCluster, strikeCluster } from "./cluster_nemesis.ts";
 import { runClusterWatcher } from "./cluster_watchers.ts";
 import { judgeArchive } from "./archive_judge.ts";
 import { ClusterObserver } from "./cluster_observer.ts";
+import { withMarks } from "./coverage_marks.ts";
+import { simulateIdle } from "./idle/simulate_idle.ts";
+import type { ClusterReport } from "./cluster_report.ts";
 import { runHeapClient } from "./heap_clients.ts";
 import { answersHttp, judgeHttp, runHttpClient } from "./http_clients.ts";
 import { liveEarlier } from "./earlier_life.ts";
@@ -66,9 +71,9 @@ import {
   runMovingOperator,
   runReshardingOperator,
 } from "./resharding_operator.ts";
-import { drawRunKind, hasOneShard, type RunKind } from "./run_kind.ts";
+import { drawRunKind, hasOneShard, isIdleSeed, type RunKind } from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
-import { type MemberWorld, SimMember } from "./sim_member.ts";
+import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
 import { runWaitingRequests } from "./waiting_requests.ts";
@@ -77,23 +82,6 @@ import { runWaitingRequests } from "./waiting_requests.ts";
 globalThis.addEventListener("unhandledrejection", (event) => {
   if (event.reason instanceof PowerLossError) event.preventDefault();
 });
-
-/** Result of one seed, as plain data. */
-export interface ClusterReport extends ClusterCounts {
-  readonly seed: number;
-  /** Name of the kind of run. */
-  readonly kind: string;
-  readonly simulatedMs: number;
-  readonly faults: FaultTable;
-  /** Number of times that production code took each rare path (`storage/env/buggify.ts`). */
-  readonly rarities: FaultTable;
-  /** Answers of clients, by code. */
-  readonly outcomes: ReadonlyMap<string, number>;
-  /** In how many terms somebody was seen to lead. */
-  readonly termCount: number;
-  /** Equal where all that nodes logged was, and every answer. */
-  readonly fingerprint: number;
-}
 
 interface ClusterRun {
   readonly scheduler: Scheduler;
@@ -162,6 +150,16 @@ export async function simulateCluster(
   seed: number,
   options: SimulationOptions = {},
 ): Promise<ClusterReport> {
+  const marks: FaultTable = new Map();
+  using _ = withMarks(marks);
+  const isIdle = options.kind === undefined && isIdleSeed(seed);
+  return { ...await (isIdle ? simulateIdle : simulateBusy)(seed, options), marks };
+}
+
+async function simulateBusy(
+  seed: number,
+  options: SimulationOptions,
+): Promise<Omit<ClusterReport, "marks">> {
   const rarities: FaultTable = new Map();
   using rareWays = withRarities(new SeededRandom(seed).fork("rarities"), rarities);
   const over = new AbortController();
@@ -246,6 +244,13 @@ export async function simulateCluster(
   if (hasWitness || random.fork("log sizes").below(8) === 0) {
     // The bound holds for sound disks, and `rotUnread` may have left a table unreadable.
     mendCluster(nemesis);
+    if (hasWitness) {
+      // A witness keeps its bound by asking for flushes, which members of older protocols do not know.
+      finishUpgrade(nemesis);
+      const easing = scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
+      await scheduler.until(serving(run), mendedMsMax);
+      easing.cancel();
+    }
     const calming = scheduler.after(mendedMsMax, () => rareWays[Symbol.dispose]());
     await judgeLogSizes(nemesis.members, scheduler);
     calming.cancel();
@@ -272,6 +277,7 @@ export async function simulateCluster(
     rarities,
     outcomes: notes.outcomes,
     termCount: observer.termCount,
+    ...noClusterCounts(),
     ...counts,
     httpAnswerCount: asked.reduce((sum, { answerCount }) => sum + answerCount, 0),
     restoredCount,
@@ -326,6 +332,7 @@ function begin(
     shardCount: kind.shardCount,
     // Nothing is declared beside an older program.
     isUpgraded: kind.isDeclaring,
+    previousProtocol: drawPreviousProtocol(random.fork("protocols")),
     note: trace.note,
     onFatal: (member, error, hasOpened) => {
       trace.note(member.name, "ended itself", { reason: String(error) });
@@ -406,7 +413,8 @@ async function outlastPartialFault(run: ClusterRun, rareWays: Disposable): Promi
   const random = run.random.fork("lasting");
   if (kind.quietMsMax === Infinity || random.below(hasOneShard(kind) ? 4 : 2) !== 0) return;
   const stage = { scheduler, network, members, random };
-  const canRelay = members.length >= 3 && !members.some(({ isOld }) => isOld);
+  const canRelay = members.length >= 3 &&
+    members.every(({ protocolVersion }) => protocolVersion >= protocolSince.relay);
   const names = canRelay ? Object.keys(lastingLinkFaults) : [];
   const fault = names.at(random.below(names.length + 1)) ?? "lasting dead minority";
   if (fault in lastingLinkFaults) lastingLinkFaults[fault](stage);

@@ -25,6 +25,8 @@ const least: Partial<SeedTotals["counts"]> = {
   indexReadCount: 5_000,
   uniqueReadCount: 2_000,
   dropCount: 1_500,
+  sleepingFaultCount: 1_000,
+  idleReadCount: 50_000,
 };
 
 // Guarantee: CON-1, CON-6, REQ-1, REQ-2

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import type { Random } from "../../../../storage/env/mod.ts";
 import type { FaultTable } from "../../nemesis.ts";
 import type { Scheduler } from "../../scheduler.ts";
@@ -92,8 +93,38 @@ export async function isIntact(nemesis: ClusterNemesis): Promise<boolean> {
   return rotten.size === 0;
 }
 
+/** The parts of a nemesis that faults of the network use. */
+type Links = Pick<ClusterNemesis, "scheduler" | "network" | "members">;
+
+/** Cuts some members off. The others see their connections close, while they themselves notice nothing. */
+export function cutHalfOpen(links: Links, some: readonly SimMember[]): void {
+  cut(links, some);
+  for (const other of links.members.filter((member) => !some.includes(member))) {
+    for (const { address } of some) links.network.reset(other.address, address);
+  }
+}
+
+/**
+ * Pauses a member right after its next frame, and waits until the responses are queued at its socket.
+ *
+ * @param callKind Waits for a frame with such a call, for up to a second.
+ */
+export async function pauseInFlight(links: Links, member: SimMember, callKind = ""): Promise<void> {
+  const { network } = links;
+  const sent = Promise.withResolvers<void>();
+  network.tap = (frame, { source }) => {
+    if (source === member.identity.nodeId && Buffer.from(frame).includes(callKind)) sent.resolve();
+    return [{ frame, lateMs: 0 }];
+  };
+  await Promise.race([sent.promise, sleepExactly(links, 1_000)]);
+  network.tap = undefined;
+  await sleepExactly(links, 0);
+  member.pause();
+  await sleepExactly(links, 3);
+}
+
 /** Cuts all ways between some members and the others. */
-export function cut({ network, members }: ClusterNemesis, some: readonly SimMember[]): void {
+export function cut({ network, members }: Links, some: readonly SimMember[]): void {
   for (const from of members) {
     for (const to of members) {
       if (some.includes(from) !== some.includes(to)) {
@@ -122,6 +153,9 @@ export function sleep(nemesis: ClusterNemesis, mostMs: number): Promise<void> {
 }
 
 /** Waits for a given time. */
-export function sleepExactly({ scheduler }: ClusterNemesis, durationMs: number): Promise<void> {
+export function sleepExactly(
+  { scheduler }: Pick<ClusterNemesis, "scheduler">,
+  durationMs: number,
+): Promise<void> {
   return new Promise((resolve) => scheduler.after(durationMs, resolve));
 }

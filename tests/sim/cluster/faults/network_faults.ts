@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { anyOf, cut, type Faults, leaderOf, sleep } from "./fault.ts";
+import { anyOf, cut, cutHalfOpen, type Faults, leaderOf, pauseInFlight, sleep } from "./fault.ts";
 
 export const networkFaults: Faults = {
   "cut off the leader": async (nemesis) => {
@@ -45,6 +45,25 @@ export const networkFaults: Faults = {
       nemesis.network.cuts.clear();
       await sleep(nemesis, 600);
     }
+  },
+  "leave the leader's connections half-open": async (nemesis) => {
+    cutHalfOpen(nemesis, [leaderOf(nemesis)]);
+    await sleep(nemesis, 3_000);
+    nemesis.network.cuts.clear();
+  },
+  "pause the leader with responses in flight": async (nemesis) => {
+    const member = leaderOf(nemesis);
+    await pauseInFlight(nemesis, member);
+    cutHalfOpen(nemesis, [member]);
+    await sleep(nemesis, 2_400);
+    member.resume();
+    await sleep(nemesis, 500);
+    nemesis.network.cuts.clear();
+  },
+  "delay the frames to one node": async (nemesis) => {
+    nemesis.network.lateMs.set(anyOf(nemesis).address, 20 + nemesis.random.below(600));
+    await sleep(nemesis, 4_000);
+    nemesis.network.lateMs.clear();
   },
   "lose frames": async (nemesis) => {
     nemesis.network.weather.lossShare = 3 + nemesis.random.below(20);
