@@ -46,6 +46,7 @@ import { shardBugs } from "./shard_bugs.ts";
 import { simBugs } from "./sim_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
+import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
 
@@ -657,6 +658,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...plannerBugs,
   ...cipherBugs,
   ...speedBugs,
+  ...staleReadBugs,
   ...portBugs,
   ...frontBugs,
   ...threadBugs,

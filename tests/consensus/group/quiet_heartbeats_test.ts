@@ -153,3 +153,33 @@ Deno.test("GroupHost.statistics() counts awake groups, and not the timers of qui
     ok(leader.group.isLeader);
     deepEqual(counts(), [0, 0, 0]);
   }));
+
+Deno.test("the lease of a quiet leader counts from its heartbeat, not from a late response", () =>
+  TestCluster.run(config, async (cluster) => {
+    const [leader] = await asleep(cluster);
+    const { running, group } = leader;
+    ok(running !== undefined);
+    const { channel, clock } = running;
+    const call = channel.call.bind(channel);
+    channel.call = async (...request) => {
+      const response = await call(...request);
+      await clock.sleep(150);
+      return response;
+    };
+    await group.confirmByQuorum(cluster.deadline(leader));
+    deepEqual([group.isQuiet, group.holdsLease()], [true, false]);
+  }));
+
+Deno.test("a quiet leader that is cut off loses its lease, and confirms no read", () =>
+  TestCluster.run(config, async (cluster) => {
+    const [leader] = await asleep(cluster);
+    const { running, group } = leader;
+    ok(running !== undefined);
+    await group.confirmByQuorum(cluster.deadline(leader));
+    ok(group.holdsLease());
+    cluster.hub.isolate(`node${leader.nodeId}`);
+    await cluster.pass(110);
+    deepEqual([group.isQuiet, group.holdsLease()], [true, false]);
+    running.channel.call = () => Promise.reject(new Error("The connection is gone"));
+    await rejects(group.confirmByQuorum(cluster.deadline(leader)), { code: "not_leader" });
+  }));

@@ -80,6 +80,22 @@ Deno.test("MergedGate has reads of many shards share the next closing, never the
   deepEqual(await Promise.all(reads), [41, 43, 43]);
 });
 
+Deno.test("MergedGate gives a read of many shards no version that was asked for before it came", async () => {
+  const { gate, oracle } = open(40);
+  const [asked, answered] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  oracle.draw = async () => {
+    const version = ++oracle.known;
+    asked.resolve();
+    await answered.promise;
+    return version;
+  };
+  const reads = [gate.version(soon)];
+  await asked.promise;
+  reads.push(gate.version(soon));
+  answered.resolve();
+  deepEqual(await Promise.all(reads), [41, 42]);
+});
+
 Deno.test("MergedGate reads eventually at what all shards have closed, unless a session is ahead", async () => {
   const { gate, asked } = open();
   equal(gate.version({ ...soon, freshness: { kind: "eventual" } }), 10);
