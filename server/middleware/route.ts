@@ -94,7 +94,14 @@ export const keyWriteProblems: readonly ProblemCode[] = [
   "quota_exceeded",
 ];
 
-/** Returns the route. Lets the compiler derive the types of its query. */
-export function route<Query extends Fields>(declared: Route<Query>): Route {
-  return declared;
+/** Returns the route, with `jsonOrMsgpack` as its default forms. Lets the compiler derive the types of its query. */
+export function route<Query extends Fields>(
+  declared: Omit<Route<Query>, "forms"> & Partial<Pick<Route, "forms">>,
+): Route {
+  return { forms: jsonOrMsgpack, ...declared };
+}
+
+/** Puts routes in one group of the OpenAPI document. */
+export function tagged(tag: Tag, routes: readonly Route[]): readonly Route[] {
+  return routes.map((route) => ({ ...route, tag }));
 }

@@ -7,7 +7,7 @@ import type { ArchiveState, ArchiveStatus } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { archiverOf, type Archivers } from "../../forwarding/archivers.ts";
-import { type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { flag, required } from "../../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../../wire/schemas.ts";
@@ -54,13 +54,12 @@ type ArchiveObject = Readonly<Record<string, unknown>>;
 
 /** Routes of archives. */
 export function archiveRoutes(archivers: Archivers): readonly Route[] {
-  return [
+  return tagged("Backup", [
     route({
       method: "GET",
       path: "/v1/admin/archive",
       operation: "getArchive",
       traits: traits.localRead,
-      tag: "Backup",
       summary: "Get archiving progress and the recovery point of each archive",
       parameters: {
         up_to_now: "First wait until all writes so far are archived, if the store is reachable",
@@ -103,7 +102,6 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       path: "/v1/admin/archive",
       operation: "forgetArchive",
       traits: traits.localAdmin,
-      tag: "Backup",
       summary: "Deregister an unused archive and release the versions retained for it",
       parameters: { target: "Archive URL" },
       query: { target: required(archiveTarget) },
@@ -121,7 +119,7 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
         );
       },
     }),
-  ];
+  ]);
 }
 
 /** Says what may be wrong where no node tells of an archive. */

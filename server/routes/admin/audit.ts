@@ -5,20 +5,19 @@
  */
 import { verifyTrail } from "../../access/audit_seals.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { jobResponse, type Jobs } from "./jobs.ts";
 
 /** Routes of the audit. */
 export function auditRoutes(jobs: Jobs): readonly Route[] {
-  return [
+  return tagged("Security", [
     route({
       method: "GET",
       path: "/v1/admin/audit",
       operation: "getAuditSeals",
       traits: traits.localRead,
-      tag: "Security",
       summary: "List the audit log seals stored in the cluster",
       forms: ["json"],
       answer: objectSchema("AuditSeals", {
@@ -46,12 +45,9 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/audit/verify",
       operation: "startAuditCheck",
       traits: traits.localAdmin,
-      tag: "Security",
       summary: "Start verifying this node's audit log against its seals",
       isAboutNode: true,
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       problems: ["not_found"],
       handle(exchange) {
         const { trailPlace, cluster, clock } = exchange.context;
@@ -65,5 +61,5 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
         return jobs.start(exchange, { kind: "auditCheck", parameters: {}, run });
       },
     }),
-  ];
+  ]);
 }

@@ -15,12 +15,12 @@ import { backupsSchema, readBackups } from "../../archive/backups_view.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Archivers } from "../../forwarding/archivers.ts";
-import { type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { required, textField, word } from "../../wire/fields.ts";
 import { listSchema, objectSchema, time } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { jobResponse, type Jobs } from "./jobs.ts";
 
 /** The parameter that chooses among several archives. */
 export const archiveTarget = textField(
@@ -45,13 +45,12 @@ const pointSchema = objectSchema("RestorePoint", { name: "string", time });
 
 /** Routes of backups. */
 export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[] {
-  return [
+  return tagged("Backup", [
     route({
       method: "GET",
       path: "/v1/admin/backups",
       operation: "getBackups",
       traits: traits.localRead,
-      tag: "Backup",
       summary: "List backups and the point-in-time recovery window",
       query: { target: archiveTarget },
       forms: ["json"],
@@ -70,7 +69,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: "/v1/admin/backups",
       operation: "startBackupJob",
       traits: traits.localAdmin,
-      tag: "Backup",
       summary: "Start a backup, a restore drill or archive maintenance",
       parameters: {
         type: "Kind of backup or maintenance task",
@@ -87,9 +85,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
         target: archiveTarget,
         ...taskQuery,
       },
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       problems: ["not_found", "no_leader"],
       handle: (exchange, { type, target, ...given }) =>
         archivers.answer(exchange, target, (archive) => {
@@ -133,7 +129,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: pointsPath,
       operation: "getRestorePoints",
       traits: traits.localRead,
-      tag: "Backup",
       summary: "List restore points",
       query: { target: archiveTarget },
       forms: ["json"],
@@ -152,7 +147,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: pointsPath,
       operation: "createRestorePoint",
       traits: traits.localAdmin,
-      tag: "Backup",
       summary: "Create a restore point and wait until it is archived",
       parameters: { name: "Name of the restore point" },
       query: { name: required(pointName), target: archiveTarget },
@@ -186,7 +180,6 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: pointsPath,
       operation: "deleteRestorePoint",
       traits: traits.localAdmin,
-      tag: "Backup",
       summary: "Delete a restore point, keeping its backups",
       parameters: { name: "Name of the restore point" },
       query: { name: required(pointName), target: archiveTarget },
@@ -200,7 +193,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
           return exchange.answerObject({ deleted });
         }),
     }),
-  ];
+  ]);
 }
 
 /** Returns the result of a job with times in the place of versions. */

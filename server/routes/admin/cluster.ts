@@ -17,7 +17,7 @@ import {
 } from "../../node/mod.ts";
 import { formatHostPort, parseHostPort } from "../../config/values.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { eventKinds } from "../../telemetry/event_kinds.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -211,17 +211,15 @@ const eventSchema = objectSchema("ClusterEvent", {
 });
 
 /** Routes of the cluster. */
-export const clusterRoutes: readonly Route[] = [
+export const clusterRoutes: readonly Route[] = tagged("Cluster", [
   route({
     method: "GET",
     path: "/v1/cluster",
     operation: "getCluster",
     traits: traits.localRead,
     access: "token",
-    tag: "Cluster",
     summary: "Get cluster membership as seen by this node",
     isAboutNode: true,
-    forms: jsonOrMsgpack,
     answer: clusterSchema,
     async handle(exchange) {
       const { deadlineMs, context } = exchange;
@@ -237,14 +235,12 @@ export const clusterRoutes: readonly Route[] = [
     path: "/v1/events",
     operation: "getEvents",
     traits: traits.localRead,
-    tag: "Cluster",
     summary: "List cluster events, oldest first",
     parameters: {
       after: "Return the events after this sequence number instead of the latest ones",
     },
     isAboutNode: true,
     query: { limit: integerText(1, 1_000), after: integerText(0, Number.MAX_SAFE_INTEGER) },
-    forms: jsonOrMsgpack,
     answer: objectSchema("Events", { events: listSchema(eventSchema) }),
     handle(exchange, { limit = eventCountDefault, after }) {
       const { cluster } = exchange.context;
@@ -260,7 +256,6 @@ export const clusterRoutes: readonly Route[] = [
     operation: "runClusterVerb",
     // A rebalance plans and records a move for every shard.
     traits: { ...traits.localAdmin, spansAllShards: true },
-    tag: "Cluster",
     summary: "Change membership, leadership, shards or cluster settings",
     parameters: { verb: `One of ${Object.keys(orders).join(", ")}` },
     body: {
@@ -270,7 +265,6 @@ export const clusterRoutes: readonly Route[] = [
         ...schemaOf(fields),
       })),
     },
-    forms: jsonOrMsgpack,
     answer: objectSchema("ClusterDone", {
       done: { const: true },
       nodeId: described("integer|null", "Id of a member that was added"),
@@ -338,7 +332,7 @@ export const clusterRoutes: readonly Route[] = [
       return exchange.problem(problemCode, `Operation refused: ${reason}`, { reason: code });
     },
   }),
-];
+]);
 
 function clusterObject(
   view: ClusterView,

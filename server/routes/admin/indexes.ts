@@ -24,7 +24,7 @@ import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../forwarding/node_question.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachineIndexes } from "../../http/machine.ts";
 import {
@@ -49,7 +49,7 @@ import {
 } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { runDeclaration } from "../keys/commands.ts";
-import { type Jobs, jobSchema, progressSchema, type Work } from "./jobs.ts";
+import { jobResponse, type Jobs, progressSchema, type Work } from "./jobs.ts";
 import { checkPrefix } from "./partitions.ts";
 import { spelledFields } from "../keys/query.ts";
 
@@ -104,13 +104,12 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
     const all = [...told.values()].flat();
     return versions.map((version) => joinedIndexFigures(all, version));
   };
-  return [
+  return tagged("Indexes", [
     route({
       method: "GET",
       path,
       operation: "listIndexes",
       traits: traits.dataRead,
-      tag: "Indexes",
       summary: "List indexes with their state, size and last use",
       forms: ["json"],
       answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
@@ -133,13 +132,10 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path,
       operation: "createIndex",
       traits: traits.declaration,
-      tag: "Indexes",
       summary: "Create an index; returns its build job, or the index if it is ready",
       query: nameParameters,
       body: { title: "IndexTerms", ...schemaOf(termFields) },
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       others: { 200: indexSchema },
       problems: [...writeProblems, "refused"],
       async handle(exchange, query) {
@@ -182,7 +178,6 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path,
       operation: "dropIndex",
       traits: traits.declaration,
-      tag: "Indexes",
       summary: "Drop an index, canceling any build in progress",
       query: nameParameters,
       forms: ["json"],
@@ -201,11 +196,8 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path: `${path}/check`,
       operation: "startIndexCheck",
       traits: traits.dataAdmin,
-      tag: "Indexes",
       summary: "Start checking a node's indexes against its keys",
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       handle: (exchange) =>
         jobs.start(exchange, {
           kind: "indexCheck",
@@ -213,7 +205,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
           run: async () => indexCheckObject(await checkMachineIndexes(context)),
         }),
     }),
-  ];
+  ]);
 }
 
 /** Returns the name of an index, with its fields in their one spelling. @throws {RequestError} */

@@ -19,7 +19,7 @@ import { RequestError } from "../../wire/errors.ts";
 import { NodeQuestion } from "../../forwarding/node_question.ts";
 import type { Proxy } from "../../forwarding/proxy.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachine } from "../../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
@@ -91,6 +91,9 @@ export const jobSchema = objectSchema("Job", {
   result: described("object|null", "Null until the job is done, and in a list"),
   reason: described("string|null", "Reason why the job failed"),
 });
+
+/** The response of a route that starts a job. */
+export const jobResponse = { forms: ["json"], status: 202, answer: jobSchema } as const;
 
 /** Jobs of one node. */
 export class Jobs {
@@ -187,18 +190,15 @@ export class Jobs {
 
 /** Routes of long work. */
 export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
-  return [
+  return tagged("Maintenance", [
     route({
       method: "POST",
       path: "/v1/admin/check",
       operation: "startCheck",
       traits: traits.dataAdmin,
-      tag: "Maintenance",
       summary: "Start an integrity check of all data on disk",
       isAboutNode: true,
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       handle: (exchange) =>
         jobs.start(exchange, {
           kind: "check",
@@ -211,7 +211,6 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       path: "/v1/admin/jobs",
       operation: "listJobs",
       traits: traits.localRead,
-      tag: "Maintenance",
       summary: "List the jobs of all reachable nodes, without results",
       isAboutNode: true,
       forms: ["json"],
@@ -226,7 +225,6 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       path: "/v1/admin/jobs/{id}",
       operation: "getJob",
       traits: traits.localRead,
-      tag: "Maintenance",
       summary: "Get a job from any node",
       parameters: { id: "Job ID, as NODE-NUMBER" },
       isAboutNode: true,
@@ -249,7 +247,7 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
         );
       },
     }),
-  ];
+  ]);
 }
 
 function notFound(reason: string): RequestError {

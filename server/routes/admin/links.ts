@@ -15,13 +15,7 @@ import { isLoopback, parseSize, serverUrl, sizeHint } from "../../config/values.
 import type { AppContext } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import {
-  jsonOrMsgpack,
-  readProblems,
-  type Route,
-  route,
-  writeProblems,
-} from "../../middleware/route.ts";
+import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   integer,
@@ -44,7 +38,7 @@ import { described, listSchema, objectSchema, prefixProperties, time } from "../
 import { timeText } from "../../wire/times.ts";
 import { trustingFetch } from "../../wire/trusting_fetch.ts";
 import { splitUrl } from "../../wire/url.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { jobResponse, type Jobs } from "./jobs.ts";
 
 const path = "/v1/admin/links";
 const states = ["copying", "running", "paused", "down", "refused"] as const;
@@ -127,10 +121,8 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: kind === "remove" ? `${path}/{name}` : `${path}/{name}/${kind}`,
       operation: `${kind}Link`,
       traits: traits.localAdmin,
-      tag: "Replication",
       summary,
       parameters: { name: "Name of the remote cluster" },
-      forms: jsonOrMsgpack,
       answer: objectSchema("LinkDone", { done: { const: true } }),
       problems: ["not_found", "refused", ...writeProblems],
       async handle(exchange) {
@@ -139,15 +131,13 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
         return exchange.answerObject({ done: true });
       },
     });
-  return [
+  return tagged("Replication", [
     route({
       method: "GET",
       path,
       operation: "getLinks",
       traits: traits.localRead,
-      tag: "Replication",
       summary: "List replication links and their progress",
-      forms: jsonOrMsgpack,
       answer: objectSchema("Links", {
         name: described("string|null", "Name of this cluster; null until it has had a link"),
         links: listSchema(linkSchema),
@@ -164,10 +154,8 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: `${path}/{name}`,
       operation: "getLink",
       traits: traits.localRead,
-      tag: "Replication",
       summary: "Get a replication link",
       parameters: { name: "Name of the remote cluster" },
-      forms: jsonOrMsgpack,
       answer: linkSchema,
       problems: ["not_found", ...readProblems],
       async handle(exchange) {
@@ -179,11 +167,9 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: `${path}/{name}`,
       operation: "putLink",
       traits: traits.localAdmin,
-      tag: "Replication",
       summary: "Create a link, or update its URL, token, CA certificate or rate limit",
       parameters: { name: "Name of the remote cluster" },
       body: { title: "LinkWish", ...schemaOf(linkFields) },
-      forms: jsonOrMsgpack,
       answer: linkSchema,
       problems: ["refused", ...writeProblems],
       async handle(exchange) {
@@ -214,12 +200,9 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: `${path}/{name}/check`,
       operation: "checkLink",
       traits: traits.localAdmin,
-      tag: "Replication",
       summary: "Start comparing the data on both sides of a link",
       parameters: { name: "Name of the remote cluster" },
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       problems: ["not_found", ...readProblems],
       async handle(exchange) {
         const { startedAtMs, context: { node } } = exchange;
@@ -239,7 +222,6 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/link",
       operation: "answerLink",
       traits: { ...traits.localAdmin, auditLevel: "all" },
-      tag: "Replication",
       summary: "Receive a replication message from a linked cluster (internal)",
       body: "bytes",
       forms: ["msgpack"],
@@ -254,7 +236,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
         return exchange.answer(200, mediaTypes.msgpack[0], answer as Uint8Array<ArrayBuffer>);
       },
     }),
-  ];
+  ]);
 }
 
 async function linkNamed({ context, deadlineMs }: Exchange, name: string): Promise<LinkView> {

@@ -16,7 +16,7 @@ import {
 } from "../../node/mod.ts";
 import { latin1Bytes, Slices } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { readProblems, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   duration,
@@ -77,13 +77,12 @@ const ruleSchema = objectSchema("PartitionRule", {
 });
 
 /** Routes of local partitions. */
-export const partitionRoutes: readonly Route[] = [
+export const partitionRoutes: readonly Route[] = tagged("Indexes", [
   route({
     method: "GET",
     path,
     operation: "listPartitions",
     traits: traits.dataRead,
-    tag: "Indexes",
     summary: "List partitioning rules and their non-empty partitions",
     parameters: {
       after: "Continue after this partition; requires prefix",
@@ -114,7 +113,6 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "setPartitions",
     traits: traits.declaration,
-    tag: "Indexes",
     summary: "Partition a prefix and set the retention of its partitions",
     query: ruleParameter,
     body: { title: "PartitionTerms", ...schemaOf(ruleFields) },
@@ -137,7 +135,6 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "removePartitions",
     traits: traits.declaration,
-    tag: "Indexes",
     summary: "Remove a partitioning rule, keeping the keys",
     query: ruleParameter,
     forms: ["json"],
@@ -158,7 +155,6 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "dropPartition",
     traits: traits.declaration,
-    tag: "Indexes",
     summary: "Atomically delete all keys of a partition",
     query: ruleParameter,
     headers: ["Idempotency-Key"],
@@ -187,7 +183,7 @@ export const partitionRoutes: readonly Route[] = [
       return exchange.answerObject({ ...prefixDetails(prefix), versionstamp });
     },
   }),
-];
+]);
 
 /** Returns the prefix of a rule or of an index. @throws {RequestError} */
 export function checkPrefix(prefix: string | undefined): string {

@@ -8,7 +8,7 @@ import type { Quotas, QuotaUse } from "../../access/quotas.ts";
 import { parseSize, sizeHint } from "../../config/values.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { integer, readFields, required, schemaOf, text, unreadable } from "../../wire/fields.ts";
 import { prefixDetails } from "../../wire/keys.ts";
@@ -38,17 +38,15 @@ const quotaSchema = objectSchema("Quota", {
 
 /** Routes of quotas. */
 export function quotaRoutes(quotas: Quotas): readonly Route[] {
-  return [
+  return tagged("Security", [
     route({
       method: "GET",
       path,
       operation: "listQuotas",
       traits: traits.dataRead,
       access: "token",
-      tag: "Security",
       summary: "List the quotas of the prefixes that the token can read",
       query: { prefix: text },
-      forms: jsonOrMsgpack,
       answer: objectSchema("Quotas", { quotas: listSchema(quotaSchema) }),
       async handle(exchange, { prefix: start = "" }) {
         const { rights } = exchange.caller;
@@ -63,11 +61,9 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       path,
       operation: "setQuota",
       traits: traits.dataAdmin,
-      tag: "Security",
       summary: "Set the storage quota of a prefix",
       query: { prefix: text },
       body: { title: "QuotaBound", ...schemaOf(quotaFields) },
-      forms: jsonOrMsgpack,
       answer: quotaSchema,
       problems: [...writeProblems, "refused"],
       async handle(exchange, query) {
@@ -85,10 +81,8 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       path,
       operation: "removeQuota",
       traits: traits.dataAdmin,
-      tag: "Security",
       summary: "Remove the storage quota of a prefix",
       query: { prefix: text },
-      forms: jsonOrMsgpack,
       answer: objectSchema("QuotaRemoved", { deleted: "boolean" }),
       problems: [...writeProblems, "refused"],
       async handle(exchange, query) {
@@ -101,7 +95,7 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
         return exchange.answerObject({ deleted });
       },
     }),
-  ];
+  ]);
 }
 
 /** Returns the quotas once this node has the last change, and figures for it. Without a leader: as it knows them. */

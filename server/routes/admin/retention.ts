@@ -11,7 +11,7 @@ import {
   ShardError,
 } from "../../node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { duration, integer, readFields, schemaOf, text, unreadable } from "../../wire/fields.ts";
 import { keyText, prefixDetails } from "../../wire/keys.ts";
@@ -50,15 +50,13 @@ const retentionSchema = objectSchema("Retention", {
 });
 
 /** Routes of retention. */
-export const retentionRoutes: readonly Route[] = [
+export const retentionRoutes: readonly Route[] = tagged("Maintenance", [
   route({
     method: "GET",
     path,
     operation: "getRetention",
     traits: traits.dataRead,
-    tag: "Maintenance",
     summary: "Get the version retention settings",
-    forms: jsonOrMsgpack,
     answer: retentionSchema,
     async handle(exchange) {
       const { database, clock } = exchange.context;
@@ -80,11 +78,9 @@ export const retentionRoutes: readonly Route[] = [
     path,
     operation: "setRetention",
     traits: traits.declaration,
-    tag: "Maintenance",
     summary: "Set the version retention of a prefix, by duration or count",
     query: { prefix: text },
     body: { title: "RetentionTerm", ...schemaOf(termFields) },
-    forms: jsonOrMsgpack,
     answer: written,
     problems: writeProblems,
     async handle(exchange, query) {
@@ -100,10 +96,8 @@ export const retentionRoutes: readonly Route[] = [
     path,
     operation: "removeRetention",
     traits: traits.declaration,
-    tag: "Maintenance",
     summary: "Remove the retention rule of a prefix",
     query: { prefix: text },
-    forms: jsonOrMsgpack,
     answer: deleted,
     problems: writeProblems,
     async handle(exchange, query) {
@@ -114,7 +108,7 @@ export const retentionRoutes: readonly Route[] = [
       return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
     },
   }),
-];
+]);
 
 function checkPrefix(prefix = ""): string {
   if (prefix.length >= 1 && prefix.length <= rulePrefixSizeBytesMax) return prefix;

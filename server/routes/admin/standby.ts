@@ -7,7 +7,7 @@ import { endWarningsOf, type Standby, type StandbyView, versionMax } from "../..
 import { pastName } from "../../archive/archive_tasks.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { boolean, givenMoment, readFields, required, schemaOf, text } from "../../wire/fields.ts";
 import {
@@ -19,7 +19,7 @@ import {
   time,
 } from "../../wire/schemas.ts";
 import { durationText, timeText } from "../../wire/times.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { jobResponse, type Jobs } from "./jobs.ts";
 
 const restoreFields = {
   from: required(text),
@@ -35,15 +35,13 @@ const orderMsMax = 60_000;
 
 /** Routes of a standby. */
 export function standbyRoutes(jobs: Jobs): readonly Route[] {
-  return [
+  return tagged("Backup", [
     route({
       method: "GET",
       path: "/v1/admin/standby",
       operation: "getStandby",
       traits: traits.dataRead,
-      tag: "Backup",
       summary: "Get the progress of a standby or a restore",
-      forms: jsonOrMsgpack,
       answer: objectSchema("Standby", {
         from: described("string", "URL of the archive"),
         past: described("string", "Source timeline"),
@@ -79,12 +77,9 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/standby",
       operation: "startRestore",
       traits: traits.dataAdmin,
-      tag: "Backup",
       summary: "Start a point-in-time restore into an empty cluster",
       body: { title: "Restore", ...schemaOf(restoreFields) },
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       problems: ["refused", "no_leader"],
       async handle(exchange) {
         const { value } = await exchange.readMessage();
@@ -114,11 +109,8 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/standby/promote",
       operation: "promoteStandby",
       traits: traits.dataAdmin,
-      tag: "Backup",
       summary: "Promote a standby to a writable cluster",
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       problems: ["refused", "no_leader"],
       async handle(exchange) {
         const standby = standbyOf(exchange);
@@ -130,7 +122,7 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
         });
       },
     }),
-  ];
+  ]);
 }
 
 function standbyOf({ context: { node } }: Exchange): Pick<

@@ -9,13 +9,13 @@ import { type FieldStatistics, fieldTypes, type Scalar } from "../../node/mod.ts
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { NodeQuestion } from "../../forwarding/node_question.ts";
-import { readProblems, type Route, route } from "../../middleware/route.ts";
+import { readProblems, type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { readFields, schemaOf, text } from "../../wire/fields.ts";
 import { checkKey, encodedBytes, keyText, plainBytes, prefixDetails } from "../../wire/keys.ts";
 import { timeoutMsMax } from "../../wire/limits.ts";
 import { described, durationSchema, listSchema, objectSchema } from "../../wire/schemas.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { jobResponse, type Jobs } from "./jobs.ts";
 import { readPrefix } from "./vacuum.ts";
 import { exactNumber } from "../../wire/exact_json.ts";
 import { ageText } from "../../wire/times.ts";
@@ -44,18 +44,15 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
     kind: "analyze",
     answer: (prefix: string) => node.analyze(prefix),
   });
-  return [
+  return tagged("Indexes", [
     route({
       method: "POST",
       path: "/v1/admin/analyze",
       operation: "startAnalyze",
       traits: traits.dataAdmin,
-      tag: "Indexes",
       summary: "Start collecting planner statistics on all nodes",
       body: { title: "Analyze", ...schemaOf(analyzeFields) },
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       problems: ["key_too_large"],
       async handle(exchange) {
         const { value } = await exchange.readMessage({ isOptional: true });
@@ -78,7 +75,6 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
       path: "/v1/admin/statistics",
       operation: "getStatistics",
       traits: traits.dataRead,
-      tag: "Indexes",
       summary: "Get the planner statistics of a prefix",
       query: { prefix: text },
       forms: ["json"],
@@ -103,7 +99,7 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
         });
       },
     }),
-  ];
+  ]);
 }
 
 function fieldObject(one: FieldStatistics): object {

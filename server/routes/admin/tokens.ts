@@ -25,7 +25,7 @@ import { type Caller, tokenEnded } from "../../access/caller.ts";
 import { forbidden } from "../../access/rights.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { jsonOrMsgpack, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   type Field,
@@ -126,14 +126,13 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       ? timeText(token.old.untilMicros)
       : null,
   });
-  return [
+  return tagged("Security", [
     route({
       ...common,
       method: "GET",
       path: "/v1/token",
       operation: "getToken",
       traits: traits.localRead,
-      tag: "Security",
       summary: "Get the caller's identity and permissions",
       isAboutNode: true,
       answer: tokenSchema,
@@ -161,7 +160,6 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       operation: "listTokens",
       // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
       traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
-      tag: "Security",
       summary: "List the API-issued tokens that the caller administers, oldest first",
       answer: objectSchema("Tokens", { tokens: listSchema(tokenSchema) }),
       problems: ["no_leader", "stopping", "deadline_exceeded"],
@@ -180,7 +178,6 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       path,
       operation: "createToken",
       traits: traits.localAdmin,
-      tag: "Security",
       summary: "Create a token; the secret is returned only once",
       body: { title: "TokenOrder", ...schemaOf(createFields) },
       answer: secretSchema,
@@ -201,7 +198,6 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       path: `${path}/{id}/rotate`,
       operation: "rotateToken",
       traits: traits.localAdmin,
-      tag: "Security",
       summary: "Rotate a token; the new secret is returned only once",
       parameters: { id: "Token ID" },
       body: { title: "TokenRotation", ...schemaOf(rotateFields) },
@@ -240,7 +236,6 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       operation: "revokeToken",
       // A leaked token can exhaust its issuer's rate limit; the issuer must still revoke it.
       traits: { ...traits.localAdmin, isRateLimited: false },
-      tag: "Security",
       summary: "Revoke a token",
       parameters: { id: "Token ID", made: "Also revoke the tokens that it issued, recursively" },
       query: { made: flag },
@@ -255,7 +250,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
         return exchange.answerObject({ revoked: [id, ...made.map((token) => token.id)] });
       },
     }),
-  ];
+  ]);
 }
 
 async function create(exchange: Exchange, body: unknown): Promise<Response> {

@@ -9,7 +9,7 @@ import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { KeyRotation } from "../../access/key_rotation.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
   machineHolders,
@@ -38,7 +38,7 @@ import {
   versionstamp,
 } from "../../wire/schemas.ts";
 import { ageText, timeText, versionstampText } from "../../wire/times.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { jobResponse, type Jobs } from "./jobs.ts";
 import { retentionObject } from "./retention.ts";
 
 const speed = integer(vacuumIoBytesMin, vacuumIoBytesMax);
@@ -81,18 +81,15 @@ const holderSchema = objectSchema("Holder", {
 
 /** Routes of VACUUM. */
 export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[] {
-  return [
+  return tagged("Maintenance", [
     route({
       method: "POST",
       path: "/v1/admin/vacuum",
       operation: "startVacuum",
       traits: traits.dataAdmin,
-      tag: "Maintenance",
       summary: "Start a vacuum or a bloat report, or release a snapshot pin",
       body: { title: "Vacuum", ...schemaOf(vacuumFields) },
-      forms: ["json"],
-      status: 202,
-      answer: jobSchema,
+      ...jobResponse,
       others: { 200: objectSchema("Released", { released: { const: true } }) },
       problems: ["not_found", "key_too_large", "refused"],
       async handle(exchange) {
@@ -139,9 +136,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       path: "/v1/admin/holders",
       operation: "getHolders",
       traits: traits.dataRead,
-      tag: "Maintenance",
       summary: "List the snapshot pins and rules that retain old versions, oldest first",
-      forms: jsonOrMsgpack,
       answer: objectSchema("Holders", {
         holders: listSchema(holderSchema),
         watermark: described(versionstamp, "Oldest readable version of keys without a rule"),
@@ -154,7 +149,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
         );
       },
     }),
-  ];
+  ]);
 }
 
 /** Returns the prefix; `undefined` if it is empty: all keys then. */

@@ -30,7 +30,7 @@ import {
   packedAnswer,
   readLargeMessage,
 } from "../../middleware/large_messages.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../../middleware/route.ts";
+import { type Route, route, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryObject, keyJson, readValue, storedJson, valueFields } from "../../wire/entries.ts";
 import {
@@ -112,7 +112,6 @@ export const batchRoutes: readonly Route[] = [route({
   query: freshnessQuery,
   headers: ["Idempotency-Key"],
   body: { title: "Batch", ...schemaOf(batchFields) },
-  forms: jsonOrMsgpack,
   answer: objectSchema("BatchResults", { results: listSchema(result) }),
   problems: writeProblems,
   async handle(exchange, query) {

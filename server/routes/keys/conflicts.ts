@@ -23,13 +23,7 @@ import { submit } from "../../access/gate.ts";
 import { cutRange, readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import {
-  jsonOrMsgpack,
-  readProblems,
-  type Route,
-  route,
-  writeProblems,
-} from "../../middleware/route.ts";
+import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { contentJson, contentObject, type EntryShape, keyJson } from "../../wire/entries.ts";
 import {
@@ -90,7 +84,6 @@ const policyFields = {
 const changeOfPolicy = {
   path: policyPath,
   query: { prefix: text, force: flag },
-  forms: jsonOrMsgpack,
   answer: written,
   problems: [...writeProblems, "not_home", "refused", "not_found"],
 } as const;
@@ -112,14 +105,13 @@ const sideSchema = objectSchema("ConflictSide", {
 });
 
 /** Routes of conflicts and their policies. */
-export const conflictRoutes: readonly Route[] = [
+export const conflictRoutes: readonly Route[] = tagged("Replication", [
   route({
     method: "GET",
     path: "/v1/conflicts",
     operation: "listConflicts",
     traits: traits.dataRead,
     workload: "scan",
-    tag: "Replication",
     summary: "List unresolved replication conflicts",
     responseHeaders: ["Ankylo-Cut"],
     access: "token",
@@ -131,7 +123,6 @@ export const conflictRoutes: readonly Route[] = [
       cursor: textField("the cursor of the previous page", parseId),
       exact: flag,
     },
-    forms: jsonOrMsgpack,
     answer: objectSchema("Conflicts", {
       conflicts: listSchema(
         objectSchema("Conflict", {
@@ -183,13 +174,11 @@ export const conflictRoutes: readonly Route[] = [
     traits: traits.dataWrite,
     workload: "write",
     access: "token",
-    tag: "Replication",
     summary: "Resolve a conflict in favor of the losing or the current value",
     parameters: { id: "Conflict ID" },
     responseHeaders: ["ETag"],
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Decision", ...schemaOf(decisionFields) },
-    forms: jsonOrMsgpack,
     answer: written,
     problems: [...writeProblems, "not_found", "not_home"],
     async handle(exchange) {
@@ -218,10 +207,8 @@ export const conflictRoutes: readonly Route[] = [
     path: policyPath,
     operation: "listPolicies",
     traits: traits.dataRead,
-    tag: "Replication",
     summary: "List the conflict policies that overlap a prefix",
     query: { prefix: text },
-    forms: jsonOrMsgpack,
     answer: objectSchema("Policies", {
       policies: listSchema(objectSchema("Policy", {
         ...prefixProperties,
@@ -244,7 +231,6 @@ export const conflictRoutes: readonly Route[] = [
     method: "PUT",
     operation: "setPolicy",
     traits: traits.declaration,
-    tag: "Replication",
     summary: "Set the conflict policy of a prefix on all linked clusters",
     body: { title: "PolicyWish", ...schemaOf(policyFields) },
     async handle(exchange, { prefix = "", force }) {
@@ -271,12 +257,11 @@ export const conflictRoutes: readonly Route[] = [
     method: "DELETE",
     operation: "removePolicy",
     traits: traits.declaration,
-    tag: "Replication",
     summary: "Remove the conflict policy of a prefix on all linked clusters",
     handle: (exchange, { prefix = "", force: isForced }) =>
       changePolicy(exchange, { prefix, kind: "none", isForced }),
   }),
-];
+]);
 
 async function linksNow({ context: { database }, deadlineMs }: Exchange) {
   return linksOf(await database.catalog({ deadlineMs }), database.abandoned);

@@ -8,11 +8,11 @@ import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
 import {
-  jsonOrMsgpack,
   keyWriteProblems,
   readProblems,
   type Route,
   route,
+  tagged,
 } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import {
@@ -60,7 +60,7 @@ const pathPrefix = "/v1/history/";
 const revertFields = { revertTo: required(givenMoment), ttl };
 
 /** Routes of the versions of one key. */
-export const historyRoutes: readonly Route[] = [
+export const historyRoutes: readonly Route[] = tagged("Keys", [
   route({
     method: "GET",
     path: "/v1/history/{key}",
@@ -73,7 +73,6 @@ export const historyRoutes: readonly Route[] = [
     },
     workload: "scan",
     access: "token",
-    tag: "Keys",
     summary: "List the retained versions of a key, newest first",
     parameters: { values: "Set to false to omit the values" },
     query: {
@@ -83,7 +82,6 @@ export const historyRoutes: readonly Route[] = [
       values: flag,
       exact: flag,
     },
-    forms: jsonOrMsgpack,
     answer: objectSchema("History", {
       ...keyProperties,
       versions: listSchema(objectSchema("KeyVersion", {
@@ -142,12 +140,10 @@ export const historyRoutes: readonly Route[] = [
     traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
-    tag: "Keys",
     summary: "Revert a key to its value at an earlier version or time",
     responseHeaders: ["ETag"],
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Revert", ...schemaOf(revertFields) },
-    forms: jsonOrMsgpack,
     answer: written,
     problems: [...keyWriteProblems, "key_not_found", "version_vacuumed", "not_unique"],
     async handle(exchange) {
@@ -170,7 +166,7 @@ export const historyRoutes: readonly Route[] = [
       return answerWritten(exchange, version);
     },
   }),
-];
+]);
 
 function sizeOf({ value }: KeyVersion): number {
   return value?.bytes.length ?? 0;

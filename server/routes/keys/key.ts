@@ -16,11 +16,11 @@ import { submit } from "../../access/gate.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
-  jsonOrMsgpack,
   keyWriteProblems,
   readProblems,
   type Route,
   route,
+  tagged,
 } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { modificationLimit } from "../../middleware/write_headers.ts";
@@ -41,7 +41,7 @@ import { whenNewer } from "./key_wait.ts";
 const keyPathPrefix = "/v1/kv/";
 
 /** Routes of one key. */
-export const keyRoutes: readonly Route[] = [
+export const keyRoutes: readonly Route[] = tagged("Keys", [
   route({
     method: "GET",
     path: "/v1/kv/{key}",
@@ -56,7 +56,6 @@ export const keyRoutes: readonly Route[] = [
     },
     workload: "read",
     access: "token",
-    tag: "Keys",
     summary: "Get a value",
     parameters: {
       wait: "Long-poll up to this long for a version newer than after",
@@ -104,14 +103,12 @@ export const keyRoutes: readonly Route[] = [
     traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
-    tag: "Keys",
     summary: "Set a value",
     parameters: { ttl: "Time to live, counted from the commit" },
     responseHeaders: ["ETag"],
     query: { ttl },
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: "bytes",
-    forms: jsonOrMsgpack,
     answer: written,
     problems: [...keyWriteProblems, "not_unique"],
     handle(exchange, { ttl: ttlMicros }) {
@@ -132,10 +129,8 @@ export const keyRoutes: readonly Route[] = [
     traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
-    tag: "Keys",
     summary: "Delete a key",
     headers: ["If-Match", "Idempotency-Key"],
-    forms: jsonOrMsgpack,
     answer: deleted,
     problems: keyWriteProblems,
     async handle(exchange) {
@@ -157,7 +152,7 @@ export const keyRoutes: readonly Route[] = [
       return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
     },
   }),
-];
+]);
 
 /** Answers that the client has the newest value, or knows that there is none. */
 function answerSame(exchange: Exchange, key: string, found: GetResult): Response {

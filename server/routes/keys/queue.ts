@@ -7,7 +7,7 @@ import type { Command } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { contentJson, contentObject, type EntryShape } from "../../wire/entries.ts";
 import { flag, time } from "../../wire/fields.ts";
@@ -55,7 +55,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
     return line;
   };
 
-  return [
+  return tagged("Queues", [
     route({
       method: "POST",
       path: "/v1/queue/{queue}",
@@ -63,13 +63,11 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: traits.dataWrite,
       workload: "write",
       access: "token",
-      tag: "Queues",
       summary: "Enqueue an item",
       parameters: { delay: "Time before the item becomes available" },
       query: { delay: time(0, queueDelayMsMax) },
       headers: ["Idempotency-Key"],
       body: "bytes",
-      forms: jsonOrMsgpack,
       answer: objectSchema("Queued", { id, versionstamp }),
       problems: [...keyWriteProblems, "key_too_large", "not_unique"],
       async handle(exchange, { delay: delayMs = 0 }) {
@@ -106,11 +104,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: { ...traits.dataWrite, isLongPoll: true },
       workload: "queue",
       access: "token",
-      tag: "Queues",
       summary: "Lease the next available item",
       parameters: { wait: "Long-poll up to this long for an item" },
       query: { for: time(1, queueHoldMsMax), wait: time(0, waitMsMax), exact: flag },
-      forms: jsonOrMsgpack,
       answer: objectSchema("Taken", {
         id,
         ...valueProperties,
@@ -158,11 +154,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: traits.dataWrite,
       workload: "write",
       access: "token",
-      tag: "Queues",
       summary: "Extend the lease on an item",
       parameters: { queue: "Queue name, a slash, and the item ID" },
       query: { for: time(1, queueHoldMsMax) },
-      forms: jsonOrMsgpack,
       answer: objectSchema("Kept", {
         id,
         until: described("string", "When the lease expires"),
@@ -193,11 +187,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: traits.dataWrite,
       workload: "write",
       access: "token",
-      tag: "Queues",
       summary: "Acknowledge and delete an item",
       parameters: { queue: "Queue name, a slash, and the item ID" },
       headers: ["Idempotency-Key"],
-      forms: jsonOrMsgpack,
       answer: deleted,
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange) {
@@ -209,7 +201,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
       },
     }),
-  ];
+  ]);
 }
 
 /** Returns the key of the item that a path names. @throws {RequestError} `forbidden`, `not_found`, `key_too_large`. */

@@ -272,7 +272,6 @@ const deleteRange = route({
   parameters: { limit: "Delete only about this many keys, and report whether more remain" },
   query: { ...rangeQuery, limit: integerText(1, rangeDeleteKeyCountMax) },
   headers: ["Idempotency-Key"],
-  forms: jsonOrMsgpack,
   answer: objectSchema("RangeDeleted", {
     deleted: described("integer", "Number of keys deleted"),
     "more?": described("boolean", "With a limit: true if the range has more keys"),

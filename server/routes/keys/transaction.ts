@@ -12,7 +12,7 @@ import {
   packedAnswer,
   readLargeMessage,
 } from "../../middleware/large_messages.ts";
-import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
 import { entryJson, entryObject, readValue, valueFields } from "../../wire/entries.ts";
 import {
@@ -94,7 +94,6 @@ export const transactionRoutes: readonly Route[] = [route({
   summary: "Atomically check, read and modify keys",
   headers: ["Idempotency-Key"],
   body: { title: "Transaction", ...schemaOf(transactionFields) },
-  forms: jsonOrMsgpack,
   answer: objectSchema("Committed", {
     ok: { const: true },
     versionstamp,

@@ -7,7 +7,7 @@
 import { type ClusterAdmin, isFilesReport, ShardError } from "../../node/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { machineState, machineVotes } from "../../http/machine.ts";
 import { duration } from "../../wire/fields.ts";
@@ -25,13 +25,12 @@ const problems: readonly ProblemCode[] = ["no_leader", "stopping", "removed"];
 const joined = new WeakSet<ClusterAdmin>();
 
 /** Routes of a node's health. */
-export const healthRoutes: readonly Route[] = [
+export const healthRoutes: readonly Route[] = tagged("Monitoring", [
   route({
     ...open,
     path: "/livez",
     operation: "getLive",
     traits: traits.localUnaudited,
-    tag: "Monitoring",
     summary: "Check that the process is responding",
     answer: objectSchema("Live", { live: yes }),
     handle: (exchange) => exchange.answerJson('{"live":true}'),
@@ -41,7 +40,6 @@ export const healthRoutes: readonly Route[] = [
     path: "/readyz",
     operation: "getReady",
     traits: traits.localUnaudited,
-    tag: "Monitoring",
     summary: "Check that the node can serve reads",
     answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
     problems,
@@ -52,7 +50,6 @@ export const healthRoutes: readonly Route[] = [
     path: "/readyz/replicas",
     operation: "getReplicasReady",
     traits: traits.localUnaudited,
-    tag: "Monitoring",
     summary: "Check that the node is ready and that its replicas have begun to vote",
     answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
     problems,
@@ -63,7 +60,6 @@ export const healthRoutes: readonly Route[] = [
     path: "/leader",
     operation: "getLeader",
     traits: traits.localUnaudited,
-    tag: "Monitoring",
     summary: "Check that the node is the meta group leader",
     answer: objectSchema("Leader", { leader: yes }),
     problems,
@@ -84,7 +80,6 @@ export const healthRoutes: readonly Route[] = [
     path: "/replica",
     operation: "getReplica",
     traits: traits.localUnaudited,
-    tag: "Monitoring",
     summary: "Check that the node's replication lag is within max_lag",
     parameters: { max_lag: "Maximum acceptable replication lag; unlimited by default" },
     query: { max_lag: duration() },
@@ -106,7 +101,7 @@ export const healthRoutes: readonly Route[] = [
         : exchange.answerJson(`{"replica":true,"lagMs":${wholeMs}}`);
     },
   }),
-];
+]);
 
 /** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
 async function answerReplicasReady(exchange: Exchange): Promise<Response> {

@@ -4,7 +4,7 @@
  * @module
  */
 import { NodeQuestion } from "../../forwarding/node_question.ts";
-import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../middleware/serve.ts";
 import { type HotNames, mergedRates, type Rates } from "../../telemetry/hot_keys.ts";
@@ -46,7 +46,6 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
     summary: "List the most requested keys and prefixes",
     responseHeaders: ["Ankylo-Cut"],
     query: { limit: integerText(1, 100) },
-    forms: jsonOrMsgpack,
     answer: objectSchema("Hot", {
       keys: listSchema(objectSchema("HotKey", { ...keyProperties, shard: "integer", perSecond })),
       prefixes: listSchema(objectSchema("HotPrefix", { ...prefixProperties, perSecond })),

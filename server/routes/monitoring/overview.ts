@@ -12,7 +12,7 @@ import type { AppContext } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { NodeQuestion } from "../../forwarding/node_question.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../middleware/serve.ts";
 import { type Load, loadColumns, LoadSeries } from "../../telemetry/load_series.ts";
@@ -110,17 +110,15 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
     kind: "load",
     answer: (window) => series[window]?.steps ?? [],
   });
-  return [
+  return tagged("Monitoring", [
     route({
       method: "GET",
       path: "/v1/overview",
       operation: "getOverview",
       traits: traits.localRead,
       access: "token",
-      tag: "Monitoring",
       summary: "Get a health summary of nodes, shards and archives",
       isAboutNode: true,
-      forms: jsonOrMsgpack,
       answer: objectSchema("Overview", {
         node: described("string", "Responding node"),
         metaLeader: "string|null",
@@ -181,12 +179,10 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       operation: "getSeries",
       traits: traits.localRead,
       access: "token",
-      tag: "Monitoring",
       summary: "Get cluster-wide throughput and latency as time series",
       parameters: { window: "Time span; 5m by default" },
       isAboutNode: true,
       query: { window: word("5m", "1h") },
-      forms: jsonOrMsgpack,
       answer: objectSchema("Series", {
         start: described("string", "End of the first step"),
         stepMs: "integer",
@@ -213,7 +209,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
         return exchange.answerObject({ start, stepMs, columns });
       },
     }),
-  ];
+  ]);
 }
 
 /** Returns a function with the sizes on the disk, which are measured now and then. */

@@ -7,7 +7,7 @@
  */
 import { hash } from "node:crypto";
 import type { AppContext } from "../../http/context.ts";
-import { type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { ProcessIds } from "./process_ids.ts";
@@ -20,14 +20,13 @@ export function shardMapRoutes(
   authenticator: { readonly isOpen: boolean },
 ): readonly Route[] {
   const processIds = new ProcessIds(context);
-  return [
+  return tagged("Cluster", [
     route({
       method: "GET",
       path: "/v1/shards/map",
       operation: "getShardMap",
       traits: traits.localRead,
       access: "token",
-      tag: "Cluster",
       summary: "Get the hash ranges and leader addresses for client-side routing",
       forms: ["json"],
       answer: objectSchema("ShardMap", {
@@ -85,7 +84,6 @@ export function shardMapRoutes(
       operation: "getIdentity",
       traits: traits.localUnaudited,
       access: "open",
-      tag: "Cluster",
       summary: "Identify the node at an address before sending it a token",
       forms: ["json"],
       answer: objectSchema("NodeIdentity", {
@@ -101,7 +99,7 @@ export function shardMapRoutes(
           memberId: publicId(exchange.context.cluster.identity),
         }),
     }),
-  ];
+  ]);
 }
 
 /** The ID is served without a token, so it must not reveal the cluster ID. */

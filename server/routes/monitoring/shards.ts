@@ -4,7 +4,7 @@
  * @module
  */
 import { shardStates, type ShardView } from "../../node/mod.ts";
-import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { integerText, text, unreadable, word } from "../../wire/fields.ts";
 import { checkKey } from "../../wire/keys.ts";
@@ -52,14 +52,13 @@ const binSchema = objectSchema("ShardBin", {
 });
 
 /** Routes of the shards. */
-export const shardRoutes: readonly Route[] = [
+export const shardRoutes: readonly Route[] = tagged("Cluster", [
   route({
     method: "GET",
     path: "/v1/shards",
     operation: "getShards",
     traits: traits.localRead,
     access: "token",
-    tag: "Cluster",
     summary: "List shards with their hash ranges, leaders and replicas",
     parameters: {
       order: "List unhealthy shards first",
@@ -70,7 +69,6 @@ export const shardRoutes: readonly Route[] = [
       order: word("worst"),
       bins: integerText(1, countMax),
     },
-    forms: jsonOrMsgpack,
     answer: objectSchema("Shards", {
       count: described("integer", "Number of all shards"),
       "shards?": listSchema(shardSchema),
@@ -97,10 +95,8 @@ export const shardRoutes: readonly Route[] = [
     operation: "locateKey",
     traits: traits.localRead,
     access: "token",
-    tag: "Cluster",
     summary: "Get the shard and leader of a key",
     query: { key: text },
-    forms: jsonOrMsgpack,
     answer: objectSchema("Location", { shard: "integer", leader: "string|null" }),
     problems: ["key_too_large"],
     async handle(exchange, { key }) {
@@ -114,7 +110,7 @@ export const shardRoutes: readonly Route[] = [
       return exchange.answerObject({ shard, leader });
     },
   }),
-];
+]);
 
 function worstFirst(shards: readonly ShardView[]): readonly ShardView[] {
   return shards.toSorted((left, right) =>

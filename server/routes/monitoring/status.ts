@@ -6,7 +6,7 @@
 import { type ArchiveAdmin, type ClusterView, memberRoles, ShardError } from "../../node/mod.ts";
 import type { AppContext, NodeView } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
-import { jsonOrMsgpack, type Route, route } from "../../middleware/route.ts";
+import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../middleware/serve.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
@@ -31,17 +31,15 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
   if (closing.aborted) sampler.close();
   else closing.addEventListener("abort", () => sampler.close(), { once: true });
   let shared: { readonly madeAtMs: number; readonly body: Promise<SharedBody> } | undefined;
-  return [
+  return tagged("Monitoring", [
     route({
       method: "GET",
       path: "/v1/status",
       operation: "getStatus",
       traits: traits.localRead,
       access: "token",
-      tag: "Monitoring",
       summary: "Get the status and statistics of this node",
       isAboutNode: true,
-      forms: jsonOrMsgpack,
       answer: objectSchema("Status", {
         node: "string",
         version: "string",
@@ -155,7 +153,6 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       path: "/metrics",
       operation: "getMetrics",
       traits: traits.localUnaudited,
-      tag: "Monitoring",
       summary: "Get metrics in the Prometheus text format",
       access: "metrics",
       isAboutNode: true,
@@ -174,7 +171,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
         return exchange.response.shared(await shared.body);
       },
     }),
-  ];
+  ]);
 }
 
 async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
