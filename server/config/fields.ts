@@ -17,12 +17,26 @@ const secondMs = 1_000;
 const minuteMs = 60_000;
 const dayMs = 86_400_000;
 
+/** The shapes of the fields that name none, by kind. */
+const usualShapes = {
+  address: "HOST:PORT",
+  duration: "DURATION",
+  integer: "N",
+  size: "SIZE",
+  switch: "true|false",
+};
+
+type UsualField = Omit<ConfigField, "shape"> & { readonly kind: keyof typeof usualShapes };
+
+function withShapes(fields: readonly (ConfigField | UsualField)[]): readonly ConfigField[] {
+  return fields.map((one) => "shape" in one ? one : { ...one, shape: usualShapes[one.kind] });
+}
+
 /** Fields of old versions and VACUUM. */
-const historyFields: readonly ConfigField[] = [
+const historyFields = withShapes([
   {
     name: "retention",
     kind: "duration",
-    shape: "DURATION",
     description:
       "how long old versions remain readable; `ankylo retention` overrides it per prefix",
     default: 10 * minuteMs,
@@ -31,7 +45,6 @@ const historyFields: readonly ConfigField[] = [
   {
     name: "autovacuum",
     kind: "switch",
-    shape: "true|false",
     description: "reclaim dead versions automatically in the background",
     default: true,
   },
@@ -46,7 +59,6 @@ const historyFields: readonly ConfigField[] = [
   {
     name: "vacuumIoMax",
     kind: "size",
-    shape: "SIZE",
     description: "vacuum I/O limit in bytes per second; 0 for no limit",
     default: 64 * mebibyte,
     bounds: [0, 1_024 * gibibyte],
@@ -54,19 +66,17 @@ const historyFields: readonly ConfigField[] = [
   {
     name: "vacuumInterval",
     kind: "duration",
-    shape: "DURATION",
     description: "interval between autovacuum checks",
     default: 5 * secondMs,
     bounds: [100, dayMs],
   },
-];
+]);
 
 /** Fields of tables and log. */
-const storageFields: readonly ConfigField[] = [
+const storageFields = withShapes([
   {
     name: "valueSizeMax",
     kind: "size",
-    shape: "SIZE",
     description: "maximum size of a value",
     default: mebibyte,
     bounds: [1, 16 * mebibyte],
@@ -74,7 +84,6 @@ const storageFields: readonly ConfigField[] = [
   {
     name: "storageMemory",
     kind: "size",
-    shape: "SIZE",
     description: "total memory for memtables and the block, metadata and Raft caches; " +
       "by default a quarter of the memory limit, up to 1GiB",
     bounds: [4 * mebibyte, 1_024 * gibibyte],
@@ -82,14 +91,12 @@ const storageFields: readonly ConfigField[] = [
   {
     name: "memoryBudget",
     kind: "size",
-    shape: "SIZE",
     description: "total memory for all memtables; by default a share of --storage-memory",
     bounds: [2 * mebibyte, 256 * gibibyte],
   },
   {
     name: "memtableSize",
     kind: "size",
-    shape: "SIZE",
     description: "maximum size of a memtable before it is flushed",
     default: 32 * mebibyte,
     bounds: [64 * kibibyte, gibibyte],
@@ -97,21 +104,18 @@ const storageFields: readonly ConfigField[] = [
   {
     name: "blockCache",
     kind: "size",
-    shape: "SIZE",
     description: "size of the SSTable block cache; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
     name: "metadataCache",
     kind: "size",
-    shape: "SIZE",
     description: "memory for SSTable indexes and filters; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
     name: "tableFilesMax",
     kind: "integer",
-    shape: "N",
     description: "file descriptors for SSTables; by default 352, or up to a quarter of " +
       "the open file limit on Linux with --allow-all",
     bounds: [32, 1_000_000],
@@ -119,14 +123,12 @@ const storageFields: readonly ConfigField[] = [
   {
     name: "raftCache",
     kind: "size",
-    shape: "SIZE",
     description: "memory for recent Raft entries; by default a share of --storage-memory",
     bounds: [mebibyte, 256 * gibibyte],
   },
   {
     name: "blockSize",
     kind: "size",
-    shape: "SIZE",
     description: "SSTable block size",
     default: 8 * kibibyte,
     bounds: [kibibyte, mebibyte],
@@ -142,7 +144,6 @@ const storageFields: readonly ConfigField[] = [
   {
     name: "logSizeMax",
     kind: "size",
-    shape: "SIZE",
     description:
       "write-ahead log size that triggers a flush, which bounds recovery time at restart",
     default: 256 * mebibyte,
@@ -151,16 +152,15 @@ const storageFields: readonly ConfigField[] = [
   {
     name: "logSegmentSize",
     kind: "size",
-    shape: "SIZE",
     description: "size of a write-ahead log segment; must be a multiple of 16",
     default: 64 * mebibyte,
     bounds: [32 * mebibyte, gibibyte],
   },
-];
+]);
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
-const identityFields: readonly ConfigField[] = [
+const identityFields = withShapes([
   {
     name: "name",
     kind: "text",
@@ -179,7 +179,6 @@ const identityFields: readonly ConfigField[] = [
   {
     name: "listen",
     kind: "address",
-    shape: "HOST:PORT",
     description: "listen address of the HTTP API; port 0 picks a free port. A non-loopback " +
       "address requires an access token and --cluster-secret-file",
     default: "127.0.0.1:4512",
@@ -187,7 +186,6 @@ const identityFields: readonly ConfigField[] = [
   {
     name: "peerListen",
     kind: "address",
-    shape: "HOST:PORT",
     description:
       "listen address for peer traffic (default: the API port + 1, or a free port if that is 0)",
   },
@@ -202,7 +200,6 @@ const identityFields: readonly ConfigField[] = [
   {
     name: "peerAdvertise",
     kind: "address",
-    shape: "HOST:PORT",
     description: "address at which peers reach this node (default: --peer-listen)",
   },
   {
@@ -213,9 +210,9 @@ const identityFields: readonly ConfigField[] = [
       "failure domain, such as a rack or availability zone; replicas are spread across zones",
     pattern: namePattern,
   },
-];
+]);
 
-const clusterFields: readonly ConfigField[] = [
+const clusterFields = withShapes([
   {
     name: "cluster",
     kind: "text",
@@ -227,7 +224,6 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "join",
     kind: "address",
-    shape: "HOST:PORT",
     description: "peer address of any member of an existing cluster to join; cannot be combined " +
       "with --cluster",
   },
@@ -243,7 +239,6 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "heartbeat",
     kind: "duration",
-    shape: "DURATION",
     description: "interval between Raft heartbeats; at most half of --election-timeout",
     default: 50,
     bounds: [5, 10 * secondMs],
@@ -251,7 +246,6 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "electionTimeout",
     kind: "duration",
-    shape: "DURATION",
     description: "time without contact from the leader before an election starts; must be the " +
       "same on all nodes",
     default: 400,
@@ -261,7 +255,6 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "clockOffsetMax",
     kind: "duration",
-    shape: "DURATION",
     description:
       "maximum clock offset from the majority of voters; a node that exceeds it does not lead",
     default: 500,
@@ -270,7 +263,6 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "leaseReads",
     kind: "switch",
-    shape: "true|false",
     description: "serve linearizable reads under a leader lease, without a quorum round trip; " +
       "disable it if virtual machines can be suspended",
     default: true,
@@ -287,7 +279,6 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "peerProtocol",
     kind: "integer",
-    shape: "N",
     description: "highest peer protocol version to use; pin it to the previous release's during " +
       "a rolling upgrade to keep a downgrade possible",
     default: 15,
@@ -296,15 +287,14 @@ const clusterFields: readonly ConfigField[] = [
   {
     name: "handOver",
     kind: "duration",
-    shape: "DURATION",
     description: "maximum time to wait for leadership transfer at shutdown",
     default: 2 * secondMs,
     bounds: [0, minuteMs],
   },
-];
+]);
 
 /** Fields of backups and log shipping. The schedules are in `archive_settings.ts`. */
-const archiveFields: readonly ConfigField[] = [
+const archiveFields = withShapes([
   {
     name: "archive",
     kind: "text",
@@ -317,7 +307,6 @@ const archiveFields: readonly ConfigField[] = [
   {
     name: "archiveEvery",
     kind: "duration",
-    shape: "DURATION",
     description: "interval between log uploads; writes since the last upload are lost if the " +
       "entire cluster is lost",
     default: secondMs,
@@ -326,7 +315,6 @@ const archiveFields: readonly ConfigField[] = [
   {
     name: "archiveBacklog",
     kind: "size",
-    shape: "SIZE",
     description: "maximum log retained for an unreachable archive; exceeding it leaves a gap in " +
       "the archive",
     default: 8 * gibibyte,
@@ -365,7 +353,6 @@ const archiveFields: readonly ConfigField[] = [
   {
     name: "backupKeep",
     kind: "duration",
-    shape: "DURATION",
     description:
       "point-in-time recovery window; backups and log that it no longer needs are deleted",
     default: 30 * dayMs,
@@ -374,7 +361,6 @@ const archiveFields: readonly ConfigField[] = [
   {
     name: "backupKeepFull",
     kind: "integer",
-    shape: "N",
     description: "minimum number of full backups to keep, regardless of age",
     default: 1,
     bounds: [1, 1_000],
@@ -382,18 +368,16 @@ const archiveFields: readonly ConfigField[] = [
   {
     name: "backupIoMax",
     kind: "size",
-    shape: "SIZE",
     description: "read limit of a full backup in bytes per second; 0 for no limit",
     default: 64 * mebibyte,
     bounds: [0, 1_024 * gibibyte],
   },
-];
+]);
 
-const linkFields: readonly ConfigField[] = [
+const linkFields = withShapes([
   {
     name: "linkLogMax",
     kind: "size",
-    shape: "SIZE",
     description: "maximum size of changes retained for an unreachable linked cluster; exceeding " +
       "it forces a full resynchronization",
     default: 10 * gibibyte,
@@ -402,14 +386,13 @@ const linkFields: readonly ConfigField[] = [
   {
     name: "linkAway",
     kind: "duration",
-    shape: "DURATION",
     description: "how long changes and deletions are retained for an unreachable linked cluster",
     default: 7 * dayMs,
     bounds: [1_000, 3_650 * dayMs],
   },
-];
+]);
 
-const standbyFields: readonly ConfigField[] = [
+const standbyFields = withShapes([
   {
     name: "follow",
     kind: "text",
@@ -420,15 +403,14 @@ const standbyFields: readonly ConfigField[] = [
   {
     name: "delay",
     kind: "duration",
-    shape: "DURATION",
     description:
       "how long a standby waits before applying changes, to protect against operator errors",
     default: 0,
     bounds: [0, 30 * dayMs],
   },
-];
+]);
 
-const securityFields: readonly ConfigField[] = [
+const securityFields = withShapes([
   {
     name: "accessToken",
     kind: "text",
@@ -487,7 +469,6 @@ const securityFields: readonly ConfigField[] = [
   {
     name: "certWarning",
     kind: "duration",
-    shape: "DURATION",
     description: "how long before a certificate expires the status and the log warn about it",
     default: 14 * dayMs,
     bounds: [0, 3_650 * dayMs],
@@ -518,7 +499,6 @@ const securityFields: readonly ConfigField[] = [
   {
     name: "auditSizeMax",
     kind: "size",
-    shape: "SIZE",
     description: "maximum size of the audit log; the oldest records are deleted first",
     default: 256 * mebibyte,
     bounds: [mebibyte / 64, 16 * gibibyte],
@@ -542,17 +522,15 @@ const securityFields: readonly ConfigField[] = [
   {
     name: "metricsAuth",
     kind: "switch",
-    shape: "true|false",
     description: "require an access token for /metrics",
     default: false,
   },
-];
+]);
 
-const limitFields: readonly ConfigField[] = [
+const limitFields = withShapes([
   {
     name: "requestsMax",
     kind: "integer",
-    shape: "N",
     description: "maximum number of concurrent requests; excess requests receive 429",
     default: 4_096,
     bounds: [1, 1_000_000],
@@ -560,7 +538,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "memoryLimit",
     kind: "size",
-    shape: "SIZE",
     description: "process memory limit, near which the node sheds load; the cgroup limit or " +
       "physical memory applies if it is lower or this is unset",
     bounds: [256 * mebibyte, 16_384 * gibibyte],
@@ -568,7 +545,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "bodyMemoryMax",
     kind: "size",
-    shape: "SIZE",
     description: "total memory for request bodies; excess requests receive 429",
     default: 256 * mebibyte,
     bounds: [64 * mebibyte, 64 * gibibyte],
@@ -576,7 +552,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "streamsMax",
     kind: "integer",
-    shape: "N",
     description: "maximum number of open NDJSON streams; excess requests receive 429",
     default: 256,
     bounds: [1, 1_000_000],
@@ -584,7 +559,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "streamIdle",
     kind: "duration",
-    shape: "DURATION",
     description: "close a stream after its client has not read for this long",
     default: 60 * secondMs,
     bounds: [100, dayMs],
@@ -592,7 +566,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "cursorsMax",
     kind: "integer",
-    shape: "N",
     description: "maximum number of cursors that pin their own snapshot; further cursors share " +
       "one, or are rejected if several tenants compete",
     default: 1_024,
@@ -601,7 +574,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "queryEntriesMax",
     kind: "integer",
-    shape: "N",
     description: "maximum number of entries that one page, count or grouping may examine; " +
       "larger queries receive 400",
     default: 1_000_000,
@@ -610,7 +582,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "watchesMax",
     kind: "integer",
-    shape: "N",
     description:
       "maximum number of open watches, including blocking reads; excess requests receive 429",
     default: 10_000,
@@ -619,7 +590,6 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "watchLagMax",
     kind: "duration",
-    shape: "DURATION",
     description: "lag at which a slow watch is reset; until then it pins old versions",
     default: 10 * minuteMs,
     bounds: [secondMs, 30 * dayMs],
@@ -627,18 +597,16 @@ const limitFields: readonly ConfigField[] = [
   {
     name: "stopTimeout",
     kind: "duration",
-    shape: "DURATION",
     description: "maximum time to wait for in-flight requests at shutdown",
     default: 10 * secondMs,
     bounds: [0, 10 * minuteMs],
   },
-];
+]);
 
-const scalingFields: readonly ConfigField[] = [
+const scalingFields = withShapes([
   {
     name: "shards",
     kind: "integer",
-    shape: "N",
     description: "number of shards in a new cluster; must be the same on all initial members. " +
       "Change it later with `ankylo split` and `ankylo merge`",
     default: 1,
@@ -647,7 +615,6 @@ const scalingFields: readonly ConfigField[] = [
   {
     name: "replicas",
     kind: "integer",
-    shape: "N",
     description: "replication factor of a new cluster with several shards; change it later with " +
       "`ankylo rebalance --replicas`",
     default: 3,
@@ -666,7 +633,6 @@ const scalingFields: readonly ConfigField[] = [
   {
     name: "dataThreads",
     kind: "integer",
-    shape: "N",
     description: "number of threads that divide this node's shards and memory; they use " +
       "consecutive peer ports",
     default: 1,
@@ -681,9 +647,9 @@ const scalingFields: readonly ConfigField[] = [
     default: "auto",
     pattern: /^(auto|[1-5]?\d|6[0-4])$/,
   },
-];
+]);
 
-const loggingFields: readonly ConfigField[] = [
+const loggingFields = withShapes([
   {
     name: "logLevel",
     kind: "choice",
@@ -703,7 +669,6 @@ const loggingFields: readonly ConfigField[] = [
   {
     name: "slowRequest",
     kind: "duration",
-    shape: "DURATION",
     description: "log requests that take at least this long",
     default: secondMs,
     bounds: [0, dayMs],
@@ -711,20 +676,18 @@ const loggingFields: readonly ConfigField[] = [
   {
     name: "accessLog",
     kind: "switch",
-    shape: "true|false",
     description: "log every request; requires --log-level debug",
     default: false,
   },
   {
     name: "diagnosticHeaders",
     kind: "switch",
-    shape: "true|false",
     description: "always send Ankylo-Node, Ankylo-Shard, Ankylo-Consistency and X-Request-Id",
     default: false,
   },
-];
+]);
 
-const deprecatedFields: readonly ConfigField[] = [
+const deprecatedFields = withShapes([
   {
     name: "tlsCa",
     kind: "text",
@@ -740,7 +703,7 @@ const deprecatedFields: readonly ConfigField[] = [
     deprecation:
       "client certificates are NOT verified; use access tokens, or a proxy that verifies them",
   },
-];
+]);
 
 /** The fields by heading, in the order of the help and the reference. */
 export const configGroups: Readonly<Record<string, readonly ConfigField[]>> = {
