@@ -23,6 +23,24 @@ export const problemExample: object = problemBody("key_not_found", "The key does
 });
 
 const versionstamp = "0006639c0fafe4110000";
+const entry = {
+  key: "city/vienna",
+  value: { country: "AT" },
+  contentType: "application/json",
+  versionstamp: "0006639c0fb0a6280000",
+  expiresAt: null,
+};
+const shownWrite = {
+  op: "set",
+  value: "hello",
+  contentType: "text/plain",
+  expiresAt: null,
+  cluster: "east",
+  versionstamp,
+  time: "2026-12-27T11:43:09.497361Z",
+  node: "node1",
+  token: "app",
+};
 const link = {
   name: "west",
   url: "https://west.example:4512",
@@ -39,6 +57,11 @@ const link = {
   copies: [],
   clockAheadMs: 1,
   conflicts: 0,
+};
+const issuedToken = {
+  id: "aceb41ecc33bd91a",
+  token: "ank_aceb41ecc33bd91a_SECRET",
+  expiresAt: "2027-01-26T11:43:10.807234Z",
 };
 
 function startedJob(kind: string, parameters: object): object {
@@ -110,26 +133,13 @@ export const examples: Readonly<Record<string, Example>> = {
       }],
     },
     response: {
-      results: [{
-        status: 200,
-        key: "city/vienna",
-        value: { country: "AT" },
-        contentType: "application/json",
-        versionstamp: "0006639c0fb0a6280000",
-        expiresAt: null,
-      }, { status: 200, versionstamp: "0006639c0fb0da540000" }],
+      results: [{ status: 200, ...entry }, { status: 200, versionstamp: "0006639c0fb0da540000" }],
     },
   },
   listKeys: {
     url: "/v1/kv?prefix=city/&limit=10",
     response: {
-      entries: [{
-        key: "city/vienna",
-        value: { country: "AT" },
-        contentType: "application/json",
-        versionstamp: "0006639c0fb0a6280000",
-        expiresAt: null,
-      }],
+      entries: [entry],
       cursor: null,
       versionstamp: "0006639c0fb0f44b0000",
     },
@@ -201,15 +211,10 @@ export const examples: Readonly<Record<string, Example>> = {
   getJob: {
     url: "/v1/admin/jobs/node1-1798371791",
     response: {
-      id: "node1-1798371791",
-      kind: "analyze",
-      parameters: { prefix: "city/" },
+      ...startedJob("analyze", { prefix: "city/" }),
       state: "done",
-      startedAt: "2026-12-27T11:43:10.120Z",
       finishedAt: "2026-12-27T11:43:10.125Z",
-      progress: null,
       result: { nodes: [{ name: "node1", shards: 1, sampled: 1 }] },
-      reason: null,
     },
   },
   getStatistics: {
@@ -314,15 +319,12 @@ export const examples: Readonly<Record<string, Example>> = {
     url: "/v1/admin/jobs",
     response: {
       jobs: [{
+        ...startedJob("check", {}),
         id: "node1-1798371793",
-        kind: "check",
-        parameters: {},
         state: "done",
         startedAt: "2026-12-27T11:43:10.569Z",
         finishedAt: "2026-12-27T11:43:10.575Z",
         progress: { doneBytes: 1573, totalBytes: 1573 },
-        result: null,
-        reason: null,
       }],
     },
   },
@@ -343,11 +345,7 @@ export const examples: Readonly<Record<string, Example>> = {
   createToken: {
     url: "/v1/admin/tokens",
     body: { name: "app", rights: [{ prefix: "city/", can: "write" }], ttl: "30d" },
-    response: {
-      id: "aceb41ecc33bd91a",
-      token: "ank_aceb41ecc33bd91a_SECRET",
-      expiresAt: "2027-01-26T11:43:10.807234Z",
-    },
+    response: issuedToken,
   },
   listTokens: {
     url: "/v1/admin/tokens",
@@ -370,11 +368,7 @@ export const examples: Readonly<Record<string, Example>> = {
   rotateToken: {
     url: "/v1/admin/tokens/aceb41ecc33bd91a/rotate",
     body: { keepOld: "1h" },
-    response: {
-      id: "aceb41ecc33bd91a",
-      token: "ank_aceb41ecc33bd91a_SECRET",
-      expiresAt: "2027-01-26T11:43:10.807234Z",
-    },
+    response: issuedToken,
   },
   revokeToken: {
     url: "/v1/admin/tokens/aceb41ecc33bd91a",
@@ -690,28 +684,8 @@ export const examples: Readonly<Record<string, Example>> = {
       conflicts: [{
         id: "hpgt2k0a1b-1x.Z3JlZXRpbmc",
         key: "greeting",
-        shown: {
-          op: "set",
-          value: "hello",
-          contentType: "text/plain",
-          expiresAt: null,
-          cluster: "east",
-          versionstamp,
-          time: "2026-12-27T11:43:09.497361Z",
-          node: "node1",
-          token: "app",
-        },
-        lost: {
-          op: "set",
-          value: "hi",
-          contentType: "text/plain",
-          expiresAt: null,
-          cluster: "west",
-          versionstamp,
-          time: "2026-12-27T11:43:09.497361Z",
-          node: "node1",
-          token: "app",
-        },
+        shown: shownWrite,
+        lost: { ...shownWrite, value: "hi", cluster: "west" },
       }],
       cursor: null,
     },
