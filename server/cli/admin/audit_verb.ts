@@ -20,7 +20,6 @@ import {
   duration,
   type KeyOptions,
   type ServerVerbOptions,
-  withExamples,
   withKeys,
   withServer,
 } from "../support/verb_options.ts";
@@ -46,7 +45,7 @@ export function addAudit(program: Command, io: CliIo): void {
       "fail unless the log covers at least this much recent time",
       duration,
     );
-  withExamples(withServer(withKeys(verify)), [
+  withServer(withKeys(verify), [
     "audit verify --data-dir ./data --reach 30d",
     "audit verify --data-dir ./copy-of-node1 --url http://10.0.0.2:4512",
     "audit verify --url http://127.0.0.1:4512",

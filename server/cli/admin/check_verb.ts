@@ -21,7 +21,6 @@ import {
   diskOf,
   type KeyOptions,
   type ServerVerbOptions,
-  withExamples,
   withKeys,
   withServer,
 } from "../support/verb_options.ts";
@@ -56,7 +55,7 @@ export function addCheck(program: Command, io: CliIo): void {
     )
     .option("--data-dir <dir>", "data directory of a stopped node (default ./data without --url)")
     .option("--indexes", "check the indexes for missing and stale entries instead");
-  withExamples(withServer(withKeys(command)), [
+  withServer(withKeys(command), [
     "check --data-dir ./data",
     "check --url http://127.0.0.1:4512",
     "check --indexes --url http://127.0.0.1:4512",

@@ -75,7 +75,7 @@ export function addConflicts(program: Command, io: CliIo): void {
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("-l, --limit <n>", "maximum number of conflicts", wholeNumber(1), limitDefault);
-  withExamples(withServer(list), ["conflicts", "conflicts shop/ --output json"]);
+  withServer(list, ["conflicts", "conflicts shop/ --output json"]);
   list.action((prefix: string | undefined, options: ConflictOptions) =>
     runList(io, { ...options, prefix })
   );
@@ -85,7 +85,7 @@ export function addConflicts(program: Command, io: CliIo): void {
     .description("resolve a conflict in favor of the losing write")
     .argument("<id>", "conflict ID, as shown by `conflicts list`")
     .option("--if-match <versionstamp>", ifMatchHelp);
-  withExamples(withServer(take), ["conflicts take ID"]);
+  withServer(take, ["conflicts take ID"]);
   take.action((id: string, options: ConflictOptions) =>
     runDecide(io, { id, take: "lost" }, options)
   );
@@ -97,7 +97,7 @@ export function addConflicts(program: Command, io: CliIo): void {
     .option("--prefix <prefix>", "dismiss all conflicts under this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--if-match <versionstamp>", ifMatchHelp);
-  withExamples(withServer(dismiss), ["conflicts dismiss ID", "conflicts dismiss --prefix cache/"]);
+  withServer(dismiss, ["conflicts dismiss ID", "conflicts dismiss --prefix cache/"]);
   dismiss.action((id: string | undefined, options: ConflictOptions) => {
     const { prefix, ifMatch } = options;
     if (id !== undefined && prefix === undefined) {
@@ -122,7 +122,7 @@ export function addConflicts(program: Command, io: CliIo): void {
     .option("--key-base64", prefixBase64Help)
     .option("--keep <duration>", "how long to retain losing writes (default 30d)", duration)
     .option("--force", "reassign a prefix whose home cluster is permanently lost");
-  withExamples(withServer(policy), [
+  withServer(policy, [
     "conflicts policy",
     "conflicts policy customer/ merge --keep 90d",
     "conflicts policy stock/ home=west",

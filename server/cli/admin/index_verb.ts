@@ -17,13 +17,12 @@ import {
 import { grouped, printJson, printTable, sizeText } from "../support/output.ts";
 import {
   clientOf,
-  type ServerVerbOptions,
+  type KeyVerbOptions,
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
-interface IndexOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface IndexOptions extends KeyVerbOptions {
   readonly unique?: boolean;
   readonly wait?: boolean;
 }
@@ -60,7 +59,7 @@ export function addIndex(program: Command, io: CliIo): void {
   const list = command
     .command("list", { isDefault: true })
     .description("list indexes with their state, size and last use");
-  withExamples(withServer(list), ["index list", "index list --output json"]);
+  withServer(list, ["index list", "index list --output json"]);
   list.action((options: IndexOptions) => runList(io, options));
 
   const create = command
@@ -74,7 +73,7 @@ export function addIndex(program: Command, io: CliIo): void {
     .option("--unique", "reject duplicate values; requires a single field")
     .option("--no-wait", "do not wait for the build")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(create), [
+  withServer(create, [
     "index create city/ country lat",
     "index create user/ email --unique",
   ]);
@@ -88,7 +87,7 @@ export function addIndex(program: Command, io: CliIo): void {
     .argument("<prefix>", "prefix of the index")
     .argument("<fields...>", "indexed fields, in order")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(drop), ["index drop city/ country lat"]);
+  withServer(drop, ["index drop city/ country lat"]);
   drop.action(async (prefix: string, fields: string[], options: IndexOptions) => {
     const path = pathOf(prefix, fields, options);
     const answer = await clientOf(io, options).json(path, { method: "DELETE" });

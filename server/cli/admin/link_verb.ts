@@ -66,7 +66,7 @@ export function addLink(program: Command, io: CliIo): void {
     .helpCommand(false);
   withExamples(command, ["link add west https://west:4512 --as east", "link list"]);
   const verb = (name: string, description: string, examples = [`link ${name} west`]) =>
-    withExamples(withServer(command.command(name).description(description)), examples);
+    withServer(command.command(name).description(description), examples);
   const withTerms = (part: Command) =>
     part
       .option("--peer-token-file <file>", "file containing an access token for the remote cluster")

@@ -13,6 +13,7 @@ import {
   keyBytes,
   prefixBase64Help,
   type Prefixed,
+  prefixPath,
   prefixShown,
   prefixText,
   queryOf,
@@ -22,13 +23,12 @@ import { countRange } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
   clientOf,
-  type ServerVerbOptions,
+  type KeyVerbOptions,
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
-interface PartitionOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface PartitionOptions extends KeyVerbOptions {
   readonly by?: string;
   readonly keep?: string;
   readonly yes?: boolean;
@@ -65,7 +65,7 @@ export function addPartition(program: Command, io: CliIo): void {
     .description("list partitioning rules and non-empty partitions")
     .argument("[prefix]", "show only the rule for this prefix")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(list), ["partition list", "partition list events/ --output json"]);
+  withServer(list, ["partition list", "partition list events/ --output json"]);
   list.action((prefix: string | undefined, options: PartitionOptions) =>
     runList(io, prefix, options)
   );
@@ -86,13 +86,13 @@ export function addPartition(program: Command, io: CliIo): void {
       "drop each partition this long after its period ends (default: never)",
     )
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(set), [
+  withServer(set, [
     "partition set events/ --by day --keep 30d",
     "partition set tenant/ --by segment",
   ]);
   set.action(async (prefix: string, options: PartitionOptions) => {
     const request = { method: "PUT", json: { by: options.by, keep: options.keep } };
-    const answer = await clientOf(io, options).json(rulePath(prefix, options), request);
+    const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), request);
     await (options.output === "json" ? printJson(io, answer) : io.write("set\n"));
   });
 
@@ -103,7 +103,7 @@ export function addPartition(program: Command, io: CliIo): void {
     .argument("<name>", "partition name: a date such as 2026-11-01, or a segment")
     .option("--key-base64", "the prefix and name are base64-encoded")
     .option("-y, --yes", "skip the confirmation prompt");
-  withExamples(withServer(drop), [
+  withServer(drop, [
     "partition drop events/ 2026-11-01",
     "partition drop tenant/ acme --yes",
   ]);
@@ -116,18 +116,14 @@ export function addPartition(program: Command, io: CliIo): void {
     .description("remove a partitioning rule without deleting its keys")
     .argument("<prefix>", "prefix of the rule")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(remove), ["partition remove events/"]);
+  withServer(remove, ["partition remove events/"]);
   remove.action(async (prefix: string, options: PartitionOptions) => {
-    const answer = await clientOf(io, options).json(rulePath(prefix, options), {
+    const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), {
       method: "DELETE",
     });
     if (options.output === "json") return await printJson(io, answer);
     await io.write(answer.deleted === true ? "removed\n" : "there was no such rule\n");
   });
-}
-
-function rulePath(prefix: string, options: PartitionOptions): string {
-  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
 }
 
 async function rulesOf(client: ServerCalls, query: Parameters<typeof queryOf>[0]): Promise<Rule[]> {
@@ -182,7 +178,7 @@ async function runDrop(
       if (count > 0) confirmDeletion(io, count);
     }
   }
-  const answer = await client.json(rulePath(given.prefix, options), {
+  const answer = await client.json(prefixPath(route, given.prefix, options), {
     method: "POST",
     headers: { "idempotency-key": crypto.randomUUID() },
     json: { [isBase64 ? "dropBase64" : "drop"]: given.name },

@@ -6,24 +6,19 @@
 import type { Command } from "commander";
 import type { CliIo } from "../support/cli_io.ts";
 import {
-  keyBytes,
   prefixBase64Help,
   type Prefixed,
+  prefixPath,
   prefixShown,
-  queryOf,
 } from "../support/key_argument.ts";
 import { printJson, printTable, sizeText } from "../support/output.ts";
 import {
   clientOf,
-  type ServerVerbOptions,
+  type KeyVerbOptions,
   size,
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-
-interface QuotaOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
-}
 
 interface Quota extends Prefixed {
   readonly bytes: number;
@@ -42,8 +37,8 @@ export function addQuota(program: Command, io: CliIo): void {
   const list = command
     .command("list", { isDefault: true })
     .description("list quotas and their usage");
-  withExamples(withServer(list), ["quota list"]);
-  list.action(async (options: QuotaOptions) => {
+  withServer(list, ["quota list"]);
+  list.action(async (options: KeyVerbOptions) => {
     const answer = await clientOf(io, options).json(route);
     if (options.output === "json") return await printJson(io, answer);
     await printQuotas(io, answer.quotas as readonly Quota[]);
@@ -55,10 +50,10 @@ export function addQuota(program: Command, io: CliIo): void {
     .argument("<prefix>", "key prefix; '' for all keys")
     .argument("<size>", "size limit, such as 10GiB; includes old versions", size)
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(set), ["quota set shop/ 10GiB"]);
-  set.action(async (prefix: string, bytes: number, options: QuotaOptions) => {
+  withServer(set, ["quota set shop/ 10GiB"]);
+  set.action(async (prefix: string, bytes: number, options: KeyVerbOptions) => {
     const call = { method: "PUT", json: { bytes } } as const;
-    const answer = await clientOf(io, options).json(pathOf(prefix, options), call);
+    const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), call);
     if (options.output === "json") return await printJson(io, answer);
     await printQuotas(io, [answer as unknown as Quota]);
   });
@@ -68,16 +63,14 @@ export function addQuota(program: Command, io: CliIo): void {
     .description("remove the quota of a prefix")
     .argument("<prefix>", "prefix of the quota")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(remove), ["quota remove shop/"]);
-  remove.action(async (prefix: string, options: QuotaOptions) => {
-    const answer = await clientOf(io, options).json(pathOf(prefix, options), { method: "DELETE" });
+  withServer(remove, ["quota remove shop/"]);
+  remove.action(async (prefix: string, options: KeyVerbOptions) => {
+    const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), {
+      method: "DELETE",
+    });
     if (options.output === "json") return await printJson(io, answer);
     await io.write(answer.deleted === false ? "there was no such quota\n" : "removed\n");
   });
-}
-
-function pathOf(prefix: string, options: QuotaOptions): string {
-  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
 }
 
 function printQuotas(io: CliIo, quotas: readonly Quota[]): Promise<void> {

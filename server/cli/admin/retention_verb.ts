@@ -8,24 +8,19 @@ import { durationHint, parseDurationMs } from "../../wire/durations.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../support/cli_io.ts";
 import {
-  keyBytes,
   prefixBase64Help,
   type Prefixed,
+  prefixPath,
   prefixShown,
-  queryOf,
 } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";
 import {
   clientOf,
   duration,
-  type ServerVerbOptions,
+  type KeyVerbOptions,
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-
-interface RetentionOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
-}
 
 interface Rule extends Prefixed {
   readonly retention?: string;
@@ -45,8 +40,8 @@ export function addRetention(program: Command, io: CliIo): void {
   const list = command
     .command("list", { isDefault: true })
     .description("show the default retention period and per-prefix rules");
-  withExamples(withServer(list), ["retention", "retention list --output json"]);
-  list.action((options: RetentionOptions) => runList(io, options));
+  withServer(list, ["retention", "retention list --output json"]);
+  list.action((options: KeyVerbOptions) => runList(io, options));
 
   const set = command
     .command("set")
@@ -54,8 +49,8 @@ export function addRetention(program: Command, io: CliIo): void {
     .argument("<prefix>", "key prefix; the longest matching prefix applies")
     .argument("<retention>", "a duration such as 1m, or versions=N for the newest N of each key")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(set), ["retention set audit/ 30d", "retention set counter/ versions=5"]);
-  set.action((prefix: string, term: string, options: RetentionOptions) =>
+  withServer(set, ["retention set audit/ 30d", "retention set counter/ versions=5"]);
+  set.action((prefix: string, term: string, options: KeyVerbOptions) =>
     runSet(io, { prefix, term }, options)
   );
 
@@ -64,15 +59,11 @@ export function addRetention(program: Command, io: CliIo): void {
     .description("remove the rule of a prefix")
     .argument("<prefix>", "prefix of the rule")
     .option("--key-base64", prefixBase64Help);
-  withExamples(withServer(remove), ["retention remove audit/"]);
-  remove.action((prefix: string, options: RetentionOptions) => runRemove(io, prefix, options));
+  withServer(remove, ["retention remove audit/"]);
+  remove.action((prefix: string, options: KeyVerbOptions) => runRemove(io, prefix, options));
 }
 
-function rulePath(prefix: string, options: RetentionOptions): string {
-  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
-}
-
-async function runList(io: CliIo, options: RetentionOptions): Promise<void> {
+async function runList(io: CliIo, options: KeyVerbOptions): Promise<void> {
   const answer = await clientOf(io, options).json(route);
   if (options.output === "json") return await printJson(io, answer);
   const { rules = [], ...node } = answer as Rule & { rules?: readonly Rule[] };
@@ -94,9 +85,9 @@ function rowOf(keys: string, { retention, versions, oldest, oldestTime }: Rule):
 async function runSet(
   io: CliIo,
   given: { readonly prefix: string; readonly term: string },
-  options: RetentionOptions,
+  options: KeyVerbOptions,
 ): Promise<void> {
-  const answer = await clientOf(io, options).json(rulePath(given.prefix, options), {
+  const answer = await clientOf(io, options).json(prefixPath(route, given.prefix, options), {
     method: "PUT",
     json: termOf(given.term),
   });
@@ -114,8 +105,10 @@ function termOf(term: string): { retention: string } | { versions: number } {
   );
 }
 
-async function runRemove(io: CliIo, prefix: string, options: RetentionOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(rulePath(prefix, options), { method: "DELETE" });
+async function runRemove(io: CliIo, prefix: string, options: KeyVerbOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(prefixPath(route, prefix, options), {
+    method: "DELETE",
+  });
   if (options.output === "json") return await printJson(io, answer);
   await io.write(answer.deleted === false ? "there was no such rule\n" : "removed\n");
 }

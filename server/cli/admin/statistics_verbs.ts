@@ -6,18 +6,9 @@
 import type { Command } from "commander";
 import type { CliIo } from "../support/cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
-import { keyBytes, prefixBase64Help, queryOf } from "../support/key_argument.ts";
+import { prefixBase64Help, prefixPath } from "../support/key_argument.ts";
 import { counted, grouped, printJson, printTable, shorten, sizeText } from "../support/output.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
-
-interface PrefixOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
-}
+import { clientOf, type KeyVerbOptions, withServer } from "../support/verb_options.ts";
 
 interface StatisticsAnswer {
   readonly entries: number;
@@ -42,16 +33,16 @@ export function addStatisticsVerbs(program: Command, io: CliIo): void {
     command.description(description)
       .argument("[prefix]", "only keys with this prefix")
       .option("--key-base64", prefixBase64Help);
-    withExamples(withServer(command), [name, `${name} city/`]);
+    withServer(command, [name, `${name} city/`]);
     return command;
   };
   verb(program.command("analyze"), "refresh the query planner's statistics on all nodes")
-    .action((prefix = "", options: PrefixOptions) => runAnalyze(io, prefix, options));
+    .action((prefix = "", options: KeyVerbOptions) => runAnalyze(io, prefix, options));
   verb(program.command("stats"), "show key counts and the distribution of field values")
-    .action((prefix = "", options: PrefixOptions) => runStats(io, prefix, options));
+    .action((prefix = "", options: KeyVerbOptions) => runStats(io, prefix, options));
 }
 
-async function runAnalyze(io: CliIo, prefix: string, options: PrefixOptions): Promise<void> {
+async function runAnalyze(io: CliIo, prefix: string, options: KeyVerbOptions): Promise<void> {
   const body = options.keyBase64 === true ? { prefixBase64: prefix } : { prefix };
   const job = { path: "/v1/admin/analyze", name: "analysis", body };
   const result = await runJob(io, clientOf(io, options), job);
@@ -64,9 +55,9 @@ async function runAnalyze(io: CliIo, prefix: string, options: PrefixOptions): Pr
   );
 }
 
-async function runStats(io: CliIo, prefix: string, options: PrefixOptions): Promise<void> {
-  const query = queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
-  const answer = await clientOf(io, options).json(`/v1/admin/statistics${query}`);
+async function runStats(io: CliIo, prefix: string, options: KeyVerbOptions): Promise<void> {
+  const path = prefixPath("/v1/admin/statistics", prefix, options);
+  const answer = await clientOf(io, options).json(path);
   if (options.output === "json") return await printJson(io, answer);
   const { entries, bytes, sampled, age, changed, fields } = answer as unknown as StatisticsAnswer;
   const about = sampled < entries ? "about " : "";

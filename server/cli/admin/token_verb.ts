@@ -52,7 +52,7 @@ export function addToken(program: Command, io: CliIo): void {
   withExamples(command, ["token", "token create shop --write shop/", "token revoke shop"]);
   const verb = (name: string, description: string, ...examples: string[]) => {
     const added = command.command(name, { isDefault: name === "list" }).description(description);
-    return withExamples(withServer(added), examples);
+    return withServer(added, examples);
   };
   verb("list", "list the API-issued tokens that your token can manage", "token list")
     .action(async (options: ServerVerbOptions) => {

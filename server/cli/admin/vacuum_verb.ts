@@ -18,16 +18,9 @@ import {
   printTable,
   sizeText,
 } from "../support/output.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  size,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, size, withServer } from "../support/verb_options.ts";
 
-interface VacuumOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface VacuumOptions extends KeyVerbOptions {
   readonly prefix?: string;
   readonly report?: boolean;
   readonly release?: string;
@@ -51,7 +44,7 @@ export function addVacuum(program: Command, io: CliIo): void {
     )
     .option("--holders", "list the snapshot pins that retain old versions, without vacuuming")
     .option("--release <id>", "release a snapshot pin by its ID, as shown by --holders");
-  withExamples(withServer(command), [
+  withServer(command, [
     "vacuum",
     "vacuum --prefix session/ --io-limit 16MiB",
     "vacuum --report",

@@ -61,7 +61,7 @@ export function addArchive(program: Command, io: CliIo): void {
   const status = command
     .command("status", { isDefault: true })
     .description("show archive lag, recent backups and the data at risk if the cluster were lost");
-  withExamples(withServer(status), ["archive status", "archive status --output json"]);
+  withServer(status, ["archive status", "archive status --output json"]);
   status.action((options: ServerVerbOptions) => runStatus(io, options));
 
   addArchiveFind(command, io);
@@ -82,7 +82,7 @@ export function addArchive(program: Command, io: CliIo): void {
         "contents are not deleted",
     )
     .argument("<url>", "archive URL, as shown by `archive status`");
-  withExamples(withServer(forget), ["archive forget file:///backup"]);
+  withServer(forget, ["archive forget file:///backup"]);
   forget.action(async (target: string, options: ServerVerbOptions) => {
     const path = archivePath(route, { ...options, target });
     const answer = await clientOf(io, options).json(path, { method: "DELETE" });

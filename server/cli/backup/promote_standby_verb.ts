@@ -8,12 +8,7 @@ import type { CliIo } from "../support/cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson } from "../support/output.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
 export function addPromoteStandby(program: Command, io: CliIo): void {
   const command = program
@@ -22,7 +17,7 @@ export function addPromoteStandby(program: Command, io: CliIo): void {
       "promote a standby cluster so that it accepts writes. It stops following the " +
         "archive. Stop the primary cluster first",
     );
-  withExamples(withServer(command), ["promote-standby --url http://standby:4512"]);
+  withServer(command, ["promote-standby --url http://standby:4512"]);
   command.action((options: ServerVerbOptions) => runPromotion(io, options));
 }
 

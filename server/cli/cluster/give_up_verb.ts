@@ -10,12 +10,7 @@ import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../support/cli_io.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { order } from "./split_verb.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
 interface GiveUpOptions extends ServerVerbOptions {
   readonly yes?: boolean;
@@ -60,7 +55,7 @@ export function addGiveUp(program: Command, io: CliIo): void {
     )
     .argument("<names...>", "names of all lost members")
     .option("--yes", "perform the recovery; without this flag the command is a dry run");
-  withExamples(withServer(command), ["give-up n4 n5", "give-up n4 n5 --yes"]);
+  withServer(command, ["give-up n4 n5", "give-up n4 n5 --yes"]);
   command.action((names: string[], options: GiveUpOptions) => run(io, names, options));
 }
 

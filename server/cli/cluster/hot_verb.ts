@@ -10,7 +10,6 @@ import {
   clientOf,
   type ServerVerbOptions,
   wholeNumber,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
@@ -37,7 +36,7 @@ export function addHot(program: Command, io: CliIo): void {
     .command("hot")
     .description("show the most frequently accessed keys and prefixes")
     .option("--limit <n>", "maximum number of keys and of prefixes", wholeNumber(1, 100), 10);
-  withExamples(withServer(command), ["hot", "hot --limit 50"]);
+  withServer(command, ["hot", "hot --limit 50"]);
   command.action((options: HotOptions) => runHot(io, options));
 }
 

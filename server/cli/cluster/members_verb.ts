@@ -17,7 +17,6 @@ import {
   type ServerVerbOptions,
   size,
   wholeNumber,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
@@ -80,7 +79,7 @@ const followedCountMax = 1_000;
 
 export function addMembers(program: Command, io: CliIo): void {
   const members = program.command("members").description("list the members of the cluster");
-  withExamples(withServer(members), ["members", "members --output json"]);
+  withServer(members, ["members", "members --output json"]);
   members.action((options: ServerVerbOptions) => runMembers(io, options));
 
   const events = program
@@ -88,7 +87,7 @@ export function addMembers(program: Command, io: CliIo): void {
     .description("show cluster events such as elections and membership changes")
     .option("--limit <n>", "number of recent events to show", wholeNumber(1, 1_000), 50)
     .option("-f, --follow", "print new events as they occur");
-  withExamples(withServer(events), ["events", "events --follow"]);
+  withServer(events, ["events", "events --follow"]);
   events.action((options: EventsOptions) => runEvents(io, options));
 }
 
@@ -221,7 +220,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
       "--zone <label>",
       "failure domain, such as a rack or availability zone; replicas are spread across zones",
     );
-  withExamples(withServer(add), [
+  withServer(add, [
     "add node4=10.0.0.4:4513",
     "add far=10.1.0.1:4513 --role learner",
   ]);
@@ -239,7 +238,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
     .description("remove a member. It can rejoin only as a new member")
     .argument("<member>", "name of the member")
     .option("--force", "remove it even if the remaining live members have no quorum");
-  withExamples(withServer(remove), ["remove node3"]);
+  withServer(remove, ["remove node3"]);
   remove.action((name: string, options: ServerVerbOptions & { force?: boolean }) =>
     run(io, options, {
       verb: "remove",
@@ -252,7 +251,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
     .command("promote")
     .description("promote a learner to a voting member")
     .argument("<member>", "name of the member");
-  withExamples(withServer(promote), ["promote node4"]);
+  withServer(promote, ["promote node4"]);
   promote.action((name: string, options: ServerVerbOptions) =>
     run(io, options, { verb: "promote", body: { name } })
   );
@@ -272,7 +271,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
       "split a shard automatically at this many writes per second; 0 disables",
       wholeNumber(0, Number.MAX_SAFE_INTEGER),
     );
-  withExamples(withServer(settings), [
+  withServer(settings, [
     "cluster-settings",
     "cluster-settings --auto-replace-after 5m",
     "cluster-settings --split-size 2GiB --split-writes 20000",
@@ -309,7 +308,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
     .command("transfer")
     .description("transfer leadership gracefully, without failing requests")
     .option("--to <member>", "new leader (default: the most up-to-date member)");
-  withExamples(withServer(transfer), ["transfer", "transfer --to node2"]);
+  withServer(transfer, ["transfer", "transfer --to node2"]);
   transfer.action((options: ServerVerbOptions & { to?: string }) =>
     run(io, options, {
       verb: "transfer",
@@ -324,7 +323,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
       "force a member to take over leadership. The current leader does not have to respond",
     )
     .requiredOption("--to <member>", "new leader");
-  withExamples(withServer(failover), ["failover --to node2"]);
+  withServer(failover, ["failover --to node2"]);
   failover.action((options: ServerVerbOptions & { to: string }) =>
     run(io, options, {
       verb: "failover",
@@ -339,7 +338,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
     .argument("<member>", "name of the member")
     .option("--shards", "also move its shard replicas to other nodes, to prepare for removal")
     .option("--undo", "allow the member to lead and receive shards again");
-  withExamples(withServer(drain), ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
+  withServer(drain, ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
   drain.action((name: string, options: ServerVerbOptions & { shards?: boolean; undo?: boolean }) =>
     run(io, options, {
       verb: options.undo === true ? "undrain" : "drain",

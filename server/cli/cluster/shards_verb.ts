@@ -9,19 +9,15 @@ import { keyBytes, queryOf } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText } from "../support/output.ts";
 import {
   clientOf,
+  type KeyVerbOptions,
   type ServerVerbOptions,
   wholeNumber,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
 interface ShardsOptions extends ServerVerbOptions {
   readonly limit?: number;
   readonly worst?: boolean;
-}
-
-interface LocateOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
 }
 
 /** A shard as `/v1/shards` tells it. */
@@ -57,7 +53,7 @@ export function addShards(program: Command, io: CliIo): void {
     .description("list shards with their hash ranges, leaders, size, load and replicas")
     .option("--limit <n>", "maximum number of shards", wholeNumber(1, 1_000))
     .option("--worst", "list the least healthy shards first");
-  withExamples(withServer(shards), ["shards", "shards --worst --limit 10"]);
+  withServer(shards, ["shards", "shards --worst --limit 10"]);
   shards.action((options: ShardsOptions) => runShards(io, options));
 
   const locate = program
@@ -65,8 +61,8 @@ export function addShards(program: Command, io: CliIo): void {
     .description("show which shard stores a key, and its leader")
     .argument("<key>", "the key; it need not exist")
     .option("--key-base64", "the key is base64-encoded");
-  withExamples(withServer(locate), ["locate user/1", "locate 'cart/{ada}/1'"]);
-  locate.action((key: string, options: LocateOptions) => runLocate(io, key, options));
+  withServer(locate, ["locate user/1", "locate 'cart/{ada}/1'"]);
+  locate.action((key: string, options: KeyVerbOptions) => runLocate(io, key, options));
 }
 
 async function runShards(io: CliIo, options: ShardsOptions): Promise<void> {
@@ -119,7 +115,7 @@ function copyText({ node, alive, lagMs, move }: ShardRow["replicas"][number]): s
   return lagMs > lateMs ? `${node} (${ageText(lagMs)} behind)` : node;
 }
 
-async function runLocate(io: CliIo, key: string, options: LocateOptions): Promise<void> {
+async function runLocate(io: CliIo, key: string, options: KeyVerbOptions): Promise<void> {
   const query = queryOf({ key: keyBytes(key, options.keyBase64 === true) });
   const answer = await clientOf(io, options).json(`/v1/shards/locate${query}`);
   if (options.output === "json") return await printJson(io, answer);

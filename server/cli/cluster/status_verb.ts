@@ -24,12 +24,7 @@ import {
   sizeText,
   visible,
 } from "../support/output.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { keysText } from "../admin/vacuum_verb.ts";
 
 interface StatusOptions extends ServerVerbOptions {
@@ -73,7 +68,7 @@ export function addStatus(program: Command, io: CliIo): void {
     .command("status")
     .description("show the state of each node and any cluster problems")
     .option("-a, --all", "also show detailed statistics of the contacted node");
-  withExamples(withServer(command), [
+  withServer(command, [
     "status",
     "status --all --url http://10.0.0.1:4512",
     "status --output json | jq .nodes",

@@ -13,6 +13,7 @@ import { InputError, lineError } from "./input_error.ts";
 import { keyRequired, suggestKey } from "./key_advice.ts";
 import { readTable } from "./table_rows.ts";
 import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
+import { entryFields } from "./import_line.ts";
 
 export interface Layout {
   readonly dialect: Dialect;
@@ -31,16 +32,7 @@ interface Candidate {
 }
 
 /** The columns that `ankylo export` writes, and `ttl`. */
-export const entryColumns: readonly string[] = [
-  "key",
-  "keyBase64",
-  "value",
-  "valueBase64",
-  "contentType",
-  "versionstamp",
-  "expiresAt",
-  "ttl",
-];
+export const entryColumns: readonly string[] = [...entryFields];
 const searchedRowCount = 100;
 
 /** @throws {InputError} if there is no usable header. */

@@ -13,7 +13,7 @@ import {
   type ImportOptions,
   valueTypes,
 } from "./options.ts";
-import { size, wholeNumber, withExamples, withServer } from "../support/verb_options.ts";
+import { size, wholeNumber, withServer } from "../support/verb_options.ts";
 
 export function addImport(program: Command, io: CliIo): void {
   const command = program
@@ -100,7 +100,7 @@ export function addImport(program: Command, io: CliIo): void {
       1_000,
     )
     .option("--concurrency <n>", "number of concurrent requests", wholeNumber(1, 64), 4);
-  withExamples(withServer(command), [
+  withServer(command, [
     "import cities.ndjson",
     "import users.csv --key 'user/{id}' --dry-run",
     "import consul.json.gz --verify",

@@ -22,12 +22,7 @@ import { quoted } from "./key_verbs.ts";
 import { counted, printJson, Progress } from "../support/output.ts";
 import { countBriefly, countRange, readRange } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
 interface DeleteOptions extends ServerVerbOptions, KeyFormOptions {
   readonly prefix?: string;
@@ -55,7 +50,7 @@ export function addDelete(program: Command, io: CliIo): void {
       "unique request ID that makes a retry safe: a duplicate is not applied again",
     )
     .option("-y, --yes", "skip the confirmation prompt");
-  withExamples(withServer(command), ["del greeting", "del --prefix city/AT/ --yes"]);
+  withServer(command, ["del greeting", "del --prefix city/AT/ --yes"]);
   command.action(async (key: string | undefined, options: DeleteOptions) => {
     if ((key === undefined) === (options.prefix === undefined)) {
       throw usageError("Specify either a key or --prefix");

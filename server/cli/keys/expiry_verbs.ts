@@ -9,16 +9,9 @@ import type { CliIo } from "../support/cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { keyBytes, keyPath } from "../support/key_argument.ts";
 import { printJson, visible } from "../support/output.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  ttl,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, ttl, withServer } from "../support/verb_options.ts";
 
-interface ExpiryOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface ExpiryOptions extends KeyVerbOptions {
   readonly ttl?: string;
 }
 
@@ -35,13 +28,13 @@ export function addExpiryVerbs(program: Command, io: CliIo): void {
       "the key is base64-encoded",
     );
   const show = keyCommand("ttl").description("print the seconds until a key expires, or none");
-  withExamples(withServer(show), ["ttl session/7", "ttl session/7 --output json"])
+  withServer(show, ["ttl session/7", "ttl session/7 --output json"])
     .action((key: string, options: ExpiryOptions) => runTtl(io, key, options));
   const touch = keyCommand("touch")
     .description("set a new time to live without changing the value. Prints the new versionstamp")
     .argument("[ttl]", "time to live from now, such as 30m", ttl)
     .option("--ttl <duration>", "same as the ttl argument", ttl);
-  withExamples(withServer(touch), ["touch session/7 30m"])
+  withServer(touch, ["touch session/7 30m"])
     .action((key: string, given: string | undefined, options: ExpiryOptions) => {
       if ((given === undefined) === (options.ttl === undefined)) {
         throw usageError("Specify exactly one time to live, such as 30m");

@@ -25,7 +25,6 @@ import {
   moment,
   rangeClientOf,
   type ServerVerbOptions,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
@@ -62,7 +61,7 @@ export function addExport(program: Command, io: CliIo): void {
       "write the key and these fields as CSV columns, such as name,address.city",
     )
     .option("-f, --file <path>", "write to a file instead of stdout");
-  withExamples(withServer(command), [
+  withServer(command, [
     "export city/ --file cities.ndjson",
     "export city/ --format csv --file cities.csv",
     "export city/ --where country=AT --columns name,lat --file austria.csv",

@@ -10,16 +10,9 @@ import { shownValue } from "../support/entry_text.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  wholeNumber,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, wholeNumber, withServer } from "../support/verb_options.ts";
 
-interface HistoryOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface HistoryOptions extends KeyVerbOptions {
   readonly limit: number;
   readonly values?: boolean;
 }
@@ -34,7 +27,7 @@ export function addHistory(program: Command, io: CliIo): void {
     .option("--key-base64", "the key is base64-encoded")
     .option("-l, --limit <n>", "maximum number of versions", wholeNumber(1), limitDefault)
     .option("-v, --values", "include values");
-  withExamples(withServer(command), [
+  withServer(command, [
     "history user/1",
     "history user/1 --values --limit 5",
     "history user/1 --output json",

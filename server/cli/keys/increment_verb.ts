@@ -15,16 +15,9 @@ import { remainingTtl } from "./expiry_verbs.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  ttl,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, ttl, withServer } from "../support/verb_options.ts";
 
-interface IncrementOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface IncrementOptions extends KeyVerbOptions {
   readonly ttl?: string;
   readonly window?: string;
 }
@@ -50,7 +43,7 @@ export function addIncrement(program: Command, io: CliIo): void {
       new Option("--window <duration>", "time to live if the key is created").argParser(ttl)
         .conflicts("ttl"),
     );
-  withExamples(withServer(command), [
+  withServer(command, [
     "incr visits",
     "incr stock/7 -2",
     "incr rate/ada --window 1m",

@@ -19,23 +19,18 @@ import { givenValue, type ValueOptions, withValue } from "../support/value_argum
 import {
   atHelp,
   clientOf,
+  type KeyVerbOptions,
   moment,
-  type ServerVerbOptions,
   ttl,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
-interface KeyOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
-}
-
-interface GetOptions extends KeyOptions {
+interface GetOptions extends KeyVerbOptions {
   readonly at?: string;
   readonly prefix?: string | true;
 }
 
-interface PutOptions extends KeyOptions, ValueOptions {
+interface PutOptions extends KeyVerbOptions, ValueOptions {
   readonly ttl?: string;
   readonly ifMatch?: string;
   readonly ifAbsent?: boolean;
@@ -52,7 +47,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     .option("--prefix [prefix]", "list the keys with this prefix instead, as `list` does")
     .option("--key-base64", "the key is base64-encoded")
     .option("--at <version>", atHelp, moment);
-  withExamples(withServer(get), [
+  withServer(get, [
     "get greeting",
     "get city/AT/Wien --output json",
     "get greeting --at 2026-11-23T08:00:00Z",
@@ -78,7 +73,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
       "--idempotency-key <text>",
       "unique request ID that makes a retry safe: a duplicate is not applied again",
     );
-  withExamples(withServer(put), [
+  withServer(put, [
     "put greeting hello",
     `put user/1 '{"name":"Ada"}' -t json`,
     "put photo --file photo.png --content-type image/png --if-absent",

@@ -17,7 +17,6 @@ import {
   rangeClientOf,
   type ServerVerbOptions,
   wholeNumber,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
@@ -58,7 +57,7 @@ export function addList(program: Command, io: CliIo): void {
       "-a, --all",
       "stream all keys from one snapshot as NDJSON, or as one object with -o json",
     );
-  withExamples(withServer(list), [
+  withServer(list, [
     "list city/AT/ --limit 10",
     "list --start a --end m --keys-only",
     "list city/ --count",
@@ -69,7 +68,7 @@ export function addList(program: Command, io: CliIo): void {
   ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));
   const explain = withListOptions(program.command("explain"))
     .description("run a list query and show its plan and cost");
-  withExamples(withServer(explain), ["explain city/ --where country=AT --order=-lat"])
+  withServer(explain, ["explain city/ --where country=AT --order=-lat"])
     .action((prefix: string | undefined, options: ListOptions) => runExplain(io, prefix, options));
 }
 

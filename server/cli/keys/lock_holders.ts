@@ -8,12 +8,7 @@ import type { CliIo } from "../support/cli_io.ts";
 import { historyPath } from "./history_verb.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
-import {
-  rangeClientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { rangeClientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
 interface LocksOptions extends ServerVerbOptions {
   readonly prefix: string;
@@ -25,7 +20,7 @@ export function addLocks(program: Command, io: CliIo): void {
     .command("locks")
     .description("list locks and elections with their holders")
     .option("--prefix <prefix>", "key prefix under which locks are stored", "lock/");
-  withExamples(withServer(command), ["locks", "locks --output json"])
+  withServer(command, ["locks", "locks --output json"])
     .action((options: LocksOptions) => runLocks(io, options));
 }
 

@@ -41,7 +41,7 @@ export function addQueue(program: Command, io: CliIo): void {
   ).helpCommand(false);
   withExamples(group, ["queue add mail hello", "queue take mail --wait 10s", "queue ack mail ID"]);
   const subcommand = (name: string, example: string) =>
-    withExamples(withServer(group.command(name)), [`queue ${name} ${example}`]).argument(
+    withServer(group.command(name), [`queue ${name} ${example}`]).argument(
       "<queue>",
       "name of the queue",
     );

@@ -9,12 +9,7 @@ import { CliError } from "../support/cli_error.ts";
 import { type CliIo, readInput } from "../support/cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { printJson, printTable } from "../support/output.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
 interface TransactionOptions extends ServerVerbOptions {
   readonly idempotencyKey?: string;
@@ -29,7 +24,7 @@ export function addTransaction(program: Command, io: CliIo): void {
       "--idempotency-key <text>",
       "unique request ID that makes a retry safe: a duplicate is not applied again",
     );
-  withExamples(withServer(command), [
+  withServer(command, [
     "txn transfer.json",
     `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],\n` +
     `      "mutations":[{"op":"set","key":"a","value":1}]}'`,

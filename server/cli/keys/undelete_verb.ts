@@ -18,17 +18,9 @@ import { historyPages, historyPath } from "./history_verb.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import {
-  clientOf,
-  moment,
-  type ServerVerbOptions,
-  ttl,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type KeyVerbOptions, moment, ttl, withServer } from "../support/verb_options.ts";
 
-interface UndeleteOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface UndeleteOptions extends KeyVerbOptions {
   readonly to?: string;
   readonly ttl?: string | false;
 }
@@ -50,7 +42,7 @@ export function addUndelete(program: Command, io: CliIo): void {
       ttl,
     )
     .option("--no-ttl", "restore the value without an expiry");
-  withExamples(withServer(command), [
+  withServer(command, [
     "undelete user/1",
     "undelete user/1 --to 2026-11-23T08:00:00Z",
     "undelete session/7 --ttl 30m",

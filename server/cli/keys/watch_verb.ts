@@ -19,7 +19,6 @@ import {
   rangeClientOf,
   type ServerVerbOptions,
   wholeNumber,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 import { runForEvent } from "./watch_exec.ts";
@@ -72,7 +71,7 @@ export function addWatch(program: Command, io: CliIo): void {
       ).conflicts("prev"),
     )
     .option("-n, --count <n>", "exit after this many events", wholeNumber(1));
-  withExamples(withServer(command), [
+  withServer(command, [
     "watch --prefix user/",
     "watch config/app --exec -- ./reload.sh --quiet",
     "watch user/1 --prev --output json",

@@ -108,3 +108,8 @@ export function keyBehind(key: Uint8Array): Uint8Array {
   behind.set(key);
   return behind;
 }
+
+/** Returns the path of a route with a prefix argument as its query. */
+export function prefixPath(route: string, prefix: string, options: KeyFormOptions): string {
+  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+}

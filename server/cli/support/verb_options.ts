@@ -27,6 +27,11 @@ export interface ServerVerbOptions {
   readonly output: OutputForm;
 }
 
+/** Options of a verb that also takes a key or a prefix. */
+export interface KeyVerbOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+}
+
 /** Adds `--output`. */
 export function withOutput(command: Command): Command {
   return command.addOption(
@@ -58,8 +63,9 @@ export function diskOf(io: CliIo, options: KeyOptions): Disk {
   return new DenoDisk(undefined, readKeyRing(keyFileOf(io, options)));
 }
 
-/** Adds `--url`, `--token`, `--tls-ca` and `--output`. */
-export function withServer(command: Command): Command {
+/** Adds `--url`, `--token`, `--tls-ca` and `--output`, and any examples. */
+export function withServer(command: Command, examples?: readonly string[]): Command {
+  if (examples !== undefined) withExamples(command, examples);
   return withOutput(
     command
       .option(

@@ -19,7 +19,6 @@ import {
   clientOf,
   type ServerVerbOptions,
   wholeNumber,
-  withExamples,
   withServer,
 } from "../support/verb_options.ts";
 
@@ -71,7 +70,7 @@ export function addBench(program: Command, io: CliIo): void {
     .option("-n, --requests <n>", "total number of requests, instead of --seconds", wholeNumber(1))
     .option("--value-size <bytes>", "size of each value in bytes", wholeNumber(0, 16_777_216), 100)
     .option("--keys <n>", "number of distinct keys", wholeNumber(1, 100_000_000), 10_000);
-  withExamples(withServer(command), [
+  withServer(command, [
     "bench",
     "bench --mode get --connections 256 --seconds 10",
     "bench --mode mixed --value-size 1024 --keys 1000000 --output json",

@@ -12,12 +12,7 @@ import { createInterface } from "node:readline";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../support/cli_io.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import {
-  clientOf,
-  type ServerVerbOptions,
-  withExamples,
-  withServer,
-} from "../support/verb_options.ts";
+import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
 /** Runs a command line and returns its exit code. */
 export type RunLine = (args: readonly string[], io: CliIo) => Promise<number>;
@@ -33,7 +28,7 @@ export function addShell(program: Command, io: CliIo, run: RunLine): void {
       "run commands interactively or from stdin. Tab completes commands and keys, " +
         "and Ctrl-D exits",
     );
-  withExamples(withServer(command), ["shell", "shell --url http://10.0.0.5:4512 < commands.txt"]);
+  withServer(command, ["shell", "shell --url http://10.0.0.5:4512 < commands.txt"]);
   command.action((options: ServerVerbOptions) => runShell(io, { program, options, run }));
 }
 
