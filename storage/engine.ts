@@ -620,12 +620,8 @@ export class Engine {
   async check(onProgress?: (progress: CheckProgress) => void): Promise<CheckReport> {
     this.#lifecycle.check();
     const { disk, clock, directory } = this.#tree;
-    const set = this.#files.current.hold();
-    try {
-      return await checkTables(this.#files.tables, { disk, clock, directory, onProgress });
-    } finally {
-      set.release();
-    }
+    using _set = this.#files.current.hold();
+    return await checkTables(this.#files.tables, { disk, clock, directory, onProgress });
   }
 
   /**
@@ -637,12 +633,8 @@ export class Engine {
     this.#lifecycle.check();
     const slices = new Slices(this.#tree.clock, { threadShare: scrubShare, signal });
     const task = new ReadTask({ slices, check: () => this.#lifecycle.check() });
-    const set = this.#files.current.hold();
-    try {
-      for (const table of set.tables()) for (const _ of table.scrub(task)) await task.pause();
-    } finally {
-      set.release();
-    }
+    using set = this.#files.current.hold();
+    for (const table of set.tables()) for (const _ of table.scrub(task)) await task.pause();
   }
 
   /**

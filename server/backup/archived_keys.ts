@@ -88,22 +88,18 @@ export async function* archivedKeys(
       isExactKey ? { start: prefix, end: `${prefix}\0` } : prefixRange(prefix),
     );
     const drops = route.changes?.drops;
-    const merge = await PieceMerge.open(route.steps, {
+    using merge = await PieceMerge.open(route.steps, {
       scratch,
       clock,
       keeps: "newest",
       range,
       drops,
     });
-    try {
-      for (; merge.cursor !== undefined; merge.next()) {
-        const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
-        if (kind === EntryKind.tombstone || merge.isDropped) continue;
-        const value = decodeValue(source.slice(valueStart, valueEnd), version);
-        if ((value.expiresAt ?? Infinity) > to) yield { key: userKeyOf(key), ...value };
-      }
-    } finally {
-      merge.close();
+    for (; merge.cursor !== undefined; merge.next()) {
+      const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+      if (kind === EntryKind.tombstone || merge.isDropped) continue;
+      const value = decodeValue(source.slice(valueStart, valueEnd), version);
+      if ((value.expiresAt ?? Infinity) > to) yield { key: userKeyOf(key), ...value };
     }
   } finally {
     disk.removeDirectory(directory);

@@ -103,15 +103,11 @@ async function sumOfPiece(
   try {
     addChanges(sum, changesWithin(fetched.note.changes, { after, to: piece.to }));
     const steps = [{ fetched, after, to: piece.to }];
-    const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all" });
-    try {
-      for (let count = 1; merge.cursor !== undefined; count++) {
-        sum.add(merge.cursor);
-        merge.next();
-        if (count % entriesPerTurn === 0) await clock.yield();
-      }
-    } finally {
-      merge.close();
+    using merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all" });
+    for (let count = 1; merge.cursor !== undefined; count++) {
+      sum.add(merge.cursor);
+      merge.next();
+      if (count % entriesPerTurn === 0) await clock.yield();
     }
   } finally {
     fetched.remove();

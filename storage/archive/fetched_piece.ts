@@ -185,18 +185,14 @@ async function fetchLog(piece: Piece, options: Fetching): Promise<PieceNote> {
   }
   const table: FetchedTable = { tree: 0, level: 0, meta };
   tables.push(table);
-  const reader = openTable(scratch, table);
-  try {
-    const slices = options.clock && new Slices(options.clock);
-    for (const _ of reader.verifyBlocks()) await slices?.next();
-    const entry = reader.get(archiveSpace, versionMax) ?? reader.get(changesNoteKey, versionMax);
-    if (entry === undefined) throw new ArchiveError("object_damaged", `${name} has no metadata`);
-    const note = entry.source.subarray(entry.valueStart, entry.valueEnd);
-    // Its checksum is right, so `LogPieceWriter` wrote it.
-    return JSON.parse(new TextDecoder().decode(note)) as PieceNote;
-  } finally {
-    reader.close();
-  }
+  using reader = openTable(scratch, table);
+  const slices = options.clock && new Slices(options.clock);
+  for (const _ of reader.verifyBlocks()) await slices?.next();
+  const entry = reader.get(archiveSpace, versionMax) ?? reader.get(changesNoteKey, versionMax);
+  if (entry === undefined) throw new ArchiveError("object_damaged", `${name} has no metadata`);
+  const note = entry.source.subarray(entry.valueStart, entry.valueEnd);
+  // Its checksum is right, so `LogPieceWriter` wrote it.
+  return JSON.parse(new TextDecoder().decode(note)) as PieceNote;
 }
 
 async function fetchTable(

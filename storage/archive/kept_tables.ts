@@ -170,24 +170,20 @@ export class KeptTables {
   ): Promise<ReadTable> {
     const path = this.#paths.get(name) ?? "";
     const cache = new BlockCache(0);
-    const reader = await SstableReader.openAsync({ disk: this.#place.disk, path, meta, cache });
-    try {
-      const bytes = new Uint8Array(meta.sizeBytes);
-      let checksum = 0;
-      for (let start = 0; start < bytes.length; start += stepSizeBytes) {
-        const step = await reader.loadCheckedBytes(
-          start,
-          Math.min(stepSizeBytes, bytes.length - start),
-        );
-        bytes.set(step, start);
-        checksum = crc32(step, checksum);
-        await pacer.pause(step.length);
-        signal?.throwIfAborted();
-      }
-      return { bytes, crc32: checksum };
-    } finally {
-      reader.close();
+    using reader = await SstableReader.openAsync({ disk: this.#place.disk, path, meta, cache });
+    const bytes = new Uint8Array(meta.sizeBytes);
+    let checksum = 0;
+    for (let start = 0; start < bytes.length; start += stepSizeBytes) {
+      const step = await reader.loadCheckedBytes(
+        start,
+        Math.min(stepSizeBytes, bytes.length - start),
+      );
+      bytes.set(step, start);
+      checksum = crc32(step, checksum);
+      await pacer.pause(step.length);
+      signal?.throwIfAborted();
     }
+    return { bytes, crc32: checksum };
   }
 
   /** Notes that the store has a table, and lets its file go. @throws {StorageError} `disk_full`, `io`. */

@@ -184,6 +184,10 @@ export class PieceMerge {
     for (const cursor of this.#cursors) cursor.close();
     this.#onClose();
   }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
 }
 
 /** Copies the entries of a merge that no drop hides. Lets others work in between. */

@@ -9,7 +9,7 @@
  */
 import { EntryKind } from "../model/cursor.ts";
 import { type RunCursor, RunMerge } from "../merge/run_merge.ts";
-import { type Clock, DiskError, Slices } from "../env/mod.ts";
+import { type Clock, DiskError, Slices, withFile } from "../env/mod.ts";
 import { attempt } from "../model/errors.ts";
 import { archiveSpace, type RetentionRule } from "../model/key_space.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
@@ -196,13 +196,10 @@ class SortedWrites implements RunCursor {
 
 /** Reads a file of the scratch folder. @throws {DiskError} */
 export function readWhole({ disk }: Scratch, path: string): Uint8Array {
-  const file = disk.open(path, "read");
-  try {
+  return withFile(disk, path, (file) => {
     const bytes = new Uint8Array(file.sizeBytes());
     const count = file.readSync(bytes, 0);
     if (count === bytes.length) return bytes;
     throw new DiskError("io", `Cannot read ${path}: it ends at ${count} of ${bytes.length} bytes`);
-  } finally {
-    file.close();
-  }
+  });
 }

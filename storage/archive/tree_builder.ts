@@ -227,35 +227,31 @@ async function mergeInto(
   const range = prefix === undefined
     ? carriedKeys
     : { start: prefix, end: request.isExactKey === true ? `${prefix}\0` : endOfPrefix(prefix) };
-  const merge = await PieceMerge.open(steps, { ...request, keeps: "newest", range });
+  using merge = await PieceMerge.open(steps, { ...request, keeps: "newest", range });
   const slices = new Slices(clock, request);
-  try {
-    for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
-      if (count % entriesPerStep === 0) {
-        signal?.throwIfAborted();
-        await slices.next();
-      }
-      if (merge.isDropped) continue;
-      const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
-      const tree = trees[treeOf(key)];
-      if (kind === EntryKind.tombstone && !tree.isLayered) continue;
-      const { users } = tree;
-      if (users.isFullBefore(key)) await users.endTable();
-      const due = expiryOf(key, kind, source, valueStart, valueEnd, expiryFlag);
-      if (due === Infinity && entriesOf === undefined) {
-        users.add(key, version, kind, source, valueStart, valueEnd);
-        continue;
-      }
-      const found = source.subarray(valueStart, valueEnd);
-      const envelope = due === Infinity ? found : envelopeOf?.(found, key) ?? found;
-      users.add(key, version, kind, envelope, 0, envelope.length);
-      const end = expiryOf(key, kind, envelope, 0, envelope.length, expiryFlag);
-      if (end !== Infinity) index.add({ key: indexKeyOf(end, key), value: noBytes }, version);
-      for (const entry of entriesOf?.(key, envelope) ?? []) index.add(entry, version);
-      if (index.isFull) await index.writeRun();
+  for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
+    if (count % entriesPerStep === 0) {
+      signal?.throwIfAborted();
+      await slices.next();
     }
-  } finally {
-    merge.close();
+    if (merge.isDropped) continue;
+    const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+    const tree = trees[treeOf(key)];
+    if (kind === EntryKind.tombstone && !tree.isLayered) continue;
+    const { users } = tree;
+    if (users.isFullBefore(key)) await users.endTable();
+    const due = expiryOf(key, kind, source, valueStart, valueEnd, expiryFlag);
+    if (due === Infinity && entriesOf === undefined) {
+      users.add(key, version, kind, source, valueStart, valueEnd);
+      continue;
+    }
+    const found = source.subarray(valueStart, valueEnd);
+    const envelope = due === Infinity ? found : envelopeOf?.(found, key) ?? found;
+    users.add(key, version, kind, envelope, 0, envelope.length);
+    const end = expiryOf(key, kind, envelope, 0, envelope.length, expiryFlag);
+    if (end !== Infinity) index.add({ key: indexKeyOf(end, key), value: noBytes }, version);
+    for (const entry of entriesOf?.(key, envelope) ?? []) index.add(entry, version);
+    if (index.isFull) await index.writeRun();
   }
 }
 
@@ -308,12 +304,8 @@ class NewTree {
     try {
       for (const range of [indexKeys, carriedKeys]) {
         const step = { fetched: { runs: [[meta]] }, after: -1, to };
-        const merge = await PieceMerge.open([step], { ...this.#request, keeps: "all", range });
-        try {
-          await copyEntries(merge, writer, this.#request);
-        } finally {
-          merge.close();
-        }
+        using merge = await PieceMerge.open([step], { ...this.#request, keeps: "all", range });
+        await copyEntries(merge, writer, this.#request);
       }
       for (const copied of await writer.finish()) {
         this.#deep.push({ level, meta: copied });
@@ -410,24 +402,20 @@ class IndexSorter {
     const slices = new Slices(clock, this.#request);
     await this.writeRun();
     const own = { fetched: { runs: this.#runs }, after: -1, to: versionMax };
-    const merge = await PieceMerge.open([...others, own], {
+    using merge = await PieceMerge.open([...others, own], {
       ...this.#request,
       keeps: "all",
       // Other pieces have entries of declared indexes too, which do not count.
       range: others.length > 0 ? indexKeys : madeKeys,
     });
-    try {
-      for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
-        if (count % entriesPerStep === 0) await slices.next();
-        const { version, kind, source, valueStart, valueEnd } = merge.cursor;
-        const key = storedKeyOf(merge.cursor.key);
-        if (key === undefined) continue;
-        const { index } = trees[treeOf(key[0] === expirySpace ? expiringKeyOf(key) : key)];
-        if (index.isFullBefore(key)) await index.endTable();
-        index.add(key, version, kind, source, valueStart, valueEnd);
-      }
-    } finally {
-      merge.close();
+    for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
+      if (count % entriesPerStep === 0) await slices.next();
+      const { version, kind, source, valueStart, valueEnd } = merge.cursor;
+      const key = storedKeyOf(merge.cursor.key);
+      if (key === undefined) continue;
+      const { index } = trees[treeOf(key[0] === expirySpace ? expiringKeyOf(key) : key)];
+      if (index.isFullBefore(key)) await index.endTable();
+      index.add(key, version, kind, source, valueStart, valueEnd);
     }
   }
 

@@ -156,48 +156,44 @@ export class DeadSurvey {
     const durableIndex = files.applied.index;
     // Taken together with the tables, so that a flush moves no version out of sight.
     const unflushed = memtables.all.reverse();
-    const set = files.current.hold();
-    try {
-      const found = locate(set, meta);
-      if (found === undefined) return false;
-      const countRules = horizons.rules.filter(({ versionCount }) => versionCount > 1)
-        .map(({ prefix, versionCount }) => `${versionCount} ${prefix}`).join();
-      let sample = this.#samples.get(meta);
-      let hasNews = false;
-      let isPartial = false;
-      const read: ReadBlock = async (table, block) => {
-        await pace();
-        const loaded = await table.peekBlock(block);
-        isPartial ||= loaded === undefined && table.damage === undefined &&
-          !table.damagedBlocks.has(block);
-        return loaded;
-      };
-      if (sample?.countRules !== countRules || sample.isPartial === true) {
-        const { expiryFlag } = options.table;
-        const entries = await drawSample(found.table, { count, horizons, expiryFlag, read });
-        sample = { entries, countRules, checked: new WeakSet(), isPartial };
-        hasNews = true;
-      }
-      for (const table of found.newer) {
-        if (sample.checked.has(table.meta)) continue;
-        await findNewerInTable(sample.entries, { table, read });
-        sample.isPartial = isPartial;
-        sample.checked.add(table.meta);
-        hasNews = true;
-      }
-      if (sample.durableIndex !== durableIndex && hasExpiryEntries(meta)) {
-        await findObsoleteExpiries(sample.entries, { tree: this.#tree, pace });
-        sample.durableIndex = durableIndex;
-        hasNews = true;
-      }
-      for (const memtable of unflushed) {
-        findNewerInMemtable(sample.entries, { memtable, lastVersion });
-      }
-      this.#samples.set(meta, sample);
-      return hasNews;
-    } finally {
-      set.release();
+    using set = files.current.hold();
+    const found = locate(set, meta);
+    if (found === undefined) return false;
+    const countRules = horizons.rules.filter(({ versionCount }) => versionCount > 1)
+      .map(({ prefix, versionCount }) => `${versionCount} ${prefix}`).join();
+    let sample = this.#samples.get(meta);
+    let hasNews = false;
+    let isPartial = false;
+    const read: ReadBlock = async (table, block) => {
+      await pace();
+      const loaded = await table.peekBlock(block);
+      isPartial ||= loaded === undefined && table.damage === undefined &&
+        !table.damagedBlocks.has(block);
+      return loaded;
+    };
+    if (sample?.countRules !== countRules || sample.isPartial === true) {
+      const { expiryFlag } = options.table;
+      const entries = await drawSample(found.table, { count, horizons, expiryFlag, read });
+      sample = { entries, countRules, checked: new WeakSet(), isPartial };
+      hasNews = true;
     }
+    for (const table of found.newer) {
+      if (sample.checked.has(table.meta)) continue;
+      await findNewerInTable(sample.entries, { table, read });
+      sample.isPartial = isPartial;
+      sample.checked.add(table.meta);
+      hasNews = true;
+    }
+    if (sample.durableIndex !== durableIndex && hasExpiryEntries(meta)) {
+      await findObsoleteExpiries(sample.entries, { tree: this.#tree, pace });
+      sample.durableIndex = durableIndex;
+      hasNews = true;
+    }
+    for (const memtable of unflushed) {
+      findNewerInMemtable(sample.entries, { memtable, lastVersion });
+    }
+    this.#samples.set(meta, sample);
+    return hasNews;
   }
 }
 

@@ -18,7 +18,7 @@ import type { AppliedState } from "../mvcc/applied_state.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
 import { findInTables, runsInside } from "../lsm/engine_reads.ts";
-import { type Disk, DiskError, type Steps } from "../env/mod.ts";
+import { type Disk, DiskError, type Steps, withFile } from "../env/mod.ts";
 import { asStorageError } from "../model/errors.ts";
 import { expirySpace, hasHistory, type Horizons, userSpace } from "../model/key_space.ts";
 import { CursorMover } from "../reads/cursor_mover.ts";
@@ -102,78 +102,74 @@ export async function vacuumReport(
 ): Promise<VacuumReport> {
   const { files, memtables, lifecycle, clock } = tree;
   const { lastVersion } = memtables.applied;
-  const set = files.current.hold();
-  try {
-    const runs = runsInside(set, { start, end });
-    const tables = set.levels.map((_, level) =>
-      runs.filter((run) => run.level === level).flatMap((run) => run.tables)
-    );
-    const levels = tables.map(() => new Figures());
-    const memory = new Figures();
-    const sources: { cursor: Cursor; figures: Figures }[] = [
-      ...memtables.cursors().map((cursor) => ({ cursor, figures: memory })),
-      ...runs.map((run) => ({
-        cursor: new SstableCursor(run.tables, { fillCache: false }),
-        figures: levels[run.level],
-      })),
-    ];
-    const tally = new Tally({ ...memtables.applied, horizons }, tree.options.table.expiryFlag);
-    const unflushed = memtables.all;
-    const view: TreeView = {
-      horizons,
-      expiryFlag: tree.options.table.expiryFlag,
-      find(key, at) {
-        const version = Math.min(at, lastVersion);
-        return unflushed.values().map((one) => one.get(key, version)).find(Boolean) ??
-          findInTables(set, { key, version });
-      },
-    };
-    const walk = function* (task: ReadTask) {
-      const cursor = new MergeCursor(sources.map((source) => source.cursor));
-      using mover = new CursorMover(cursor, task, { end });
-      yield* mover.seek(start, versionMax);
-      for (let count = 1; cursor.isValid && (end === undefined || cursor.key < end); count++) {
-        // A memtable that is walked may get entries that came after the report began.
-        if (cursor.version <= lastVersion) {
-          const unusedSince = cursor.key[0] === expirySpace
-            ? yield* inSteps(() => obsoleteSince(cursor, view), task)
-            : Infinity;
-          tally.add(cursor, sources[cursor.rank].figures, unusedSince);
-        }
-        yield* mover.next();
-        if (count % entriesPerStep > 0) continue;
-        yield;
-        lifecycle.check();
+  using set = files.current.hold();
+  const runs = runsInside(set, { start, end });
+  const tables = set.levels.map((_, level) =>
+    runs.filter((run) => run.level === level).flatMap((run) => run.tables)
+  );
+  const levels = tables.map(() => new Figures());
+  const memory = new Figures();
+  const sources: { cursor: Cursor; figures: Figures }[] = [
+    ...memtables.cursors().map((cursor) => ({ cursor, figures: memory })),
+    ...runs.map((run) => ({
+      cursor: new SstableCursor(run.tables, { fillCache: false }),
+      figures: levels[run.level],
+    })),
+  ];
+  const tally = new Tally({ ...memtables.applied, horizons }, tree.options.table.expiryFlag);
+  const unflushed = memtables.all;
+  const view: TreeView = {
+    horizons,
+    expiryFlag: tree.options.table.expiryFlag,
+    find(key, at) {
+      const version = Math.min(at, lastVersion);
+      return unflushed.values().map((one) => one.get(key, version)).find(Boolean) ??
+        findInTables(set, { key, version });
+    },
+  };
+  const walk = function* (task: ReadTask) {
+    const cursor = new MergeCursor(sources.map((source) => source.cursor));
+    using mover = new CursorMover(cursor, task, { end });
+    yield* mover.seek(start, versionMax);
+    for (let count = 1; cursor.isValid && (end === undefined || cursor.key < end); count++) {
+      // A memtable that is walked may get entries that came after the report began.
+      if (cursor.version <= lastVersion) {
+        const unusedSince = cursor.key[0] === expirySpace
+          ? yield* inSteps(() => obsoleteSince(cursor, view), task)
+          : Infinity;
+        tally.add(cursor, sources[cursor.rank].figures, unusedSince);
       }
-    };
-    const payloadBytes = tables.flat().reduce((total, { meta }) => total + meta.payloadBytes, 0);
-    const onPause = () => {
-      const { doneBytes } = tally;
-      onProgress?.({ doneBytes, totalBytes: Math.max(doneBytes, payloadBytes) });
-    };
-    await runInSlices(walk, { clock, onPause });
-    const stored = new Figures(levels);
-    const sizeBytes = Math.round(
-      levels.reduce((total, figures, level) => total + fileBytes(tables[level], figures), 0),
-    );
-    return {
-      version: lastVersion,
-      horizons,
-      memory: { ...memory },
-      levels: levels.map((figures, level) => ({
-        level,
-        tableCount: tables[level].length,
-        ...figures,
-      })),
-      prefixes: tally.prefixes(),
-      totals: { ...new Figures([memory, stored]) },
-      sizeBytes,
-      bloat: bloatOf(sizeBytes, stored.liveBytes),
-      folderBytes: folderBytes(tree),
-    };
-  } finally {
-    set.release();
-  }
+      yield* mover.next();
+      if (count % entriesPerStep > 0) continue;
+      yield;
+      lifecycle.check();
+    }
+  };
+  const payloadBytes = tables.flat().reduce((total, { meta }) => total + meta.payloadBytes, 0);
+  const onPause = () => {
+    const { doneBytes } = tally;
+    onProgress?.({ doneBytes, totalBytes: Math.max(doneBytes, payloadBytes) });
+  };
+  await runInSlices(walk, { clock, onPause });
+  const stored = new Figures(levels);
+  const sizeBytes = Math.round(
+    levels.reduce((total, figures, level) => total + fileBytes(tables[level], figures), 0),
+  );
+  return {
+    version: lastVersion,
+    horizons,
+    memory: { ...memory },
+    levels: levels.map((figures, level) => ({
+      level,
+      tableCount: tables[level].length,
+      ...figures,
+    })),
+    prefixes: tally.prefixes(),
+    totals: { ...new Figures([memory, stored]) },
+    sizeBytes,
+    bloat: bloatOf(sizeBytes, stored.liveBytes),
+    folderBytes: folderBytes(tree),
+  };
 }
 
 /** Returns file bytes per live byte. Files without any live byte count as having one: they are the worst case. */
@@ -291,12 +287,7 @@ function folderBytes({ disk, directory }: Tree): number {
 /** Returns 0 for a file that is gone meanwhile. */
 function fileSizeBytes(disk: Disk, path: string): number {
   try {
-    const file = disk.open(path, "read");
-    try {
-      return file.sizeBytes();
-    } finally {
-      file.close();
-    }
+    return withFile(disk, path, (file) => file.sizeBytes());
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
     return 0;

@@ -101,8 +101,7 @@ export class Draws {
  */
 export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Promise<string[]> {
   const memtables = tree.memtables.all;
-  const set = tree.files.current.hold();
-  using _held = { [Symbol.dispose]: () => set.release() };
+  using set = tree.files.current.hold();
   const spans = await readWithoutBlocking(() => spansOf(runsInside(set, range), range));
   const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
   const slices = new Slices(tree.clock);
@@ -129,76 +128,72 @@ async function sampleTree(tree: Tree, request: SampleRequest, slices: Slices): P
   const { start, end, random, sink } = request;
   const { drops, newestVersion } = tree.memtables;
   const memtables = tree.memtables.all;
-  const set = tree.files.current.hold();
-  try {
-    const runs = runsInside(set, request).map(({ tables }) => new RunReader(tables));
-    const spans = (await readWithoutBlocking(() => spansOf(runs, request)))
-      .filter(({ table }) => !hidesAll(drops, table.meta, versionMax));
-    const share = Math.min(
-      1,
-      request.blockCountMax / sumOf(spans, ({ count }) => count),
-      request.sizeBytesMax / sumOf(spans, ({ sizeBytes }) => sizeBytes),
-    );
-    sink.limit = Math.min(sink.limit, share);
-    // Run between blocks: a block is not valid across a pause.
-    const deferred: Steps[] = [];
-    const runDeferred = async () => {
-      for (const steps of deferred.splice(0)) for (const _ of steps) await slices.next();
-    };
-    const isCandidate = (entry: Cursor, rank: number, newer: readonly Memtable[]) => {
-      const { key, kind, source, valueStart, valueEnd } = entry;
-      if (rank >= sink.limit || kind !== EntryKind.value) return false;
-      const due = expiryOf(key, kind, source, valueStart, valueEnd, tree.options.table.expiryFlag);
-      if (due <= request.version || entry.version <= hiddenThrough(drops, key, versionMax)) {
-        return false;
-      }
-      return !newer.some((memtable) => memtable.get(key, newestVersion) !== undefined);
-    };
-    const add = (entry: Cursor, rank: number) => {
-      const steps = sink.add(entry, rank);
-      if (steps !== undefined) deferred.push(steps);
-    };
-    for (const [place, memtable] of memtables.entries()) {
-      const newer = memtables.slice(0, place);
-      const cursor = memtable.cursor();
-      let last: string | undefined;
-      cursor.seek(start, versionMax);
-      for (let count = 1, sizeBytes = 0; cursor.isValid && cursor.key < end; cursor.next()) {
-        if (cursor.key !== last && cursor.version <= newestVersion) {
-          last = cursor.key;
-          const rank = random.fraction();
-          if (isCandidate(cursor, rank, newer)) add(cursor, rank);
-        }
-        sizeBytes += cursor.valueEnd - cursor.valueStart;
-        if (deferred.length > 0) await runDeferred();
-        if (++count < entriesPerLook && sizeBytes < sizeBytesPerLook) continue;
-        count = sizeBytes = 0;
-        await slices.next();
-      }
+  using set = tree.files.current.hold();
+  const runs = runsInside(set, request).map(({ tables }) => new RunReader(tables));
+  const spans = (await readWithoutBlocking(() => spansOf(runs, request)))
+    .filter(({ table }) => !hidesAll(drops, table.meta, versionMax));
+  const share = Math.min(
+    1,
+    request.blockCountMax / sumOf(spans, ({ count }) => count),
+    request.sizeBytesMax / sumOf(spans, ({ sizeBytes }) => sizeBytes),
+  );
+  sink.limit = Math.min(sink.limit, share);
+  // Run between blocks: a block is not valid across a pause.
+  const deferred: Steps[] = [];
+  const runDeferred = async () => {
+    for (const steps of deferred.splice(0)) for (const _ of steps) await slices.next();
+  };
+  const isCandidate = (entry: Cursor, rank: number, newer: readonly Memtable[]) => {
+    const { key, kind, source, valueStart, valueEnd } = entry;
+    if (rank >= sink.limit || kind !== EntryKind.value) return false;
+    const due = expiryOf(key, kind, source, valueStart, valueEnd, tree.options.table.expiryFlag);
+    if (due <= request.version || entry.version <= hiddenThrough(drops, key, versionMax)) {
+      return false;
     }
-    for (const { table, run, block } of evenlyOf(spans, share, random.fraction())) {
-      const cursor = await runs[run].read(table, block);
-      let last: string | undefined;
-      for (cursor?.seek(start, versionMax); cursor?.isValid && cursor.key < end; cursor.next()) {
-        const { key } = cursor;
-        // The newer versions of a block's first key may be in the block before.
-        const isNewest = last === undefined
-          ? table.index.find(key, versionMax) === block
-          : key !== last;
-        last = key;
-        if (!isNewest) continue;
-        const rank = share * random.fraction();
-        if (!isCandidate(cursor, rank, memtables)) continue;
-        if (!await mayAnyHave(runs.slice(0, run), key)) add(cursor, rank);
+    return !newer.some((memtable) => memtable.get(key, newestVersion) !== undefined);
+  };
+  const add = (entry: Cursor, rank: number) => {
+    const steps = sink.add(entry, rank);
+    if (steps !== undefined) deferred.push(steps);
+  };
+  for (const [place, memtable] of memtables.entries()) {
+    const newer = memtables.slice(0, place);
+    const cursor = memtable.cursor();
+    let last: string | undefined;
+    cursor.seek(start, versionMax);
+    for (let count = 1, sizeBytes = 0; cursor.isValid && cursor.key < end; cursor.next()) {
+      if (cursor.key !== last && cursor.version <= newestVersion) {
+        last = cursor.key;
+        const rank = random.fraction();
+        if (isCandidate(cursor, rank, newer)) add(cursor, rank);
       }
+      sizeBytes += cursor.valueEnd - cursor.valueStart;
       if (deferred.length > 0) await runDeferred();
+      if (++count < entriesPerLook && sizeBytes < sizeBytesPerLook) continue;
+      count = sizeBytes = 0;
       await slices.next();
-      tree.lifecycle.check();
     }
-    return sumOf(runs, ({ unreadCount }) => unreadCount);
-  } finally {
-    set.release();
   }
+  for (const { table, run, block } of evenlyOf(spans, share, random.fraction())) {
+    const cursor = await runs[run].read(table, block);
+    let last: string | undefined;
+    for (cursor?.seek(start, versionMax); cursor?.isValid && cursor.key < end; cursor.next()) {
+      const { key } = cursor;
+      // The newer versions of a block's first key may be in the block before.
+      const isNewest = last === undefined
+        ? table.index.find(key, versionMax) === block
+        : key !== last;
+      last = key;
+      if (!isNewest) continue;
+      const rank = share * random.fraction();
+      if (!isCandidate(cursor, rank, memtables)) continue;
+      if (!await mayAnyHave(runs.slice(0, run), key)) add(cursor, rank);
+    }
+    if (deferred.length > 0) await runDeferred();
+    await slices.next();
+    tree.lifecycle.check();
+  }
+  return sumOf(runs, ({ unreadCount }) => unreadCount);
 }
 
 /** Reads the blocks of tables that share no key. Keeps the last one: keys are mostly asked for in order. */

@@ -130,11 +130,7 @@ export class IncomingPart {
   async #verify(): Promise<void> {
     const { disk, clock } = this.#tree;
     const { meta, path } = this;
-    const reader = await SstableReader.openAsync({ disk, path, meta, cache: new BlockCache(0) });
-    try {
-      await runInSlices((task) => reader.verifyBlocks(task), { clock });
-    } finally {
-      reader.close();
-    }
+    using reader = await SstableReader.openAsync({ disk, path, meta, cache: new BlockCache(0) });
+    await runInSlices((task) => reader.verifyBlocks(task), { clock });
   }
 }

@@ -47,6 +47,10 @@ export class TableSet {
     if (--this.#useCount === 0) this.#onUnused();
   }
 
+  [Symbol.dispose](): void {
+    this.release();
+  }
+
   /** Returns the only table of a level below 0 that can hold a key. */
   tableFor(level: number, key: string): SstableReader | undefined {
     this.#largestKeys ??= this.levels.map((tables) => tables.map(({ meta }) => meta.largestKey));

@@ -454,6 +454,10 @@ export class SstableReader {
     this.#file.close();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   #metadata(): TableMetadata {
     const entry = this.#entry;
     if (entry.metadata === undefined) return this.#reloadMetadata();

@@ -148,18 +148,14 @@ function countBlocks({ blocks }: LeftOut): number {
 /** Reads the tables of a failed merge, so that all their damaged blocks are known. */
 async function findDamage({ tree, merger }: RepairParts): Promise<void> {
   const { files, clock } = tree;
-  const set = files.current.hold();
-  try {
-    for (const table of set.tables()) {
-      // The reload of evicted metadata may have failed only once.
-      const isUnconfirmed = table.isLost && !table.hasMetadata;
-      if (!isUnconfirmed && !merger.suspects.includes(table.meta.number)) continue;
-      await runInSlices((task) => table.findDamage(task), { clock });
-    }
-    merger.suspects = [];
-  } finally {
-    set.release();
+  using set = files.current.hold();
+  for (const table of set.tables()) {
+    // The reload of evicted metadata may have failed only once.
+    const isUnconfirmed = table.isLost && !table.hasMetadata;
+    if (!isUnconfirmed && !merger.suspects.includes(table.meta.number)) continue;
+    await runInSlices((task) => table.findDamage(task), { clock });
   }
+  merger.suspects = [];
 }
 
 /** Returns the damage of all tables but some. */

@@ -73,17 +73,13 @@ export function addCheck(program: Command, io: CliIo): void {
 }
 
 async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
-  const progress = new Progress(io, { unit: "bytes", total: 0 });
-  try {
-    return await checkDataFolder({
-      disk: diskOf(io, options),
-      clock: new SystemClock(),
-      dataDirectory: checkedDirectory(io, options.dataDir),
-      onProgress: ({ checkedBytes, totalBytes }) => progress.update(checkedBytes, totalBytes),
-    });
-  } finally {
-    progress.stop();
-  }
+  using progress = new Progress(io, { unit: "bytes", total: 0 });
+  return await checkDataFolder({
+    disk: diskOf(io, options),
+    clock: new SystemClock(),
+    dataDirectory: checkedDirectory(io, options.dataDir),
+    onProgress: ({ checkedBytes, totalBytes }) => progress.update(checkedBytes, totalBytes),
+  });
 }
 
 async function checkLive(io: CliIo, options: CheckOptions): Promise<Report> {

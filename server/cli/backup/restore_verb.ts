@@ -199,44 +199,40 @@ async function restoreInto(
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
   const startMs = performance.now();
-  const progress = new Progress(io, { unit: "bytes", total: 1 });
-  try {
-    const report = await restoreFolder({
-      store: archive.store,
-      folder: moment.past.folder,
-      to: moment.version,
-      prefix: prefixText(options.prefix, options.keyBase64),
-      isExactKey: options.isExactKey,
-      layout: { shardCount: options.shards },
-      renewsTtl: options.renewTtl,
-      configuration: options.configuration,
-      disk: diskOf(io, options),
-      clock: new SystemClock(),
-      random: new SeededRandom(seedFromHost()),
-      logger: silentLogger,
-      dataDirectory: givenPath(io, options.dataDir),
-      nodeName: "node1",
-      onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
-    });
-    progress.stop();
-    for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
-    for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
-    for (const warning of report.warnings) io.writeError(`${warning}\n`);
-    const { notRestored, tokens } = options.configuration;
-    printNotRestored(io, notRestored);
-    if (tokens.length > 0) {
-      io.writeError(
-        "API tokens are restored, so every request needs a token: add --access-token-file for your own\n",
-      );
-    }
-    const tookMs = Math.round(performance.now() - startMs);
-    if (options.output === "json") return await printJson(io, { ...report, notRestored, tookMs });
-    const flags = { "data-dir": options.dataDir, "encryption-key-file": options.encryptionKeyFile };
-    await io.write(
-      `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +
-        `ankylo serve${shellOptions(flags)}\n`,
+  using progress = new Progress(io, { unit: "bytes", total: 1 });
+  const report = await restoreFolder({
+    store: archive.store,
+    folder: moment.past.folder,
+    to: moment.version,
+    prefix: prefixText(options.prefix, options.keyBase64),
+    isExactKey: options.isExactKey,
+    layout: { shardCount: options.shards },
+    renewsTtl: options.renewTtl,
+    configuration: options.configuration,
+    disk: diskOf(io, options),
+    clock: new SystemClock(),
+    random: new SeededRandom(seedFromHost()),
+    logger: silentLogger,
+    dataDirectory: givenPath(io, options.dataDir),
+    nodeName: "node1",
+    onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
+  });
+  progress.stop();
+  for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
+  for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
+  for (const warning of report.warnings) io.writeError(`${warning}\n`);
+  const { notRestored, tokens } = options.configuration;
+  printNotRestored(io, notRestored);
+  if (tokens.length > 0) {
+    io.writeError(
+      "API tokens are restored, so every request needs a token: add --access-token-file for your own\n",
     );
-  } finally {
-    progress.stop();
   }
+  const tookMs = Math.round(performance.now() - startMs);
+  if (options.output === "json") return await printJson(io, { ...report, notRestored, tookMs });
+  const flags = { "data-dir": options.dataDir, "encryption-key-file": options.encryptionKeyFile };
+  await io.write(
+    `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +
+      `ankylo serve${shellOptions(flags)}\n`,
+  );
 }

@@ -92,26 +92,22 @@ export async function untilEmptied(io: CliIo, client: ServerCalls, name: string)
     );
   let left = await held();
   const total = left.length;
-  const progress = new Progress(io, { unit: "shards", total });
+  using progress = new Progress(io, { unit: "shards", total });
   const tellWaiting = waitingTeller(io);
-  try {
-    for (let idleCount = 0; left.length > 0; left = await held()) {
-      progress.update(Math.max(0, total - left.length), total);
-      tellWaiting(left);
-      const isBusy = left.some(({ job, replicas }) => job || replicas.some(({ move }) => move));
-      idleCount = isBusy ? 0 : idleCount + 1;
-      if (idleCount >= idleLookCountMax) {
-        const ids = left.map(({ id }) => id).join(", ");
-        const why = "no other node can take them, or every data node stores all shards";
-        throw new CliError(
-          "move_failed",
-          `Cannot drain ${name}: shards ${ids} remain because ${why}`,
-        );
-      }
-      await new Promise((resolve) => setTimeout(resolve, lookMs));
+  for (let idleCount = 0; left.length > 0; left = await held()) {
+    progress.update(Math.max(0, total - left.length), total);
+    tellWaiting(left);
+    const isBusy = left.some(({ job, replicas }) => job || replicas.some(({ move }) => move));
+    idleCount = isBusy ? 0 : idleCount + 1;
+    if (idleCount >= idleLookCountMax) {
+      const ids = left.map(({ id }) => id).join(", ");
+      const why = "no other node can take them, or every data node stores all shards";
+      throw new CliError(
+        "move_failed",
+        `Cannot drain ${name}: shards ${ids} remain because ${why}`,
+      );
     }
-  } finally {
-    progress.stop();
+    await new Promise((resolve) => setTimeout(resolve, lookMs));
   }
 }
 
@@ -197,32 +193,28 @@ async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]
 
 /** Draws the progress until no shard moves any more. @throws {CliError} if one has gone elsewhere. */
 async function follow(io: CliIo, client: ServerCalls, moves: readonly Move[]): Promise<void> {
-  const progress = new Progress(io, { unit: "shards", total: moves.length });
+  using progress = new Progress(io, { unit: "shards", total: moves.length });
   const tellWaiting = waitingTeller(io);
-  try {
-    for (let lookCount = 1;; lookCount++) {
-      const shards = await shardsOf(client);
-      const left = moves.flatMap((move) => {
-        // It may have been split or merged since.
-        const { replicas } = shards.find(({ id }) => id === move.shard) ?? {};
-        if (replicas === undefined) return [];
-        const has = (name: string) => replicas.some(({ node }) => node === name);
-        const isMoving = replicas.some((replica) => replica.move !== undefined);
-        const isThere = !isMoving && move.to.every(has) && !move.from.some(has);
-        return isThere ? [] : [{ shard: move.shard, isMoving }];
-      });
-      progress.update(moves.length - left.length, moves.length);
-      if (left.length === 0) return;
-      tellWaiting(shards.filter(({ id }) => left.some(({ shard }) => shard === id)));
-      if (lookCount >= lookCountMin && left.every(({ isMoving }) => !isMoving)) {
-        const found = `shard ${
-          left.map(({ shard }) => shard).join(", ")
-        } did not reach its destination`;
-        throw new CliError("move_failed", `Move failed: ${found}; see \`ankylo events\``);
-      }
-      await new Promise((resolve) => setTimeout(resolve, lookMs));
+  for (let lookCount = 1;; lookCount++) {
+    const shards = await shardsOf(client);
+    const left = moves.flatMap((move) => {
+      // It may have been split or merged since.
+      const { replicas } = shards.find(({ id }) => id === move.shard) ?? {};
+      if (replicas === undefined) return [];
+      const has = (name: string) => replicas.some(({ node }) => node === name);
+      const isMoving = replicas.some((replica) => replica.move !== undefined);
+      const isThere = !isMoving && move.to.every(has) && !move.from.some(has);
+      return isThere ? [] : [{ shard: move.shard, isMoving }];
+    });
+    progress.update(moves.length - left.length, moves.length);
+    if (left.length === 0) return;
+    tellWaiting(shards.filter(({ id }) => left.some(({ shard }) => shard === id)));
+    if (lookCount >= lookCountMin && left.every(({ isMoving }) => !isMoving)) {
+      const found = `shard ${
+        left.map(({ shard }) => shard).join(", ")
+      } did not reach its destination`;
+      throw new CliError("move_failed", `Move failed: ${found}; see \`ankylo events\``);
     }
-  } finally {
-    progress.stop();
+    await new Promise((resolve) => setTimeout(resolve, lookMs));
   }
 }

@@ -122,27 +122,23 @@ async function follow(
   job: { readonly verb: Verb; readonly ranges: readonly Range[]; readonly after: number },
 ): Promise<readonly ShardRow[]> {
   const { verb, ranges } = job;
-  const progress = new Progress(io, { unit: "bytes", total: 0 });
-  try {
-    for (let { after } = job;; await new Promise((resolve) => setTimeout(resolve, lookMs))) {
-      const shards = await shardsOf(client);
-      const made = shards.filter(({ start, end }) =>
-        ranges.some((range) => range.start === start && range.end === end)
-      );
-      if (made.length === ranges.length) return made;
-      const events = await eventsOf(client, `limit=1000&after=${after}`);
-      after = events.at(-1)?.sequence ?? after;
-      const end = events.find((event) => event.kind === verb && outcomeOf(event) === "aborted");
-      if (end !== undefined) {
-        throw new CliError(`${verb}_failed`, `Resharding aborted: ${end.reason}`);
-      }
-      const sources = shards.filter(({ job }) => job !== undefined);
-      const totalBytes = sizeOf(sources);
-      const copiedBytes = sources.at(0)?.job?.copiedBytes ?? 0;
-      if (totalBytes > 0) progress.update(Math.min(copiedBytes, totalBytes), totalBytes);
+  using progress = new Progress(io, { unit: "bytes", total: 0 });
+  for (let { after } = job;; await new Promise((resolve) => setTimeout(resolve, lookMs))) {
+    const shards = await shardsOf(client);
+    const made = shards.filter(({ start, end }) =>
+      ranges.some((range) => range.start === start && range.end === end)
+    );
+    if (made.length === ranges.length) return made;
+    const events = await eventsOf(client, `limit=1000&after=${after}`);
+    after = events.at(-1)?.sequence ?? after;
+    const end = events.find((event) => event.kind === verb && outcomeOf(event) === "aborted");
+    if (end !== undefined) {
+      throw new CliError(`${verb}_failed`, `Resharding aborted: ${end.reason}`);
     }
-  } finally {
-    progress.stop();
+    const sources = shards.filter(({ job }) => job !== undefined);
+    const totalBytes = sizeOf(sources);
+    const copiedBytes = sources.at(0)?.job?.copiedBytes ?? 0;
+    if (totalBytes > 0) progress.update(Math.min(copiedBytes, totalBytes), totalBytes);
   }
 }
 

@@ -166,6 +166,10 @@ export class Progress {
   stop(): void {
     this.#bar?.stop();
   }
+
+  [Symbol.dispose](): void {
+    this.stop();
+  }
 }
 
 /** Returns who has written a version: `node1/shop (restore to …)`, or `west:node1/shop` over a link. */

@@ -66,24 +66,20 @@ export async function countRange(
 ): Promise<KeyCount> {
   const brief = await countBriefly(client, range);
   if (brief !== undefined) return brief;
-  const progress = new Progress(io, { unit: "keys counted", total: undefined });
+  using progress = new Progress(io, { unit: "keys counted", total: undefined });
   let reportedMs = performance.now();
   let position: CountedRange | { readonly cursor: string } = range;
   let count = 0;
-  try {
-    for (;;) {
-      const page = await countPage(io, client, position);
-      count += Number(page.count);
-      progress.update(count);
-      if (page.cursor === null) return { count, versionstamp: String(page.versionstamp) };
-      position = { cursor: String(page.cursor) };
-      client.retryOverload(io);
-      if (io.isErrorTerminal || performance.now() - reportedMs < reportMs) continue;
-      reportedMs = performance.now();
-      io.writeError(`counted ${counted(count, "key")} so far\n`);
-    }
-  } finally {
-    progress.stop();
+  for (;;) {
+    const page = await countPage(io, client, position);
+    count += Number(page.count);
+    progress.update(count);
+    if (page.cursor === null) return { count, versionstamp: String(page.versionstamp) };
+    position = { cursor: String(page.cursor) };
+    client.retryOverload(io);
+    if (io.isErrorTerminal || performance.now() - reportedMs < reportMs) continue;
+    reportedMs = performance.now();
+    io.writeError(`counted ${counted(count, "key")} so far\n`);
   }
 }
 

@@ -225,27 +225,23 @@ function requestMaker(
 
 async function fillKeys(io: CliIo, client: ServerCalls, options: Load): Promise<void> {
   const valueBase64 = new Uint8Array(options.valueSize).fill(0x78).toBase64();
-  const progress = new Progress(io, { unit: "keys", total: options.keys });
+  using progress = new Progress(io, { unit: "keys", total: options.keys });
   // A batch stays well below the limit of a request.
   const room = Math.floor(16_777_216 / (valueBase64.length + 64));
   const batchSize = Math.max(1, Math.min(fillBatchSize, room));
-  try {
-    for (let start = 0; start < options.keys; start += batchSize) {
-      const count = Math.min(batchSize, options.keys - start);
-      const operations = Array.from({ length: count }, (_, offset) => ({
-        op: "set",
-        key: keyOf(options, start + offset),
-        valueBase64,
-      }));
-      await client.json("/v1/batch", {
-        method: "POST",
-        headers: { "content-type": "application/json", "ankylo-timeout": "60s" },
-        body: JSON.stringify({ operations }),
-      });
-      progress.update(start + count);
-    }
-  } finally {
-    progress.stop();
+  for (let start = 0; start < options.keys; start += batchSize) {
+    const count = Math.min(batchSize, options.keys - start);
+    const operations = Array.from({ length: count }, (_, offset) => ({
+      op: "set",
+      key: keyOf(options, start + offset),
+      valueBase64,
+    }));
+    await client.json("/v1/batch", {
+      method: "POST",
+      headers: { "content-type": "application/json", "ankylo-timeout": "60s" },
+      body: JSON.stringify({ operations }),
+    });
+    progress.update(start + count);
   }
 }
 

@@ -32,7 +32,7 @@
  */
 import { crc32 } from "node:zlib";
 import type { NewestSegment, NodeId } from "../../../consensus/mod.ts";
-import type { Disk, Logger, Random } from "../../../storage/env/mod.ts";
+import { type Disk, type Logger, type Random, withFile } from "../../../storage/env/mod.ts";
 import { DiskError } from "../../../storage/env/mod.ts";
 import { folderLayouts, ownEntries, StorageError } from "../../../storage/mod.ts";
 import type { Member, MemberRole } from "../state/member.ts";
@@ -374,8 +374,7 @@ export async function writeText(
 
 /** Reads such a file. @throws {StorageError} `corruption` if it is too large. @throws {DiskError} */
 export function readText(disk: Disk, path: string): string {
-  const file = disk.open(path, "read");
-  try {
+  return withFile(disk, path, (file) => {
     const sizeBytes = file.sizeBytes();
     if (sizeBytes > identitySizeBytesMax) {
       throw new StorageError("corruption", `Cannot read ${path}: it has ${sizeBytes} bytes`);
@@ -384,9 +383,7 @@ export function readText(disk: Disk, path: string): string {
     const count = file.readSync(bytes, 0);
     if (count < sizeBytes) throw new DiskError("io", `Cannot read ${path}: it ends at ${count}`);
     return new TextDecoder().decode(bytes);
-  } finally {
-    file.close();
-  }
+  });
 }
 
 function parseFields(text: string, path: string): Partial<Record<string, unknown>> {
