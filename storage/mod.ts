@@ -14,31 +14,14 @@ export { unrelatedTimelines } from "./archive/lineage.ts";
 export { probeRestore } from "./archive/restore_probe.ts";
 export { Gatherer } from "./archive/gatherer.ts";
 export { backUpNewer } from "./archive/newer_backup.ts";
-export {
-  type BuildOutcome,
-  type BuildRequest,
-  buildTrees,
-  type DerivedEntry,
-} from "./archive/tree_builder.ts";
-export {
-  type KnownManifests,
-  surveyArchive,
-  type SurveyedBackup,
-  type SurveyedPast,
-} from "./archive/archive_survey.ts";
+export * from "./archive/tree_builder.ts";
+export * from "./archive/archive_survey.ts";
 export { dropPast, expireArchive } from "./archive/expire.ts";
 export { FolderStore } from "./archive/folder_store.ts";
 export { type FetchedPiece, fetchPiece } from "./archive/fetched_piece.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
 export { type KeptPlace, KeptTables, type ReadTable, tablesOf } from "./archive/kept_tables.ts";
-export {
-  folderLayouts,
-  listIfReadable,
-  ownEntries,
-  ownFiles,
-  removeFolder,
-  removeFolderSync,
-} from "./model/own_files.ts";
+export * from "./model/own_files.ts";
 export {
   type ArchivedCluster,
   type ArchivedTable,
@@ -46,12 +29,7 @@ export {
   encodeManifest,
 } from "./archive/manifest.ts";
 export { keepMoment } from "./archive/keep.ts";
-export {
-  ArchiveError,
-  ifSound,
-  type ObjectStore,
-  type StoredObject,
-} from "./archive/object_store.ts";
+export * from "./archive/object_store.ts";
 export {
   deletePoint,
   getPoint,
@@ -73,22 +51,8 @@ export {
 } from "./archive/piece.ts";
 export { PieceMerge } from "./archive/piece_merge.ts";
 export { type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
-export {
-  configurationName,
-  configurationsIn,
-  listConfigurations,
-  type ListedConfiguration,
-  listRevocations,
-  putRevocation,
-} from "./archive/configuration_objects.ts";
-export {
-  listPendingLogs,
-  pendingBase,
-  selectPendingLogs,
-  timelineNames,
-  withPendingLog,
-  withSelectedLogs,
-} from "./archive/pending_log.ts";
+export * from "./archive/configuration_objects.ts";
+export * from "./archive/pending_log.ts";
 export { reachOf, type Span } from "./archive/reach.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { keyIdOf as archiveKeyIdOf, SealedStore } from "./archive/sealed_store.ts";
@@ -100,23 +64,7 @@ export { type CompactionExecutor, InlineCompactionExecutor } from "./merge/execu
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";
 export type { VacuumOutcome, VacuumProgress } from "./compaction/vacuum.ts";
 export { bloatOf, type VacuumFigures, type VacuumReport } from "./compaction/vacuum_report.ts";
-export {
-  byPrefix,
-  type Catalog,
-  type Declared,
-  type DeclaredIndex,
-  decodeCatalog,
-  decodePartitionUnit,
-  type Drop,
-  emptyCatalog,
-  encodeCatalog,
-  exactIndexFlag,
-  hasExactIndexes,
-  hasLinks,
-  isOfLinks,
-  type Partitioning,
-  partitionUnits,
-} from "./model/catalog.ts";
+export * from "./model/catalog.ts";
 export { type Cursor, EntryKind, versionMax } from "./model/cursor.ts";
 export { Engine } from "./engine.ts";
 export type { EngineSnapshot } from "./transfer/engine_snapshot.ts";
@@ -168,25 +116,14 @@ export {
   touchesPrefix,
 } from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
-export {
-  VersionClock,
-  type VersionRun,
-  type VersionSource,
-  type VersionTime,
-  windowMicros,
-} from "./mvcc/version_clock.ts";
+export * from "./mvcc/version_clock.ts";
 export {
   type Compression,
   type TreeOptions,
   treeOptions,
   treeOptionsDefault,
 } from "./model/options.ts";
-export {
-  type LocalPartition,
-  localPartitionEndMs,
-  localPartitionNamed,
-  localPartitionOf,
-} from "./model/partition.ts";
+export * from "./model/partition.ts";
 export type { ContentEntry, ContentRequest } from "./mvcc/range_content.ts";
 export { type RangeSize, sumOfSizes } from "./reads/range_size.ts";
 export { checkTreeKeys, readAppliedState } from "./lsm/recovery.ts";

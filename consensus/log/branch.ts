@@ -9,8 +9,7 @@
  * @module
  */
 import type { StoredMembership } from "../raft/ready.ts";
-import { noMembership } from "../raft/types.ts";
-import type { Membership } from "../raft/types.ts";
+import { type Membership, noMembership } from "../raft/types.ts";
 import { EntryIndex, type FramePlace } from "./entry_index.ts";
 import type { LogBase, PlacedEntry } from "./record.ts";
 

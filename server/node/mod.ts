@@ -52,10 +52,7 @@ export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts
 export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
-export {
-  recoverQuorum,
-  type RecoverReport,
-} from "../../sharding/cluster/bootstrap/recover_quorum.ts";
+export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";
 export {
   checkThreadCount,
   isLoneMachine,
@@ -81,42 +78,11 @@ export type { NodeClusterConfig } from "./node_config.ts";
 export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
 export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation.ts";
-export type { Check } from "../../sharding/shard/commands/transaction.ts";
-export { hashCount } from "../../sharding/shard/model/shard_map.ts";
+export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export { footprint } from "../../sharding/shard/commands/command.ts";
 export { commandOfOperation } from "../../sharding/shard/database_batch.ts";
-export type {
-  BatchOperation,
-  BatchOperationResult,
-  Command,
-  CommandResult,
-  Condition,
-  Database,
-  Freshness,
-  GetResult,
-  Holder,
-  HoldOptions,
-  KeyHistory,
-  KeyRange,
-  KeyVersion,
-  NewValue,
-  QueryOptions,
-  QueryResult,
-  RequestIdentity,
-  RetentionRuleView,
-  RetentionTerm,
-  RetentionView,
-  ScanResult,
-  SnapshotHold,
-  SnapshotHolder,
-  StoredEntry,
-  StoredValue,
-  Watch,
-  WatchBatch,
-  WatchEvent,
-  WatchRequest,
-} from "../../sharding/shard/api/database.ts";
+export type * from "../../sharding/shard/api/database.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 export {
   type Declaration,
@@ -164,7 +130,6 @@ export { jsonDepthMax, jsonOfV8, v8OfJson } from "../../sharding/shard/documents
 export { type FieldStatistics, fieldTypes } from "../../sharding/shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "../../sharding/shard/model/retention_rules.ts";
 export { type CallEffect, retry } from "../../sharding/shard/rpc/retry.ts";
-export { ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export {
   ArchiveError,
   archiveKeyIdOf,
@@ -208,15 +173,7 @@ export {
   withPendingLog,
   withSelectedLogs,
 } from "../../storage/mod.ts";
-export {
-  type LinkAdmin,
-  type LinkCaller,
-  LinkError,
-  type LinkPeer,
-  type LinksView,
-  type LinkView,
-  type LinkWish,
-} from "../links/link_admin.ts";
+export * from "../links/link_admin.ts";
 export type { LinksConfig } from "../links/links.ts";
 export { withoutToken } from "../links/message.ts";
 export { changedPolicies, policyLimits, type PolicyWish } from "../links/policies.ts";
@@ -225,11 +182,6 @@ export {
   type ConflictName,
   type ConflictSide,
 } from "../../sharding/shard/conflicts/conflicts.ts";
-export type {
-  RangeReadName,
-  RangeRequest,
-  RangeResult,
-} from "../../sharding/shard/api/database.ts";
 export { rangeReads } from "../../sharding/shard/reads/registry.ts";
 export {
   type ConflictPolicy,

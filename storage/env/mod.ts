@@ -5,79 +5,28 @@
  * @module
  */
 export { buggify, coverageMark } from "./buggify.ts";
-export {
-  ByteReader,
-  ByteWriter,
-  getU64,
-  latin1Bytes,
-  latin1Decode,
-  latin1Encode,
-  MalformedBytesError,
-  setU64,
-  UnknownFormatError,
-  writePooled,
-} from "./bytes.ts";
+export * from "./bytes.ts";
 export type { Clock, Timer } from "./clock.ts";
 export { SystemClock } from "./clock_system.ts";
 export { filePool } from "./file_pool_deno.ts";
 export { DescriptorReserve, hasRoomForThread } from "./descriptors_deno.ts";
-export {
-  type Disk,
-  type DiskEntry,
-  DiskError,
-  type DiskFile,
-  type DiskLock,
-  type FileStatus,
-  type OpenMode,
-  type OpenOptions,
-} from "./disk.ts";
+export * from "./disk.ts";
 export { countedBlockBytes } from "./block_size.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
-export {
-  durationBoundsMs,
-  DurationHistogram,
-  type DurationStatistics,
-} from "./duration_histogram.ts";
+export * from "./duration_histogram.ts";
 export { readFile, removeQuietly, withFile } from "./files.ts";
 export { invariant, InvariantError, within } from "./invariant.ts";
-export {
-  isPlainNumber,
-  mayHaveEscapedName,
-  parseUserJson,
-  readValidJson,
-  ValidJsonReader,
-} from "./json.ts";
+export * from "./json.ts";
 export { compactJson, jsonName, JsonScanner, jsonSpaceEnd, jsonStringEnd } from "./json_text.ts";
-export {
-  decryptWhole,
-  encryptWhole,
-  type FileCipher,
-  isKeyId,
-  KeyRing,
-  MissingKeyError,
-  type NamedKey,
-  noKeyId,
-  stampSizeBytesMax,
-  sumByKeyId,
-  unitOverheadBytes,
-} from "./key_ring.ts";
+export * from "./key_ring.ts";
 export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logger.ts";
 export { PeriodicTask, type RunResult } from "./periodic_task.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom } from "./random_system.ts";
 export { Semaphore } from "./semaphore.ts";
 export { type SliceClock, Slices } from "./slices.ts";
-export {
-  finishSteps,
-  isSteps,
-  joinInSteps,
-  mapInSteps,
-  runSteps,
-  StepMeter,
-  type Steps,
-  stepsOf,
-} from "./steps.ts";
+export * from "./steps.ts";
 export { isIpAddress, type Lookup, mayConnect, systemLookup } from "./lookup_deno.ts";
 export { withTimeLimit } from "./time_limit.ts";
 export { LookupSlots } from "./lookup_slots.ts";

@@ -23,8 +23,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import type { DiskFile, FileCipher } from "../env/mod.ts";
-import { invariant, MalformedBytesError } from "../env/mod.ts";
+import { type DiskFile, type FileCipher, invariant, MalformedBytesError } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import type { FrameHeader, LogMark } from "./log_format.ts";
 import {

@@ -12,10 +12,8 @@
  *
  * @module
  */
-import type { DiskFile, FileCipher } from "../env/mod.ts";
-import { ByteWriter, invariant } from "../env/mod.ts";
-import type { LogMark } from "./log_format.ts";
-import { alignFrame, frameHeaderSizeBytes, sealFrame } from "./log_format.ts";
+import { ByteWriter, type DiskFile, type FileCipher, invariant } from "../env/mod.ts";
+import { alignFrame, frameHeaderSizeBytes, type LogMark, sealFrame } from "./log_format.ts";
 
 const headerErased = new Uint8Array(frameHeaderSizeBytes);
 

@@ -51,8 +51,7 @@ import {
   syncNewFile,
 } from "../model/errors.ts";
 import { contentOf, FrameWriter, logMarkNone, scanLog } from "../log/mod.ts";
-import { decodeEdit, EditFold, encodeEdit } from "./version_edit.ts";
-import type { VersionEdit } from "./version_edit.ts";
+import { decodeEdit, EditFold, encodeEdit, type VersionEdit } from "./version_edit.ts";
 import { folderLayouts, ownEntries } from "../model/own_files.ts";
 
 /** The file that names the manifest in force. */

@@ -12,8 +12,7 @@
  *
  * @module
  */
-import type { AppliedState } from "../mvcc/applied_state.ts";
-import { checkFollows } from "../mvcc/applied_state.ts";
+import { type AppliedState, checkFollows } from "../mvcc/applied_state.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, EntryKind } from "../model/cursor.ts";
 import { buggify, invariant } from "../env/mod.ts";

@@ -18,8 +18,7 @@
 import { decodeCatalog, encodeCatalog, hasExactIndexes, hasLinks } from "../model/catalog.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { invariant, MalformedBytesError, UnknownFormatError } from "../env/mod.ts";
-import type { Horizons, RetentionRule } from "../model/key_space.ts";
-import { userSpace } from "../model/key_space.ts";
+import { type Horizons, type RetentionRule, userSpace } from "../model/key_space.ts";
 import { checkHorizonsFollow, checkRules, noHorizons } from "./retention.ts";
 
 /** The state as of one applied entry. */

@@ -13,8 +13,7 @@
  * @module
  */
 import { invariant } from "../env/mod.ts";
-import type { TreeRange } from "./retention.ts";
-import { touchesPrefix } from "./retention.ts";
+import { touchesPrefix, type TreeRange } from "./retention.ts";
 
 /** The description of a snapshot. */
 export interface SnapshotHolder {

@@ -22,8 +22,7 @@
  *
  * @module
  */
-import type { Clock } from "../env/mod.ts";
-import { buggify, invariant } from "../env/mod.ts";
+import { buggify, type Clock, invariant } from "../env/mod.ts";
 
 /** The length of a window beyond the time: 200 ms. */
 export const windowMicros = 200_000;

@@ -16,8 +16,7 @@
  *
  * @module
  */
-import type { Cursor } from "../model/cursor.ts";
-import { EntryKind } from "../model/cursor.ts";
+import { type Cursor, EntryKind } from "../model/cursor.ts";
 import { mapReads } from "./read_ahead.ts";
 
 const noBytes = new Uint8Array(0);

@@ -17,8 +17,7 @@
  * @module
  */
 import type { Drop } from "../model/catalog.ts";
-import type { Cursor } from "../model/cursor.ts";
-import { EntryKind, versionMax } from "../model/cursor.ts";
+import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
 import { ReadAhead } from "./read_ahead.ts";
 import { DeadRangeSkipper, type WrittenKeys } from "../mvcc/dead_range_skipper.ts";
 import type { DeadRange, DeadRanges } from "../mvcc/dead_ranges.ts";

@@ -15,8 +15,7 @@
  * @module
  */
 import { EntryKind } from "../model/cursor.ts";
-import type { ByteReader, ByteWriter } from "../env/mod.ts";
-import { MalformedBytesError } from "../env/mod.ts";
+import { type ByteReader, type ByteWriter, MalformedBytesError } from "../env/mod.ts";
 import {
   changeSpace,
   claimSpace,

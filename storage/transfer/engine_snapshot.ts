@@ -19,8 +19,7 @@ import type { AppliedState } from "../mvcc/applied_state.ts";
 import { findOverlaps } from "../lsm/check.ts";
 import { ByteReader, ByteWriter, invariant, MalformedBytesError } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
-import type { LeveledTable } from "../lsm/version_edit.ts";
-import { decodeEdit, encodeEdit } from "../lsm/version_edit.ts";
+import { decodeEdit, encodeEdit, type LeveledTable } from "../lsm/version_edit.ts";
 import type { TreeFiles } from "../lsm/tree_files.ts";
 
 // Between nodes since format 1: never renumber.

@@ -4,8 +4,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
-import { Option } from "commander";
+import { type Command, Option } from "commander";
 import { type ArchivedWrite, findWrites, type FoundWrites, prefixRange } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { timelineUrl } from "../../archive/open_store.ts";

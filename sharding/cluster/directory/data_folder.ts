@@ -18,8 +18,7 @@
  *
  * @module
  */
-import type { Disk, DiskLock, Logger } from "../../../storage/env/mod.ts";
-import { DiskError } from "../../../storage/env/mod.ts";
+import { type Disk, DiskError, type DiskLock, type Logger } from "../../../storage/env/mod.ts";
 import { folderLayouts, listIfReadable, StorageError } from "../../../storage/mod.ts";
 import { heldShards, type NodeIdentity } from "./identity.ts";
 import type { ShardLayout } from "../state/shard_layout.ts";
