@@ -13,13 +13,7 @@
  */
 import { pause } from "../../sharding/shard/model/pause.ts";
 import { ConsensusError, type NodeId, PeerCallError, peerSupports } from "../../consensus/mod.ts";
-import {
-  type Clock,
-  type Disk,
-  InvariantError,
-  type Logger,
-  type Random,
-} from "../../storage/env/mod.ts";
+import { InvariantError, type Random } from "../../storage/env/mod.ts";
 import { crc32 } from "node:zlib";
 import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../storage/mod.ts";
 import { archiveOf, type ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
@@ -39,6 +33,7 @@ import { foundStore } from "./found_store.ts";
 import { LogShipping, newPastName, PlaceLostError } from "./log_shipping.ts";
 import type { BackupSchedule } from "./schedule.ts";
 import type { WrittenBytes } from "./written_bytes.ts";
+import type { HostedFolder } from "../../sharding/cluster/directory/data_folder.ts";
 
 /** The other jobs on an archive, while this node is its archiver. */
 export interface JobRunner {
@@ -51,13 +46,9 @@ export interface JobRunner {
 }
 
 /** The node as the archivers use it. */
-export interface ArchivingNode {
+export interface ArchivingNode extends HostedFolder {
   readonly identity: NodeIdentity;
-  readonly disk: Disk;
-  readonly dataDirectory: string;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly logger: Logger;
   readonly machine: MetaMachine;
   readonly metaGroup: AdminGroup;
   readonly channel: FeatureSources["channel"];

@@ -17,7 +17,7 @@
  * @module
  */
 import { type LogRecord, NodeLog } from "../../consensus/mod.ts";
-import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
+import type { Disk, Logger, Random } from "../../storage/env/mod.ts";
 import {
   type AppliedState,
   ArchiveError,
@@ -64,12 +64,10 @@ import { type PartitionKeyRule, ShardMap } from "../../sharding/shard/model/shar
 import { expiryFlag, withLaterExpiry } from "../../sharding/shard/model/value.ts";
 import { isRestoring, removeUnfinished, restoreScratchName } from "./restore_target.ts";
 import { indexWarnings, RestoredCatalog } from "./restored_catalog.ts";
+import type { ArchiveReading } from "./archived_keys.ts";
 
 /** A restore into a folder. */
-export interface RestoreRequest {
-  readonly store: ObjectStore;
-  /** The past in the store, with a "/" at its end. */
-  readonly folder: string;
+export interface RestoreRequest extends Omit<ArchiveReading, "scratchDirectory"> {
   /** The version that comes back, itself included. */
   readonly to: number;
   /** Restores only keys that begin so, one character a byte. */
@@ -82,8 +80,6 @@ export interface RestoreRequest {
   readonly renewsTtl?: boolean;
   /** The settings, quotas and tokens of the new cluster; none by default. */
   readonly configuration?: Configuration;
-  readonly disk: Disk;
-  readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   /** Any folder without a node's data (`restore_target.ts`). */
@@ -93,8 +89,6 @@ export interface RestoreRequest {
   readonly isBesideNode?: boolean;
   /** Part of the thread's time that it takes; all by default. */
   readonly threadShare?: number;
-  readonly signal?: AbortSignal;
-  onProgress?(done: { readonly readBytes: number; readonly totalBytes: number }): void;
 }
 
 /** The new folder. */

@@ -43,6 +43,7 @@ export {
   type MemberRole,
   memberRoles,
   type MemberView,
+  type MoveView,
   type RecoveryView,
   shardStates,
   type ShardView,
@@ -77,6 +78,7 @@ export { type EncryptionView, Node, type VacuumRequest } from "./node.ts";
 export type { NodeClusterConfig } from "./node_config.ts";
 export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
+export type { WriterNames } from "../../sharding/shard/model/value.ts";
 export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation.ts";
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";

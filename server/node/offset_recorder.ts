@@ -14,16 +14,13 @@ import {
   readOffsetSamples,
 } from "../../consensus/mod.ts";
 import { readText, writeText } from "../../sharding/cluster/directory/identity.ts";
-import { type Clock, type Disk, DiskError, type Logger } from "../../storage/env/mod.ts";
+import { DiskError } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
+import type { HostedFolder } from "../../sharding/cluster/directory/data_folder.ts";
 
 /** Dependencies of an {@linkcode OffsetRecorder}. */
-export interface OffsetRecorderConfig {
+export interface OffsetRecorderConfig extends HostedFolder {
   readonly time: Pick<ClusterTime, "agreedMicros" | "wallMicros" | "isSet">;
-  readonly clock: Clock;
-  readonly disk: Disk;
-  readonly logger: Logger;
-  readonly dataDirectory: string;
   readonly clusterId: string;
 }
 

@@ -15,13 +15,7 @@ import {
   type RaftGroup,
   WitnessMachine,
 } from "../../consensus/mod.ts";
-import {
-  type Clock,
-  type Disk,
-  type Logger,
-  type Random,
-  Semaphore,
-} from "../../storage/env/mod.ts";
+import { type Random, Semaphore } from "../../storage/env/mod.ts";
 import {
   BlockCache,
   type CompactionExecutor,
@@ -44,6 +38,7 @@ import type { AppliedResult } from "../../sharding/shard/model/command_result.ts
 import {
   groupDirectory,
   groupIdsIn,
+  type HostedFolder,
   logDirectory,
   metaGroupId,
 } from "../../sharding/cluster/directory/data_folder.ts";
@@ -57,11 +52,8 @@ import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { expiryFlag } from "../../sharding/shard/model/value.ts";
 
 /** Dependencies of a node's data. */
-export interface StoresConfig {
-  readonly disk: Disk;
-  readonly clock: Clock;
+export interface StoresConfig extends HostedFolder {
   readonly random: Random;
-  readonly logger: Logger;
   /** Watches the files on `disk`. Set by `Node.open`. */
   readonly guard?: FileGuard;
   /** The data folder. Created if it is missing. */

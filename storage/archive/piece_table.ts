@@ -18,15 +18,10 @@ import { type Compression, treeOptionsDefault } from "../model/options.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { type Piece, pieceName, seedOf } from "./piece.ts";
 import type { Scratch } from "./scratch.ts";
+import type { ContentEntry } from "../mvcc/range_content.ts";
 
 /** A write of a user key or of an entry of links, as it stands in the tree. */
-export interface PieceWrite {
-  /** The tree key. */
-  readonly key: string;
-  readonly version: number;
-  readonly kind: EntryKind;
-  readonly value: Uint8Array;
-}
+export type PieceWrite = ContentEntry;
 
 /** The facts that a piece of the log has besides its writes. */
 export interface PieceNote {

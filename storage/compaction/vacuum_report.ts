@@ -41,10 +41,13 @@ const otherPrefix = "…other";
 
 /** Entries by what VACUUM makes of them; bytes are of keys and values. */
 export interface VacuumFigures {
+  /** Newest versions. */
   readonly liveCount: number;
   readonly liveBytes: number;
+  /** Versions that VACUUM can drop now. */
   readonly deadCount: number;
   readonly deadBytes: number;
+  /** Old versions that are still readable. */
   readonly heldCount: number;
   readonly heldBytes: number;
 }

@@ -5,37 +5,23 @@
  */
 import type { CompactionExecutor } from "../merge/executor.ts";
 import type { DiskHeadroom } from "./disk_headroom.ts";
-import type { Clock, Disk, Logger } from "../env/mod.ts";
 import { Lifecycle } from "../model/lifecycle.ts";
-import type { BlockCache } from "../cache/block_cache.ts";
 import { ReadPolicy } from "../cache/read_policy.ts";
 import type { MemoryBudget } from "../memtable/memory_budget.ts";
 import { Memtables } from "../memtable/memtables.ts";
 import type { TreeOptions } from "../model/options.ts";
 import { recoverTree } from "./recovery.ts";
-import type { TreeFiles } from "./tree_files.ts";
+import type { TreeFiles, TreeFilesConfig } from "./tree_files.ts";
 
 /** Dependencies and options of an engine. */
-export interface EngineConfig {
-  readonly disk: Disk;
-  readonly clock: Clock;
-  /** Receives a line per failure and per compaction. */
-  readonly logger: Logger;
-  /** The tree's folder. The names above its parent are the caller's to make durable. */
-  readonly directory: string;
+export interface EngineConfig extends TreeFilesConfig {
   readonly options: TreeOptions;
   /** Shared by all trees of the node. */
   readonly memory: MemoryBudget;
   /** Shared by all trees of the node. A shortage is reported as the failure of each. */
   readonly headroom?: Pick<DiskHeadroom, "shortage" | "isFlushDue">;
-  /** Shared by all trees of the node. */
-  readonly blockCache: BlockCache;
-  /** Shared by all trees of a thread. By default the tree has its own. */
-  readonly readPolicy?: ReadPolicy;
   /** Shared by all trees of the node; not closed here. Closing it first cuts a running merge short. */
   readonly executor: CompactionExecutor;
-  /** Set if no file may change. Writes then stay in memory, and nobody may wait for a flush. */
-  readonly isReadOnly?: boolean;
   /** Called with a failure that the process must end for. */
   onFatal(error: unknown): void;
 }

@@ -41,11 +41,16 @@ const openCountAtOnce = 8;
 /** Options of {@linkcode TreeFiles}; a part of `EngineConfig`. */
 export interface TreeFilesConfig {
   readonly disk: Disk;
-  readonly directory: string;
   readonly clock: Clock;
+  /** Receives a line per failure and per compaction. */
   readonly logger: Logger;
+  /** The tree's folder. The names above its parent are the caller's to make durable. */
+  readonly directory: string;
+  /** Shared by all trees of the node. */
   readonly blockCache: BlockCache;
+  /** Shared by all trees of a thread. By default the tree has its own. */
   readonly readPolicy?: ReadPolicy;
+  /** Set if no file may change. Writes then stay in memory, and nobody may wait for a flush. */
   readonly isReadOnly?: boolean;
 }
 

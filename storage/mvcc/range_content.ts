@@ -39,6 +39,7 @@ export interface ContentRequest {
 
 /** One entry of a piece. */
 export interface ContentEntry {
+  /** The tree key. */
   readonly key: string;
   readonly version: number;
   readonly kind: EntryKind;

@@ -19,6 +19,7 @@ import {
   sizeText,
 } from "../support/output.ts";
 import { clientOf, type KeyVerbOptions, size, withServer } from "../support/verb_options.ts";
+import type { VacuumReport } from "../../node/mod.ts";
 
 interface VacuumOptions extends KeyVerbOptions {
   readonly prefix?: string;
@@ -141,17 +142,7 @@ async function releaseHolder(io: CliIo, id: string, options: VacuumOptions): Pro
 }
 
 /** Versions by their state. */
-export interface VersionFigures {
-  /** Newest versions. */
-  readonly liveCount?: number;
-  readonly liveBytes?: number;
-  /** Versions that VACUUM can drop now. */
-  readonly deadCount?: number;
-  readonly deadBytes?: number;
-  /** Old versions that are still readable. */
-  readonly heldCount?: number;
-  readonly heldBytes?: number;
-}
+export type VersionFigures = Partial<VacuumReport["totals"]>;
 
 /** A holder of old versions. */
 export interface HolderView {

@@ -12,6 +12,7 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
+import type { Prefixed } from "../support/key_argument.ts";
 
 interface HotOptions extends ServerVerbOptions {
   readonly limit: number;
@@ -24,11 +25,7 @@ interface HotAnswer {
     readonly shard: number;
     readonly perSecond: number;
   }[];
-  readonly prefixes: readonly {
-    readonly prefix?: string;
-    readonly prefixBase64?: string;
-    readonly perSecond: number;
-  }[];
+  readonly prefixes: readonly (Prefixed & { readonly perSecond: number })[];
 }
 
 export function addHot(program: Command, io: CliIo): void {

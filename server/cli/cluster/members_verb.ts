@@ -47,6 +47,15 @@ export interface MemberRow {
   readonly threads?: readonly MemberRow[];
 }
 
+/** The used part of `/v1/cluster`. */
+export interface ClusterStatus {
+  readonly members: readonly MemberRow[];
+  readonly shardLeaders: readonly (string | null)[];
+  readonly metaLeader: string | null;
+  readonly removed?: string | null;
+  readonly replicas?: number | null;
+}
+
 interface EventRow {
   readonly sequence: number;
   readonly time: string;
@@ -94,13 +103,8 @@ export function addMembers(program: Command, io: CliIo): void {
 async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> {
   const cluster = await clientOf(io, options).json("/v1/cluster");
   if (options.output === "json") return await printJson(io, cluster);
-  const { members, metaLeader, shardLeaders, removed, replicas } = cluster as unknown as {
-    members: readonly MemberRow[];
-    removed?: string | null;
-    shardLeaders: readonly (string | null)[];
-    metaLeader: string | null;
-    replicas?: number | null;
-  };
+  const { members, metaLeader, shardLeaders, removed, replicas } =
+    cluster as unknown as ClusterStatus;
   const isPlaced = typeof replicas === "number";
   const isFurther = ({ name }: MemberRow) => !members.some((member) => member.name === name);
   await printTable(

@@ -18,6 +18,7 @@ import {
   wholeNumber,
   withExamples,
 } from "../support/verb_options.ts";
+import type { MoveView } from "../../node/mod.ts";
 
 interface MoveOptions extends ServerVerbOptions {
   readonly replicas?: number;
@@ -27,12 +28,6 @@ interface MoveOptions extends ServerVerbOptions {
   readonly wait: boolean;
   readonly cancel?: boolean;
   readonly yes?: boolean;
-}
-
-interface Move {
-  readonly shard: number;
-  readonly from: readonly string[];
-  readonly to: readonly string[];
 }
 
 type Zoned = Record<"name" | "zone", string>;
@@ -149,7 +144,7 @@ async function run(
     await (cancel === true
       ? order(client, "cancel", { only: "moves" })
       : order(client, verb, { ...body, dryRun }));
-  const moves = (answer.moves ?? []) as readonly Move[];
+  const moves = (answer.moves ?? []) as readonly MoveView[];
   const isAwaited = wait && dryRun !== true && cancel !== true;
   if (output !== "json" && moves.length > 0) await printMoves(io, client, moves);
   if (isAwaited) await follow(io, client, moves);
@@ -167,7 +162,11 @@ async function run(
   await io.write(`${text}\n`);
 }
 
-async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]): Promise<void> {
+async function printMoves(
+  io: CliIo,
+  client: ServerCalls,
+  moves: readonly MoveView[],
+): Promise<void> {
   const shards = await shardsOf(client);
   await printTable(
     io,
@@ -192,7 +191,7 @@ async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]
 }
 
 /** Draws the progress until no shard moves any more. @throws {CliError} if one has gone elsewhere. */
-async function follow(io: CliIo, client: ServerCalls, moves: readonly Move[]): Promise<void> {
+async function follow(io: CliIo, client: ServerCalls, moves: readonly MoveView[]): Promise<void> {
   using progress = new Progress(io, { unit: "shards", total: moves.length });
   const tellWaiting = waitingTeller(io);
   for (let lookCount = 1;; lookCount++) {

@@ -13,7 +13,13 @@ import type { AdmissionStatus } from "../../admission/controller.ts";
 import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../support/cli_io.ts";
-import { heldShards, ledShards, type MemberRow, threadsOf } from "./members_verb.ts";
+import {
+  type ClusterStatus,
+  heldShards,
+  ledShards,
+  type MemberRow,
+  threadsOf,
+} from "./members_verb.ts";
 import {
   ageText,
   flatten,
@@ -43,15 +49,6 @@ interface NodeStatus {
   readonly admission?: AdmissionStatus;
   readonly advice?: string | null;
   readonly statistics: { readonly tree?: TreeSize };
-}
-
-/** The used part of `/v1/cluster`. */
-interface ClusterStatus {
-  readonly members: readonly MemberRow[];
-  readonly shardLeaders: readonly (string | null)[];
-  readonly metaLeader: string | null;
-  readonly removed?: string | null;
-  readonly replicas?: number | null;
 }
 
 /** The used part of `/v1/overview`. */

@@ -6,11 +6,12 @@
 import type { Command } from "commander";
 import { historyVersionCountMax } from "../../wire/limits.ts";
 import type { CliIo } from "../support/cli_io.ts";
-import { shownValue } from "../support/entry_text.ts";
+import { type EntryFields, shownValue } from "../support/entry_text.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, wholeNumber, withServer } from "../support/verb_options.ts";
+import type { WriterNames } from "../../node/mod.ts";
 
 interface HistoryOptions extends KeyVerbOptions {
   readonly limit: number;
@@ -63,18 +64,11 @@ function rowOf(version: HistoryVersion, withValues: boolean): string[] {
 }
 
 /** One version of a key. */
-interface HistoryVersion {
+interface HistoryVersion extends EntryFields, Partial<WriterNames> {
   readonly versionstamp: string;
   readonly time: string;
   readonly op: "set" | "delete" | "expire" | "drop";
-  readonly value?: unknown;
-  readonly valueBase64?: string;
-  readonly contentType?: string | null;
   readonly expiresAt?: string | null;
-  readonly node?: string;
-  readonly token?: string;
-  readonly label?: string;
-  readonly cluster?: string;
 }
 
 /** A page of a key's history, newest version first. */

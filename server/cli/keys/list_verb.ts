@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { Buffer } from "node:buffer";
 import type { Explanation } from "../../../client/mod.ts";
 import type { CliIo } from "../support/cli_io.ts";
-import { shownKey, shownValue } from "../support/entry_text.ts";
+import { type EntryFields, shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { type CountedRange, countRange, readRange } from "../support/range_reads.ts";
@@ -36,12 +36,7 @@ interface ListOptions extends ServerVerbOptions, KeyFormOptions {
   readonly index?: string;
 }
 
-interface ListedEntry {
-  readonly key?: string;
-  readonly keyBase64?: string;
-  readonly value?: unknown;
-  readonly valueBase64?: string;
-  readonly contentType?: string;
+interface ListedEntry extends EntryFields {
   readonly versionstamp: string;
   readonly expiresAt?: string | null;
 }

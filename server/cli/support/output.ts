@@ -8,6 +8,7 @@ import Table from "cli-table3";
 import { styleText } from "node:util";
 import { isRawNumber } from "../../wire/exact_json.ts";
 import type { CliIo } from "./cli_io.ts";
+import type { WriterNames } from "../../node/mod.ts";
 
 /** The form of a verb's output. */
 export type OutputForm = "table" | "json";
@@ -173,14 +174,7 @@ export class Progress {
 }
 
 /** Returns who has written a version: `node1/shop (restore to …)`, or `west:node1/shop` over a link. */
-export function writerText(
-  { node, token, label, cluster }: {
-    readonly node?: string;
-    readonly token?: string;
-    readonly label?: string;
-    readonly cluster?: string;
-  },
-): string {
+export function writerText({ node, token, label, cluster }: Partial<WriterNames>): string {
   const names = (cluster === undefined ? "" : `${cluster}:`) +
     [node, token].filter((name) => name !== undefined && name !== "").join("/");
   return label === undefined ? names : `${names} (${label})`;

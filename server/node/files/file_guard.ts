@@ -14,26 +14,17 @@
  *
  * @module
  */
-import {
-  type Clock,
-  type Disk,
-  DiskError,
-  type Logger,
-  PeriodicTask,
-  Slices,
-} from "../../../storage/env/mod.ts";
+import { type Disk, DiskError, PeriodicTask, Slices } from "../../../storage/env/mod.ts";
 import type { CheckProblem } from "../../../storage/mod.ts";
 import { GuardedDisk } from "./guarded_disk.ts";
 import type { FileFault, GuardedFile, Inspector } from "./guarded_files.ts";
 import { rescueFiles, rewriteFile } from "./rewrite.ts";
+import type { HostedFolder } from "../../../sharding/cluster/directory/data_folder.ts";
 
 /** Dependencies of a `FileGuard`. */
-export interface FileGuardConfig {
+export interface FileGuardConfig extends HostedFolder {
   /** Nothing is noticed on a disk without `stat` and `peek`. */
   readonly disk: Disk;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly dataDirectory: string;
 }
 
 /** The open node. */

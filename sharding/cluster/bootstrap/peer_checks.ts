@@ -8,16 +8,10 @@
  * @module
  */
 import { ConsensusError, PeerCallError, type PeerChannel } from "../../../consensus/mod.ts";
-import {
-  type Clock,
-  type Disk,
-  type Logger,
-  PeriodicTask,
-  type RunResult,
-} from "../../../storage/env/mod.ts";
+import { PeriodicTask, type RunResult } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { packBody, unpackBody } from "../../shard/rpc/group_calls.ts";
-import { groupDirectory, metaGroupId } from "../directory/data_folder.ts";
+import { groupDirectory, type HostedFolder, metaGroupId } from "../directory/data_folder.ts";
 import { type NodeIdentity, readLegacyIdentity } from "../directory/identity.ts";
 import type { WhoAnswer } from "./introduction.ts";
 import { machineCount } from "../state/machines.ts";
@@ -26,11 +20,7 @@ import { readMetaFile } from "../directory/meta_machine.ts";
 import { membersIn } from "./returning_node.ts";
 
 /** A locked data folder, and the connection to its peers. */
-export interface PeerCheckConfig {
-  readonly disk: Disk;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly dataDirectory: string;
+export interface PeerCheckConfig extends HostedFolder {
   readonly channel: PeerChannel;
   /** The peer addresses of `--cluster` or `--join`. */
   readonly addresses: readonly string[];

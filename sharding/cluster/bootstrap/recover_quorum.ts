@@ -32,13 +32,7 @@ import {
   type NodeId,
   NodeLog,
 } from "../../../consensus/mod.ts";
-import {
-  ByteReader,
-  type Clock,
-  type Disk,
-  type Logger,
-  type Random,
-} from "../../../storage/env/mod.ts";
+import { ByteReader, type Disk, type Random } from "../../../storage/env/mod.ts";
 import {
   type AppliedState,
   folderLayouts,
@@ -52,6 +46,7 @@ import { decodeMachineState } from "../../shard/replica/machine_state.ts";
 import {
   dataGroupIds,
   groupDirectory,
+  type HostedFolder,
   lockDataFolder,
   logDirectory,
   makeFolders,
@@ -75,12 +70,8 @@ import { firstShards, idsOf, shardIdOf, unplaced } from "../state/shards_state.t
 import { gatheringName, threadDirectory, threadsIn } from "./thread_folders.ts";
 
 /** Dependencies of `recoverQuorum`. */
-export interface RecoverRequest {
-  readonly disk: Disk;
-  readonly clock: Clock;
+export interface RecoverRequest extends HostedFolder {
   readonly random: Random;
-  readonly logger: Logger;
-  readonly dataDirectory: string;
   /** False makes only the report, and changes nothing. */
   readonly isConfirmed: boolean;
   /** Set to go on though the folder may lose its `newGroupIds`. */

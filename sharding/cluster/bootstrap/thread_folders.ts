@@ -11,7 +11,12 @@
  */
 import type { Disk, Logger } from "../../../storage/env/mod.ts";
 import { folderLayouts, removeFolderSync, StorageError } from "../../../storage/mod.ts";
-import { groupDirectory, metaGroupId, threadsDirectory } from "../directory/data_folder.ts";
+import {
+  type DataFolder,
+  groupDirectory,
+  metaGroupId,
+  threadsDirectory,
+} from "../directory/data_folder.ts";
 import {
   hasLogOrGroups,
   heldShards,
@@ -24,10 +29,7 @@ import { readMetaFile } from "../directory/meta_machine.ts";
 import { membersIn } from "./returning_node.ts";
 
 /** The data folder of a first thread. */
-export interface MachineFolder {
-  readonly disk: Disk;
-  readonly dataDirectory: string;
-}
+export type MachineFolder = DataFolder;
 
 /** Returns the name of a thread's member. @param number From 1. */
 export function threadName(machine: string, number: number): string {

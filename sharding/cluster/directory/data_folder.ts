@@ -18,11 +18,29 @@
  *
  * @module
  */
-import { type Disk, DiskError, type DiskLock, type Logger } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  DiskError,
+  type DiskLock,
+  type Logger,
+} from "../../../storage/env/mod.ts";
 import { folderLayouts, listIfReadable, StorageError } from "../../../storage/mod.ts";
 import { heldShards, type NodeIdentity } from "./identity.ts";
 import type { ShardLayout } from "../state/shard_layout.ts";
 import { dataGroupId, idsOf, shardIdOf } from "../state/shards_state.ts";
+
+/** A data folder. */
+export interface DataFolder {
+  readonly disk: Disk;
+  readonly dataDirectory: string;
+}
+
+/** A data folder, with the clock and the logger of the process that has it open. */
+export interface HostedFolder extends DataFolder {
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
 
 /** The group of members and settings. On disk since format 1: never renumber. */
 export const metaGroupId = 1;

@@ -9,21 +9,21 @@
  * @module
  */
 import { checkLogKeys, ConsensusError } from "../../../consensus/mod.ts";
-import type { Disk } from "../../../storage/env/mod.ts";
 import {
   checkTreeKeys,
   folderLayouts,
   removeFolderSync,
   StorageError,
 } from "../../../storage/mod.ts";
-import { groupDirectory, groupIdsIn, logDirectory, metaGroupId } from "./data_folder.ts";
+import {
+  type DataFolder,
+  groupDirectory,
+  groupIdsIn,
+  logDirectory,
+  metaGroupId,
+} from "./data_folder.ts";
 import { isPlainFolder, readIdentity, writeIdentity } from "./identity.ts";
 import { readMetaFile } from "./meta_machine.ts";
-
-interface Folder {
-  readonly disk: Disk;
-  readonly dataDirectory: string;
-}
 
 /** Folders that are emptied only when they are used again. A killed process leaves tables there. */
 const scratchNames = ["archives/jobs", "standby"];
@@ -33,7 +33,7 @@ const scratchNames = ["archives/jobs", "standby"];
  *
  * @throws {StorageError | ConsensusError} `key_missing`. @throws {DiskError}
  */
-export function checkFolderKeys({ disk, dataDirectory }: Folder): void {
+export function checkFolderKeys({ disk, dataDirectory }: DataFolder): void {
   if (unlessUnreadable(() => isPlainFolder(disk, dataDirectory)) === true) return;
   unlessUnreadable(() => readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId)));
   const directory = logDirectory(dataDirectory);
@@ -45,7 +45,7 @@ export function checkFolderKeys({ disk, dataDirectory }: Folder): void {
 }
 
 /** Checks the keys, and prepares a locked folder for encrypted files. @throws As {@linkcode checkFolderKeys}. */
-export async function openFolderKeys(folder: Folder): Promise<void> {
+export async function openFolderKeys(folder: DataFolder): Promise<void> {
   const { disk, dataDirectory } = folder;
   checkFolderKeys(folder);
   if (disk.keys === undefined) return;

@@ -21,7 +21,7 @@ import type { FieldValue } from "../documents/fields.ts";
 import type { Query } from "../documents/language.ts";
 import type { RequestIdentity } from "../model/request_memory.ts";
 import type { RetentionTerm } from "../model/retention_rules.ts";
-import type { NewValue, StoredValue } from "../model/value.ts";
+import type { NewValue, StoredValue, WriterNames } from "../model/value.ts";
 import type { Plan, PlanWishes } from "./query_plan.ts";
 
 export type {
@@ -221,7 +221,7 @@ export interface ScanResult {
 }
 
 /** Options of a query. */
-export interface QueryOptions extends ReadOptions, Pick<PlanWishes, "index" | "isExplained"> {
+export interface QueryOptions extends ScanOptions, Pick<PlanWishes, "index" | "isExplained"> {
   readonly query: Query;
   /** Most entries to return; 0 only counts. */
   readonly limit: number;
@@ -229,8 +229,6 @@ export interface QueryOptions extends ReadOptions, Pick<PlanWishes, "index" | "i
   readonly sizeBytesMax: number;
   /** Reads from the end of the range to its start. Not with an order. */
   readonly reverse?: boolean;
-  /** Leaves `bytes` empty. */
-  readonly keysOnly?: boolean;
   /** With an order: only entries behind this one match. */
   readonly afterKey?: string;
   /** The keys that its client may read, as ranges that lie apart. It examines no entry of another key. */
@@ -378,19 +376,11 @@ export interface KeyHistory {
 }
 
 /** Change of a key at one version. */
-export interface KeyVersion {
+export interface KeyVersion extends WriterNames {
   readonly version: number;
   readonly kind: "set" | "delete" | "expire" | "drop";
   /** Value of a `set`. */
   readonly value: StoredValue | undefined;
-  /** Node that took the request; empty for an expiry and a drop. */
-  readonly node: string;
-  /** Name of the client's token; empty without tokens. */
-  readonly token: string;
-  /** Label of the transaction, if it had one. */
-  readonly label?: string;
-  /** The cluster that took the write, if it came over a link. */
-  readonly cluster?: string;
 }
 
 /** Options of a watch. */

@@ -5,7 +5,15 @@
  *
  * @module
  */
-import type { Drop, Engine, EntryKind, RangeSize, ReadTask } from "../../../storage/mod.ts";
+import type {
+  Drop,
+  Engine,
+  EntryKind,
+  FoundEntry,
+  RangeSize,
+  ReadTask,
+  VisibleRange,
+} from "../../../storage/mod.ts";
 
 /** A live value of a tree key. */
 export interface StoreValue {
@@ -15,30 +23,10 @@ export interface StoreValue {
 }
 
 /** Newest entry of a key at a version: a value, expired or not, or a tombstone. */
-export interface StoreEntry {
-  readonly version: number;
-  readonly kind: EntryKind;
-  /** Buffer that holds the bytes. Not to be modified. */
-  readonly source: Uint8Array;
-  readonly valueStart: number;
-  readonly valueEnd: number;
-}
+export type StoreEntry = FoundEntry;
 
 /** Range of a tree, and how to walk it. */
-export interface StoreRange {
-  /** First tree key that may be in the range. */
-  readonly start: string;
-  /** First tree key after the range; undefined leaves it open. */
-  readonly end: string | undefined;
-  /** Version at which the values are read. */
-  readonly version: number;
-  /** Walks from the end to the start. */
-  readonly reverse?: boolean;
-  /** Number of keys without a value after which the cursor pauses; never by default. */
-  readonly pauseAfterCount?: number;
-  /** Makes the cursor pause instead of blocking on a slow disk. */
-  readonly task?: ReadTask;
-}
+export type StoreRange = VisibleRange;
 
 /** Cursor over the live values of a range. */
 export interface StoreCursor {

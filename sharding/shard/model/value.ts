@@ -276,9 +276,9 @@ export function decodeTombstone(
 
 /** A node and a token by their names. */
 export interface WriterNames {
-  /** Empty for the leader's own commands. */
+  /** Node that took the request; empty for the leader's own commands, an expiry and a drop. */
   readonly node: string;
-  /** Empty without tokens. */
+  /** Name of the client's token; empty without tokens. */
   readonly token: string;
   /** Label of the transaction, if it had one. */
   readonly label?: string;
