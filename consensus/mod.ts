@@ -47,7 +47,7 @@ export {
 export type { Transport } from "./peers/transport.ts";
 export { whyHandshakeFails } from "./peers/tls_trial_deno.ts";
 export { TcpTransport } from "./peers/transport_tcp_deno.ts";
-export { encodeMembership } from "./raft/membership.ts";
+export { encodeMembership, isSameList } from "./raft/membership.ts";
 export type { FollowerStatus } from "./raft/ready.ts";
 export type { LogStand } from "./raft/takeover.ts";
 export type { EntryId, Membership, MembershipTarget, NodeId } from "./raft/types.ts";

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import type { Clock, Logger } from "../storage/env/mod.ts";
+import { type Clock, errorText, type Logger } from "../storage/env/mod.ts";
 import type { CertificateHealth, CertificatePart } from "./config/certificate_health.ts";
 import type { ServerConfig } from "./config/config.ts";
 import {
@@ -59,7 +59,7 @@ export class CredentialReloader {
         try {
           if (await this.#reload(part)) changed.push(part);
         } catch (error) {
-          reasons.push(messageOf(error));
+          reasons.push(errorText(error));
         }
       }
       if (reasons.length === 0 || changed.some((part) => part !== "clusterSecret")) {
@@ -85,7 +85,7 @@ export class CredentialReloader {
       try {
         if (await this.#reload(part)) this.#logReloaded([part]);
       } catch (error) {
-        const reason = messageOf(error);
+        const reason = errorText(error);
         if (reason !== known) logger.log("error", "reload_failed", { reason });
       }
     });
@@ -115,7 +115,7 @@ export class CredentialReloader {
       if (isCertificate) health.rejections.delete(part);
       return isChanged;
     } catch (error) {
-      if (isCertificate) health.rejections.set(part, messageOf(error));
+      if (isCertificate) health.rejections.set(part, errorText(error));
       throw error;
     }
   }
@@ -160,8 +160,4 @@ export class CredentialReloader {
       peerTls: changed.includes("peerTls"),
     });
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -206,6 +206,6 @@ function sortedSet(ids: readonly NodeId[]): NodeId[] {
   return [...new Set(ids)].sort((left, right) => left - right);
 }
 
-function isSameList(left: readonly NodeId[], right: readonly NodeId[]): boolean {
+export function isSameList(left: readonly NodeId[], right: readonly NodeId[]): boolean {
   return left.length === right.length && left.every((id, at) => id === right[at]);
 }

@@ -14,7 +14,7 @@
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { AuditSeal } from "../node/mod.ts";
-import { type Clock, type Disk, DiskError, readFile } from "../../storage/env/mod.ts";
+import { type Clock, type Disk, DiskError, readFile, tryParseJson } from "../../storage/env/mod.ts";
 
 /** The fields of a line that seals. */
 export interface Seal {
@@ -116,16 +116,7 @@ export function sealOf(line: Uint8Array): Seal | undefined {
   // The "e" of `event`, where a request has `token`.
   if (line[36] !== 0x65) return undefined;
   const text = decoder.decode(line);
-  return sealPattern.test(text) ? parsed(text) as Seal | undefined : undefined;
-}
-
-/** Returns the value of a line of JSON, or `undefined`. */
-export function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  return sealPattern.test(text) ? tryParseJson(text) as Seal | undefined : undefined;
 }
 
 /** Appends two bytes for each line. On disk: never change. */

@@ -21,12 +21,12 @@ import {
   type Clock,
   type Logger,
   type Timer,
+  tryParseJson,
   withFile,
 } from "../../storage/env/mod.ts";
 import {
   addMarks,
   linesOf,
-  parsed,
   readTrailFile,
   type Seal,
   sealOf,
@@ -169,7 +169,7 @@ export class AuditTrail {
     this.#nextLine = seal === undefined ? first : seal.line + 1;
     if (end === bytes.length) return;
     for (const line of linesOf(bytes.subarray(end))) {
-      if (parsed(decoder.decode(line)) === undefined) break;
+      if (tryParseJson(decoder.decode(line)) === undefined) break;
       this.#take(line);
     }
     const tornBytes = bytes.length - end - this.#block.length;

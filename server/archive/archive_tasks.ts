@@ -166,7 +166,8 @@ async function probeContents(tools: TaskTools, past = tools.past): Promise<reado
   }
 }
 
-function timeOrNull(version: number | undefined): string | null {
+/** Returns a time as RFC 3339 text; null for none. */
+export function timeOrNull(version: number | undefined): string | null {
   return version === undefined ? null : timeText(version);
 }
 

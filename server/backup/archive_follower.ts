@@ -645,7 +645,8 @@ class OwnKeys {
   }
 }
 
-function termOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm {
+/** Returns the term of a rule. */
+export function termOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm {
   return retentionMicros === undefined
     ? { kind: "versions", versionCount }
     : { kind: "duration", retentionMicros };

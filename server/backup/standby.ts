@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { type Clock, type Disk, InvariantError, type Logger } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  errorText,
+  InvariantError,
+  type Logger,
+} from "../../storage/env/mod.ts";
 import {
   ArchiveError,
   type ObjectStore,
@@ -362,7 +368,7 @@ export class Standby {
     try {
       await removeFolder({ disk, clock, directory });
     } catch (error) {
-      logger.log("warn", "standby_folder_left", { directory, reason: messageOf(error) });
+      logger.log("warn", "standby_folder_left", { directory, reason: errorText(error) });
     }
   }
 
@@ -380,7 +386,7 @@ export class Standby {
         if (error instanceof InvariantError) throw error;
         if (signal.aborted) return;
         this.#importFailure = undefined;
-        const reason = messageOf(error);
+        const reason = errorText(error);
         if (reason !== this.#waiting) logger.log("warn", "standby_waits", { reason });
         this.#waiting = reason;
         // It has worked for a while.
@@ -554,10 +560,6 @@ function severalTimelines(names: readonly string[]): { code: string; reason: str
     "Several timelines match: append one to the path of the archive's URL, or set " +
       `"past" to ${names.join(" or ")}`,
   );
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 /** Returns the timelines that a restore target could mean as well as the one of a name. */

@@ -33,6 +33,7 @@ import { waitMsIn } from "../wire/parameters.ts";
 import { percentDecode } from "../wire/url.ts";
 import { DataNodes } from "./data_nodes.ts";
 import { forwardedHeader, type PassedRequests } from "./passed_requests.ts";
+import { errorText } from "../../storage/env/mod.ts";
 
 /** Dependencies of a {@linkcode Proxy}. */
 export interface ProxyConfig {
@@ -170,7 +171,7 @@ export class Proxy {
       this.#counts.failedCount++;
       throw new RequestError(
         "no_leader",
-        `Cannot forward the request to ${name}: ${reasonOf(error)}`,
+        `Cannot forward the request to ${name}: ${errorText(error)}`,
       );
     }
   }
@@ -236,7 +237,7 @@ export class Proxy {
       passed.isInDoubt ||= effect !== "read" && isUncertain(error);
       // Nobody reads an answer that comes too late.
       answering.then(({ body }) => body?.cancel()).catch(() => undefined);
-      troubles.add(`${node.name}: ${reasonOf(error)}`);
+      troubles.add(`${node.name}: ${errorText(error)}`);
       this.#nodes.suspect(node);
       throw error;
     }
@@ -282,8 +283,4 @@ function problemOf(error: unknown, { troubles }: Passed): unknown {
   if (error.code !== "no_leader") return error;
   const message = "Cannot serve the request: no data node responded before the deadline";
   return new RequestError("no_leader", message + found);
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

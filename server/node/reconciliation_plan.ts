@@ -18,7 +18,6 @@ import {
   type Horizons,
   isPassed,
   joinedChanges,
-  type RetentionRule,
 } from "../../storage/mod.ts";
 import type {
   ReconciliationBasis,
@@ -31,7 +30,7 @@ import {
 } from "../../sharding/shard/model/declarations.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 import { linksOf, overlaps } from "../../sharding/shard/conflicts/settings.ts";
-import type { RetentionTerm } from "../../sharding/shard/model/retention_rules.ts";
+import { termOf } from "../backup/archive_follower.ts";
 
 /** The definitions in one shard. */
 export interface ShardDefinitions extends Pick<Horizons, "rules" | "userVersion"> {
@@ -102,8 +101,8 @@ export function planReconciliation(
 
   const activeRules = ({ rules }: ShardDefinitions) => rules.filter((rule) => !rule.isRetired);
   for (const { any, wanted, found } of compare(activeRules)) {
-    const [prefix, rule] = [userKeyOf(any.prefix), termOf(wanted)];
-    if (found.every((one) => JSON.stringify(termOf(one)) === JSON.stringify(rule))) continue;
+    const [prefix, rule] = [userKeyOf(any.prefix), wanted && termOf(wanted)];
+    if (found.every((one) => JSON.stringify(one && termOf(one)) === JSON.stringify(rule))) continue;
     const what = rule === undefined ? "removed from" : "set in";
     add(
       { action: "set_retention", prefix, rule },
@@ -178,14 +177,6 @@ function missedDrops(shards: readonly ShardDefinitions[], stale: readonly StaleS
 
 function completeThrough({ groupId }: ShardDefinitions, stale: readonly StaleShard[]): number {
   return stale.find((one) => one.groupId === groupId)?.lastVersion ?? Number.MAX_SAFE_INTEGER;
-}
-
-function termOf(rule: RetentionRule | undefined): RetentionTerm | undefined {
-  if (rule === undefined) return undefined;
-  const { retentionMicros, versionCount } = rule;
-  return retentionMicros === undefined
-    ? { kind: "versions", versionCount }
-    : { kind: "duration", retentionMicros };
 }
 
 function indexName({ isUnique, prefix, fields }: DeclaredIndex): string {

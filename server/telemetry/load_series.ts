@@ -168,6 +168,6 @@ export function slowestOfHundred(counts: readonly number[]): number | null {
   return durationBoundsMs[durationBoundsMs.length - 1];
 }
 
-function rounded(value: number): number {
+export function rounded(value: number): number {
   return Math.round(value * 10) / 10;
 }

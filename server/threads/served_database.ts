@@ -34,7 +34,7 @@ import {
 } from "../../storage/env/mod.ts";
 import { readData, writeData } from "../wire/data_codec.ts";
 import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "../wire/port.ts";
-import { type HeldVersion, serveHolds, serveWatches } from "./served_watches.ts";
+import { type HeldVersion, serveHolds, serveWatches, writeValue } from "./served_watches.ts";
 
 /** Codes of the hot calls. */
 export const getCode = hotCodeMin;
@@ -226,11 +226,7 @@ function plainResult(result: BatchOperationResult): BatchOperationResult {
 function writeFound(out: ByteWriter, { value, version, hasConflicts }: GetResult): void {
   out.u64(version);
   writeData(out, hasConflicts);
-  writeData(out, value?.bytes);
-  if (value === undefined) return;
-  writeData(out, value.contentType);
-  out.u64(value.version);
-  writeData(out, value.expiresAt);
+  writeValue(out, value);
 }
 
 /** Reads the answer to a hot get. */

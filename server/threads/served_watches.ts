@@ -138,7 +138,7 @@ export function readReport(reader: ByteReader, received: Recent<number, WatchEve
   return { batch: { kind: "events", events }, through };
 }
 
-function writeValue(out: ByteWriter, value: StoredValue | undefined): void {
+export function writeValue(out: ByteWriter, value: StoredValue | undefined): void {
   writeData(out, value?.bytes);
   if (value === undefined) return;
   writeData(out, value.contentType);

@@ -22,7 +22,7 @@ import {
   type ValueForm,
   valueForm,
 } from "../node/mod.ts";
-import { latin1Bytes, parseUserJson } from "../../storage/env/mod.ts";
+import { latin1Bytes, parseUserJson, tryParseJson } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
 import { keyText } from "./keys.ts";
@@ -93,7 +93,7 @@ function valueJson({ bytes, contentType }: StoredValue, isExact: boolean): strin
   const text = shownText(bytes, form, isExact);
   if (text !== undefined && form === "text") return `"value":${JSON.stringify(text)}`;
   if (text !== undefined && form === "v8") return `"value":${text}`;
-  if (text !== undefined && parsedJson(text) !== undefined) {
+  if (text !== undefined && tryParseJson(text) !== undefined) {
     // Line breaks stand between JSON's tokens only: inside a string they are escapes.
     const line = /[\r\n]/.test(text) ? text.replace(/[\r\n]/g, " ") : text;
     if (line === text || !isExact) return `"value":${line}`;
@@ -135,15 +135,6 @@ export function contentObject(
     ? undefined
     : packableJson(text);
   return { value: value === undefined ? bytes : value, contentType };
-}
-
-/** Returns the value of a JSON text; `undefined` if it is none. */
-function parsedJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }
 
 let typeChecked = "";

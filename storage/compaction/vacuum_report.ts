@@ -18,7 +18,7 @@ import type { AppliedState } from "../mvcc/applied_state.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, EntryKind, versionMax } from "../model/cursor.ts";
 import { findInTables, runsInside } from "../lsm/engine_reads.ts";
-import { type Disk, DiskError, type Steps, withFile } from "../env/mod.ts";
+import { type Disk, DiskError, ignoring, type Steps, withFile } from "../env/mod.ts";
 import { asStorageError } from "../model/errors.ts";
 import { expirySpace, hasHistory, type Horizons, userSpace } from "../model/key_space.ts";
 import { CursorMover } from "../reads/cursor_mover.ts";
@@ -289,10 +289,5 @@ function folderBytes({ disk, directory }: Tree): number {
 
 /** Returns 0 for a file that is gone meanwhile. */
 function fileSizeBytes(disk: Disk, path: string): number {
-  try {
-    return withFile(disk, path, (file) => file.sizeBytes());
-  } catch (error) {
-    if (!(error instanceof DiskError)) throw error;
-    return 0;
-  }
+  return ignoring(DiskError, () => withFile(disk, path, (file) => file.sizeBytes())) ?? 0;
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { type Disk, DiskError, type DiskFile } from "./disk.ts";
+import { ignoring } from "./errors.ts";
 
 /** Opens a file for a synchronous read, and closes it. @throws {DiskError} */
 export function withFile<Result>(
@@ -29,9 +30,5 @@ export function readFile(disk: Disk, path: string, sizeBytesMax = Infinity): Uin
 
 /** Removes a file that does no harm if it stays, and ignores a failure of the disk. */
 export function removeQuietly(disk: Disk, path: string): void {
-  try {
-    disk.remove(path);
-  } catch (error) {
-    if (!(error instanceof DiskError)) throw error;
-  }
+  ignoring(DiskError, () => disk.remove(path));
 }

@@ -15,6 +15,7 @@ export { countedBlockBytes } from "./block_size.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";
 export * from "./duration_histogram.ts";
+export { errorText, ignoring } from "./errors.ts";
 export { readFile, removeQuietly, withFile } from "./files.ts";
 export { invariant, InvariantError, within } from "./invariant.ts";
 export * from "./json.ts";

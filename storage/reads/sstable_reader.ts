@@ -19,6 +19,7 @@ import {
   DiskError,
   type DiskFile,
   type FileCipher,
+  ignoring,
   type KeyRing,
   MalformedBytesError,
   noKeyId,
@@ -434,12 +435,7 @@ export class SstableReader {
 
   /** Returns bytes of the file; undefined if they cannot be read at once, so that a single block is to blame. */
   #bytesAt(file: TableSource, position: number, sizeBytes: number): Uint8Array | undefined {
-    try {
-      return readBytes(file, position, sizeBytes);
-    } catch (error) {
-      if (!(error instanceof StorageError)) throw error;
-      return undefined;
-    }
+    return ignoring(StorageError, () => readBytes(file, position, sizeBytes));
   }
 
   /** Waits for the asynchronous reads in flight, if there are any. */

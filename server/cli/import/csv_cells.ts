@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { compactJson } from "../../../storage/env/mod.ts";
+import { compactJson, tryParseJson } from "../../../storage/env/mod.ts";
 import { shellWord, shorten } from "../support/output.ts";
 import type { NullRules } from "./csv_evidence.ts";
 import {
@@ -118,12 +118,7 @@ function typedJson(text: string, column: Column): string | undefined {
     return /^(?:f|false|n|no|off|0)$/i.test(text) ? "false" : undefined;
   }
   if (type === "json") {
-    try {
-      JSON.parse(text);
-      return compactJson(text);
-    } catch {
-      return undefined;
-    }
+    return tryParseJson(text) === undefined ? undefined : compactJson(text);
   }
   if (/^-?(?:0|[1-9]\d*)$/.test(text)) return text;
   if (!isDeclared && identifier.test(text)) return undefined;

@@ -13,6 +13,7 @@ import {
   plainNumber,
   totalLabel,
 } from "./csv_numbers.ts";
+import { tryParseJson } from "../../../storage/env/mod.ts";
 
 export interface Example {
   readonly cell: string;
@@ -125,7 +126,7 @@ export class ColumnEvidence {
     if (/^(?:true|false)$/i.test(cell)) return ++this.wordCount > 0;
     this.#isText = true;
     if (withUnit.test(cell)) this.unitCount++;
-    else if (/^(?:\{\s*["}]|\[)/.test(cell) && isJson(cell)) this.jsonCount++;
+    else if (/^(?:\{\s*["}]|\[)/.test(cell) && tryParseJson(cell) !== undefined) this.jsonCount++;
     return false;
   }
 
@@ -149,14 +150,5 @@ export class ColumnEvidence {
       if (cell.at(-3) === ",") this.centsCount++;
     }
     return true;
-  }
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
   }
 }

@@ -5,6 +5,7 @@
  */
 import { utf8Text } from "../../node/mod.ts";
 import type { ValueType } from "./options.ts";
+import { tryParseJson } from "../../../storage/env/mod.ts";
 
 export type ContentTypeOf = (value: string | Uint8Array) => string;
 
@@ -47,9 +48,5 @@ export function valueTyper(
 }
 
 function parsedJson(text: string): unknown {
-  try {
-    return JSON.parse(text.startsWith("\ufeff") ? text.slice(1) : text);
-  } catch {
-    return undefined;
-  }
+  return tryParseJson(text.startsWith("\ufeff") ? text.slice(1) : text);
 }

@@ -27,6 +27,7 @@
  */
 import {
   type FollowerStatus,
+  isSameList,
   type Membership,
   type MembershipTarget,
   type NodeId,
@@ -444,8 +445,9 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
     learners: sorted(learners),
     witnesses: sorted(witnesses),
   };
-  const isSame = equal(target.voters, membership.voters) &&
-    equal(target.learners, membership.learners) && equal(target.witnesses, membership.witnesses);
+  const isSame = isSameList(target.voters, membership.voters) &&
+    isSameList(target.learners, membership.learners) &&
+    isSameList(target.witnesses, membership.witnesses);
   return isSame ? undefined : target;
 }
 
@@ -511,8 +513,4 @@ function wasOrdered({ events }: MetaState, nowMicros: number): boolean {
 
 function sorted(ids: ReadonlySet<NodeId>): NodeId[] {
   return [...ids].sort((left, right) => left - right);
-}
-
-function equal(left: readonly NodeId[], right: readonly NodeId[]): boolean {
-  return left.length === right.length && left.every((nodeId, place) => nodeId === right[place]);
 }

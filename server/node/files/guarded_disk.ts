@@ -13,6 +13,7 @@ import {
   type DiskFile,
   type DiskLock,
   type FileStatus,
+  ignoring,
   type OpenMode,
   type OpenOptions,
 } from "../../../storage/env/mod.ts";
@@ -205,12 +206,7 @@ export class GuardedDisk implements Disk {
   }
 
   #statusOf(path: string): FileStatus | undefined {
-    try {
-      return this.#disk.stat?.(path);
-    } catch (error) {
-      if (!(error instanceof DiskError)) throw error;
-      return undefined;
-    }
+    return ignoring(DiskError, () => this.#disk.stat?.(path));
   }
 
   /** Verifies a file first, because a change would hide what has happened to it. @throws {DiskError} `lost` */

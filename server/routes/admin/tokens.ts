@@ -43,6 +43,7 @@ import {
 import { encodedBytes, plainBytes, prefixDetails } from "../../wire/keys.ts";
 import * as schemas from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
+import { timeOrNull } from "../../archive/archive_tasks.ts";
 
 const { described, listSchema, nullable, objectSchema } = schemas;
 
@@ -378,8 +379,4 @@ function answerUnstored(exchange: Exchange, body: object): Response {
 
 function rightObjects(rights: readonly Right[]): readonly object[] {
   return rights.map(({ prefix, can }) => ({ ...prefixDetails(prefix), can }));
-}
-
-function timeOrNull(micros: number | undefined): string | null {
-  return micros === undefined ? null : timeText(micros);
 }

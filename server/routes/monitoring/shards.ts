@@ -9,6 +9,7 @@ import { traits } from "../../middleware/route_traits.ts";
 import { integerText, text, unreadable, word } from "../../wire/fields.ts";
 import { checkKey } from "../../wire/keys.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { rounded } from "../../telemetry/load_series.ts";
 
 const shardCountDefault = 100;
 const countMax = 1_000;
@@ -138,10 +139,6 @@ function shardObject(shard: ShardView): object {
     })),
     ...job && { job },
   };
-}
-
-function rounded(value: number): number {
-  return Math.round(value * 10) / 10;
 }
 
 /** Gathers neighbours, as many in each bin as in the others. */

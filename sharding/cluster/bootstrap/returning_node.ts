@@ -14,7 +14,7 @@
  * @module
  */
 import { ConsensusError, type PeerChannel } from "../../../consensus/mod.ts";
-import { type Clock, type Disk, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Clock, type Disk, ignoring, withTimeLimit } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { groupDirectory, metaGroupId } from "../directory/data_folder.ts";
 import { type NodeIdentity, readRemoval, writeRemoval } from "../directory/identity.ts";
@@ -89,12 +89,10 @@ function removed(directory: string, reason: string): ConsensusError {
 
 /** Returns the members in the folder's table; none if that is damaged, which others notice. */
 export function membersIn(disk: Disk, dataDirectory: string): readonly Member[] {
-  try {
-    return readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId))?.state.members ?? [];
-  } catch (error) {
-    if (!(error instanceof StorageError)) throw error;
-    return [];
-  }
+  return ignoring(
+    StorageError,
+    () => readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId))?.state.members,
+  ) ?? [];
 }
 
 /** Asks all members at once. The old address of this node too: a process may be there. */

@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { Disk, Logger } from "../../../storage/env/mod.ts";
+import { type Disk, ignoring, type Logger } from "../../../storage/env/mod.ts";
 import { folderLayouts, removeFolderSync, StorageError } from "../../../storage/mod.ts";
 import {
   type DataFolder,
@@ -149,10 +149,5 @@ function identityIn(disk: Disk, directory: string): NodeIdentity | undefined {
 
 /** Damage is the business of whoever opens the folder. */
 function readable<Read>(read: () => Read): Read | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (!(error instanceof StorageError)) throw error;
-    return undefined;
-  }
+  return ignoring(StorageError, read);
 }

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { latin1Bytes, tryParseJson } from "../../../storage/env/mod.ts";
 import { bytesOfText, type FieldPath, finite, type Scalar, utf8Text } from "./fields.ts";
 import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
 
@@ -181,11 +181,9 @@ function operandOf(text: string, isText: boolean): Scalar {
 
 /** Returns the text of a JSON string; undefined for anything else. */
 function unquoted(text: string): string | undefined {
-  try {
-    return text.startsWith('"') && text.endsWith('"') ? JSON.parse(text) : undefined;
-  } catch {
-    return undefined;
-  }
+  return text.startsWith('"') && text.endsWith('"')
+    ? tryParseJson(text) as string | undefined
+    : undefined;
 }
 
 function shown(text: string): string {

@@ -1,0 +1,23 @@
+/**
+ * Helpers for caught errors.
+ *
+ * @module
+ */
+
+/** Returns the message of an error, or any other thrown value as text. */
+export function errorText(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Returns the result of a synchronous call; undefined if it throws an error of the given class. */
+export function ignoring<Result>(
+  kind: new (...args: never[]) => Error,
+  call: () => Result,
+): Result | undefined {
+  try {
+    return call();
+  } catch (error) {
+    if (!(error instanceof kind)) throw error;
+    return undefined;
+  }
+}
