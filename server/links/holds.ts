@@ -7,13 +7,12 @@
  * @module
  */
 import type { Feature } from "../../consensus/mod.ts";
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import { WrittenBytes, type WrittenSources } from "../backup/written_bytes.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import type { LinkPosition } from "../../sharding/cluster/state/meta_state.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
-import type { LinkDeadline } from "./link_admin.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
 
 /** Dependencies of {@linkcode LinkHolds}. */
@@ -75,7 +74,7 @@ export class LinkHolds {
    */
   async keep(
     wanted: readonly WantedHold[],
-    options: HoldLimits & LinkDeadline,
+    options: HoldLimits & Deadline,
   ): Promise<ReadonlyMap<string, string>> {
     const { machine, control, clock, knownOlderMember } = this.#config;
     const { links: before = [] } = machine.state;

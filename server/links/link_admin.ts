@@ -3,24 +3,20 @@
  *
  * @module
  */
+import type { Deadline } from "../../storage/env/mod.ts";
 
 /** Links, as the server uses them. Any node answers. Every call may reject with a `ShardError`. */
 export interface LinkAdmin {
   /** With `mayBeLate`, a node whose data tell of no link asks nobody. */
-  list(options: LinkDeadline & { readonly mayBeLate?: boolean }): Promise<LinksView>;
+  list(options: Deadline & { readonly mayBeLate?: boolean }): Promise<LinksView>;
   /** Makes a link, or changes address, token, certificate or rate of one that is there. @throws {LinkError} */
-  put(name: string, wish: LinkWish, options: LinkDeadline): Promise<LinkView>;
+  put(name: string, wish: LinkWish, options: Deadline): Promise<LinkView>;
   /** @throws {LinkError} */
-  order(name: string, order: "pause" | "resume" | "remove", options: LinkDeadline): Promise<void>;
+  order(name: string, order: "pause" | "resume" | "remove", options: Deadline): Promise<void>;
   /** Compares both sides while they run. @throws {LinkError} */
-  check(name: string, options: LinkDeadline): Promise<LinkCheck>;
+  check(name: string, options: Deadline): Promise<LinkCheck>;
   /** Answers a message of another cluster. @throws {LinkError} `invalid` if it does not decode. */
   answer(message: Uint8Array, options: { readonly signal: AbortSignal }): Promise<Uint8Array>;
-}
-
-/** The end of a call, on the monotonic clock. */
-export interface LinkDeadline {
-  readonly deadlineMs: number;
 }
 
 /** The way to other clusters. */
@@ -29,7 +25,7 @@ export interface LinkCaller {
   call(
     peer: LinkPeer,
     message: Uint8Array,
-    options: LinkDeadline & { readonly signal: AbortSignal },
+    options: Deadline & { readonly signal: AbortSignal },
   ): Promise<Uint8Array>;
 }
 

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
+import { type Deadline, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import type { NodeId } from "../../consensus/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
@@ -20,7 +20,6 @@ import {
   type LinkAdmin,
   type LinkCaller,
   type LinkCheck,
-  type LinkDeadline,
   LinkError,
   type LinksView,
   type LinkView,
@@ -52,7 +51,7 @@ export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
   /** False if its data, or the reports of placed shards, tell of none. */
   mayHaveLinks(): boolean;
   /** On the leader of the first shard: resolves once it has applied all that was acknowledged. */
-  catchUp(options: LinkDeadline): Promise<unknown>;
+  catchUp(options: Deadline): Promise<unknown>;
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
   standbyReason(): string | undefined;
 }
@@ -173,15 +172,15 @@ export class Links implements LinkAdmin {
     return await this.#order({ kind: "list" }, options) as LinksView;
   }
 
-  async put(name: string, wish: LinkWish, options: LinkDeadline): Promise<LinkView> {
+  async put(name: string, wish: LinkWish, options: Deadline): Promise<LinkView> {
     return await this.#order({ kind: "put", name, wish }, options) as LinkView;
   }
 
-  async order(name: string, kind: "pause" | "resume" | "remove", options: LinkDeadline) {
+  async order(name: string, kind: "pause" | "resume" | "remove", options: Deadline) {
     await this.#order({ kind, name }, options);
   }
 
-  async check(name: string, options: LinkDeadline): Promise<LinkCheck> {
+  async check(name: string, options: Deadline): Promise<LinkCheck> {
     return await this.#order({ kind: "check", name }, options) as LinkCheck;
   }
 
@@ -204,7 +203,7 @@ export class Links implements LinkAdmin {
       this.#config.first()?.isLeader === true;
   }
 
-  async #order(question: Order, { deadlineMs }: LinkDeadline): Promise<unknown> {
+  async #order(question: Order, { deadlineMs }: Deadline): Promise<unknown> {
     const { kind } = question;
     const isRead = kind === "list" || kind === "check";
     const effect = isRead ? "read" : kind === "remove" ? "once" : "idempotent";
@@ -214,7 +213,7 @@ export class Links implements LinkAdmin {
     return value;
   }
 
-  async #obey(order: Order, options: LinkDeadline): Promise<Outcome> {
+  async #obey(order: Order, options: Deadline): Promise<Outcome> {
     const { hasLinks, catchUp, standbyReason } = this.#config;
     if (order.kind === "list" && standbyReason() === undefined && !hasLinks()) {
       await catchUp(options);

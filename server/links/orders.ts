@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { MalformedBytesError } from "../../storage/env/mod.ts";
+import { type Deadline, MalformedBytesError } from "../../storage/env/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
 import { refusalOfPrefixes } from "../../sharding/shard/commands/declare.ts";
 import { checkDeadline } from "../../sharding/shard/model/failures.ts";
@@ -17,7 +17,6 @@ import { checkJoining, refusal, type Row } from "./directory.ts";
 import {
   type LinkAdmin,
   type LinkCheck,
-  type LinkDeadline,
   LinkError,
   type LinksView,
   type LinkView,
@@ -62,7 +61,7 @@ export class Orders implements LinkAdmin {
     this.#root = 1 + hashOf(clusterId) * 0x10000 + hashOf(`${clusterId}.`) % 0x10000;
   }
 
-  async list(options: LinkDeadline): Promise<LinksView> {
+  async list(options: Deadline): Promise<LinksView> {
     const { states, sweep } = this.#work;
     await states.ready(options);
     const peers = states.book.links.map(({ peer }) => this.#work.of(peer.name).peer);
@@ -74,7 +73,7 @@ export class Orders implements LinkAdmin {
     };
   }
 
-  async put(name: string, wish: LinkWish, options: LinkDeadline): Promise<LinkView> {
+  async put(name: string, wish: LinkWish, options: Deadline): Promise<LinkView> {
     const { states } = this.#work;
     await states.ready(options);
     const as = checked("as", is.name, wish.as ?? states.links?.name);
@@ -127,7 +126,7 @@ export class Orders implements LinkAdmin {
   async order(
     name: string,
     order: "pause" | "resume" | "remove",
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<void> {
     const { states, setbacks } = this.#work;
     await states.ready(options);
@@ -165,7 +164,7 @@ export class Orders implements LinkAdmin {
     await this.#work.settle();
   }
 
-  async check(name: string, options: LinkDeadline): Promise<LinkCheck> {
+  async check(name: string, options: Deadline): Promise<LinkCheck> {
     const { states, config: { clock, reads } } = this.#work;
     await states.ready(options);
     const { peer, dialer } = this.#work.of(name);
@@ -245,7 +244,7 @@ export class Orders implements LinkAdmin {
   }
 
   /** Asks the peer for a new link, and makes it unless that refuses. */
-  async #add(wished: Definition & { readonly as: string }, options: LinkDeadline): Promise<void> {
+  async #add(wished: Definition & { readonly as: string }, options: Deadline): Promise<void> {
     const { states, config: { database, reads } } = this.#work;
     const { as, ...link } = wished;
     const { id, peer, prefixes, direction, terms, address } = link;

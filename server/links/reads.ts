@@ -12,7 +12,6 @@ import type { Links } from "../../sharding/shard/conflicts/settings.ts";
 import type { Seen } from "../../sharding/shard/conflicts/write.ts";
 import type { StoreValue } from "../../sharding/shard/model/replica_store.ts";
 import type { Knowledge } from "./knowledge.ts";
-import type { LinkDeadline } from "./link_admin.ts";
 import {
   addedSums,
   type ChangesAt,
@@ -35,6 +34,7 @@ import {
   waitingRead,
 } from "./tree_reads.ts";
 import { Trees, type TreesConfig } from "./trees.ts";
+import type { Deadline } from "../../storage/env/mod.ts";
 
 export type { ChangesAt, KeysAt, KeyState, PageBounds };
 
@@ -90,34 +90,34 @@ export class LinkReads {
   }
 
   /** Returns a closed version that has all that was acknowledged until now. */
-  async present(options: LinkDeadline): Promise<number> {
+  async present(options: Deadline): Promise<number> {
     return await this.#config.database.fresh(options);
   }
 
   /** Returns a closed version that has all up to `newestVersion`. While nothing is written it asks nobody. */
-  async closed(options: LinkDeadline): Promise<number> {
+  async closed(options: Deadline): Promise<number> {
     const { closedVersion } = this.#config.router.replica;
     return this.newestVersion > closedVersion ? await this.present(options) : closedVersion;
   }
 
   /** Returns a state; undefined if there is none. */
-  async state(name: string, at: number, options: LinkDeadline): Promise<StoreValue | undefined> {
+  async state(name: string, at: number, options: Deadline): Promise<StoreValue | undefined> {
     return (await this.#trees.read(stateRead, { name, at }, options)).find(Boolean);
   }
 
   /** Returns the settings; undefined if no link was made by then. */
-  async settings(at: number, options: LinkDeadline): Promise<Links | undefined> {
+  async settings(at: number, options: Deadline): Promise<Links | undefined> {
     return (await this.#trees.read(settingsRead, { at }, options))[0];
   }
 
   /** Tells whether a commit has exactly a version, which may be any. Undefined if the log was let go there. */
-  async hasCommit(version: number, options: LinkDeadline): Promise<boolean | undefined> {
+  async hasCommit(version: number, options: Deadline): Promise<boolean | undefined> {
     const { found, horizon } = await this.#commitUpTo(version, options);
     return found === version || (version > horizon ? false : undefined);
   }
 
   /** Returns the last commit up to a version, which may be any. Undefined if the log has none any more. */
-  async lastCommit(version: number, options: LinkDeadline): Promise<number | undefined> {
+  async lastCommit(version: number, options: Deadline): Promise<number | undefined> {
     const { found, horizon } = await this.#commitUpTo(version, options);
     return found > horizon || found === version ? found : undefined;
   }
@@ -132,7 +132,7 @@ export class LinkReads {
       /** Writes that are no reason to leave a key out, though they are known. */
       readonly doubted?: Seen;
     },
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<ChangedKeys> {
     let question = { ...asked, known: packKnowledge(known), doubted: [...doubted] };
     for (;;) {
@@ -152,7 +152,7 @@ export class LinkReads {
   /** Estimates what `changes` would give up to `at`. `oldest` is the first change of it, or below that. */
   async waiting(
     { known, ...asked }: ChangesAt & { readonly known: Knowledge },
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<{ keyCount: number; sizeBytes: number; oldest: number | undefined }> {
     const question = { ...asked, known: packKnowledge(known) };
     const parts = await this.#trees.read(waitingRead, question, options);
@@ -171,7 +171,7 @@ export class LinkReads {
    */
   async records(
     { known, ...asked }: KeysAt & PageBounds & { readonly known?: Knowledge },
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<{ keys: readonly KeyState[]; next: string | undefined }> {
     const question = { ...asked, known: known && packKnowledge(known) };
     const { rows, next } = merged(await this.#trees.read(recordsRead, question, options));
@@ -189,7 +189,7 @@ export class LinkReads {
       readonly keyCountMax: number;
       readonly cut: number | readonly Bucket["end"][];
     },
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<Bucket[]> {
     const { rows, next } = merged(await this.#trees.read(sumsRead, asked, options));
     const ends = typeof cut === "number"
@@ -209,7 +209,7 @@ export class LinkReads {
   /** Estimates the values in some ranges. */
   async size(
     { ranges, at }: Pick<KeysAt, "ranges" | "at">,
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<{ keyCount: number; sizeBytes: number }> {
     const plain = ranges.map(({ start, end }) => ({ start, end }));
     const parts = await this.#trees.read(sizeRead, { ranges: plain, at }, options);
@@ -218,7 +218,7 @@ export class LinkReads {
   }
 
   /** Returns the number of lost writes. Above 1,000 it may be of a moment ago: 10 s for 100,000. */
-  async lostCount(prefixes: readonly string[], options: LinkDeadline): Promise<number> {
+  async lostCount(prefixes: readonly string[], options: Deadline): Promise<number> {
     const nowMs = this.#config.clock.monotonicMs();
     const counts = this.#lostCounts;
     for (const [name, { untilMs }] of counts) if (untilMs <= nowMs) counts.delete(name);
@@ -237,18 +237,18 @@ export class LinkReads {
   /** Returns the first due entries, for the sweep. */
   async due(
     question: Parameters<typeof dueRead.read>[0],
-    options: LinkDeadline,
+    options: Deadline,
   ): Promise<Part<[entry: string, droppedCount: number]>> {
     return merged(await this.#trees.read(dueRead, question, options));
   }
 
-  async #commitUpTo(version: number, options: LinkDeadline): Promise<Found> {
+  async #commitUpTo(version: number, options: Deadline): Promise<Found> {
     const isClosed = version <= this.#config.router.replica.closedVersion;
     const at = isClosed ? version : Math.min(version, await this.present(options));
     return await this.#commitAt(at, options);
   }
 
-  async #commitAt(at: number, options: LinkDeadline): Promise<Found> {
+  async #commitAt(at: number, options: Deadline): Promise<Found> {
     const parts = await this.#trees.read(commitRead, { at }, options);
     return {
       found: Math.max(...parts.map(({ version }) => version)),

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { CommandResult } from "../../sharding/shard/model/command_result.ts";
 import type { Link } from "../../sharding/shard/commands/link.ts";
@@ -39,7 +39,7 @@ import {
   rowsShape,
 } from "./directory.ts";
 import { everywhere, type Knowledge, united, within } from "./knowledge.ts";
-import type { LinkDeadline, LinkDirection, LinkError, LinkPeer, LinkView } from "./link_admin.ts";
+import type { LinkDirection, LinkError, LinkPeer, LinkView } from "./link_admin.ts";
 import { type End, type Place, placeFields, type Terms } from "./message.ts";
 import type { LinkReads } from "./reads.ts";
 import * as is from "./shape.ts";
@@ -223,7 +223,7 @@ export class States {
   }
 
   /** The end of a step that begins now. */
-  get soon(): LinkDeadline {
+  get soon(): Deadline {
     return { deadlineMs: this.#config.clock.monotonicMs() + stepMsMax };
   }
 
@@ -288,12 +288,12 @@ export class States {
   }
 
   /** Resolves once the states have been read. @throws {ShardError} */
-  async ready(options: LinkDeadline): Promise<void> {
+  async ready(options: Deadline): Promise<void> {
     if (this.#isStale) await this.change(() => {}, options);
   }
 
   /** Runs a change while no other does, and again if it has met newer states. @throws {ShardError} */
-  change<Value>(run: () => Value | Promise<Value>, options?: LinkDeadline): Promise<Value> {
+  change<Value>(run: () => Value | Promise<Value>, options?: Deadline): Promise<Value> {
     const { clock } = this.#config;
     const done = this.#queue.then(async () => {
       for (let count = 1;; count++) {

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type Clock, Slices } from "../../storage/env/mod.ts";
+import { type Clock, type Deadline, Slices } from "../../storage/env/mod.ts";
 import { ReadTask } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { reachHere } from "../../sharding/shard/reads/calls.ts";
@@ -19,7 +19,6 @@ import {
   type ShardCall,
   type ShardRead,
 } from "../../sharding/shard/reads/dispatcher.ts";
-import type { LinkDeadline } from "./link_admin.ts";
 
 /** The versions that a read needs. */
 export interface Versions {
@@ -77,7 +76,7 @@ export class Trees {
   read<Question extends Versions, Answer>(
     kind: TreeRead<Question, Answer>,
     question: Question,
-    { deadlineMs }: LinkDeadline,
+    { deadlineMs }: Deadline,
   ): Promise<Answer[]> {
     const { database, calls } = this.#config;
     const read = this.#descriptor(kind);
@@ -128,7 +127,7 @@ export class Trees {
   async #held<Question extends Versions, Answer>(
     kind: TreeRead<Question, Answer>,
     { question, share }: Asked<Question>,
-    { replica, deadlineMs }: LinkDeadline & { readonly replica: ReplicaView },
+    { replica, deadlineMs }: Deadline & { readonly replica: ReplicaView },
   ): Promise<Answer> {
     const { clock, signal } = this.#config;
     const { at, after: version = at } = question;

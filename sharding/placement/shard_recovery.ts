@@ -36,10 +36,7 @@ import {
 } from "../cluster/state/shards_state.ts";
 import { canGoOn, heirsOf, membershipOf, type Survivor } from "../cluster/state/survivors.ts";
 import { isConfirmed } from "../cluster/features.ts";
-
-interface Deadline {
-  readonly deadlineMs: number;
-}
+import type { Deadline } from "../../storage/env/mod.ts";
 
 /** The answer of one member. */
 interface Report {

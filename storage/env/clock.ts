@@ -29,3 +29,8 @@ export interface Clock {
   /** Resolves after the events that already wait. Long loops call it to let other work run. */
   yield(): Promise<void>;
 }
+
+/** The end of a call, on the monotonic clock. */
+export interface Deadline {
+  readonly deadlineMs: number;
+}
