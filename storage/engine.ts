@@ -48,7 +48,6 @@ import { expiryOf } from "./mvcc/expiry.ts";
 import {
   checkReadable,
   coveringRule,
-  horizonOf,
   horizonOver,
   ruleOf,
   type TreeRange,
@@ -465,11 +464,6 @@ export class Engine {
   /** Counts the writes under a prefix of tree keys from now on. */
   tallyWrites(prefix: string): WriteTally {
     return this.#memtables.tallyWrites(prefix);
-  }
-
-  /** Returns the oldest version at which a key can be read. */
-  horizonOf(key: string): number {
-    return horizonOf(this.applied.horizons, key);
   }
 
   /** Returns the oldest version at which all keys of [start, end) can be read. */

@@ -79,8 +79,6 @@ import { fence, type LogStand, standOf, takeOver } from "./takeover.ts";
 import { isOfLeader, settleTerm } from "./terms.ts";
 import type { Entry, EntryId, Membership, MembershipTarget, NodeId, Role } from "./types.ts";
 
-export type { RaftConfig } from "./raft_state.ts";
-
 /** The core of one member of one group. */
 export class RaftNode {
   readonly id: NodeId;

@@ -66,7 +66,7 @@ export {
 export { ShardError, type ShardErrorCode } from "../../sharding/shard/model/errors.ts";
 export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./check.ts";
 export { sumOf } from "./figures.ts";
-export { joinedReports } from "./vacuum.ts";
+export { joinedReports, type VacuumRequest } from "./vacuum.ts";
 export { checkFolderIndexes } from "./index_check.ts";
 export { previewRecovery, type RecoveryPreview } from "./recovery_preview.ts";
 export {
@@ -74,7 +74,7 @@ export {
   joinedIndexFigures,
   type ReplicaIndexFigures,
 } from "./index_figures.ts";
-export { type EncryptionView, Node, type VacuumRequest } from "./node.ts";
+export { type EncryptionView, Node } from "./node.ts";
 export type { NodeClusterConfig } from "./node_config.ts";
 export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";

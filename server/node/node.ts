@@ -56,9 +56,6 @@ import { sumOf } from "./figures.ts";
 import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
 import type { NodeConfig } from "./node_config.ts";
 
-export type { NodeClusterConfig, NodeConfig } from "./node_config.ts";
-export type { VacuumRequest } from "./vacuum.ts";
-
 /** The encryption of a node's data. */
 export interface EncryptionView {
   /** The key that encrypts; null without keys. */

@@ -84,17 +84,14 @@ function compress(payload: Uint8Array, compression: Compression): Uint8Array | u
  * Reads a stored block and returns its payload.
  *
  * @param table The seed of its table, and its cipher if it is encrypted.
- * @param passing Memory for a block that is needed only until the next read: the payload may lie in it.
- * Without it the caller owns the payload.
  * @throws {StorageError} `corruption`, `io`.
  */
 export function readBlock(
   file: Pick<DiskFile, "path" | "readSync">,
   handle: BlockHandle,
   { seed, cipher }: { readonly seed: number; readonly cipher?: FileCipher },
-  passing?: Uint8Array,
 ): Uint8Array {
-  return payloadOf(file, handle, readStored(file, handle, seed, passing), cipher);
+  return payloadOf(file, handle, readStored(file, handle, seed), cipher);
 }
 
 /** Decrypts and decompresses a stored block whose checksum is verified. @throws {StorageError} `corruption` */
@@ -128,18 +125,16 @@ export function payloadOf(
 /**
  * Reads a stored block with its trailer and verifies the checksum.
  *
- * @param passing As for {@linkcode readBlock}.
  * @throws {StorageError} `corruption`, `io`.
  */
 export function readStored(
   file: Pick<DiskFile, "path" | "readSync">,
   handle: BlockHandle,
   seed: number,
-  passing?: Uint8Array,
 ): Uint8Array {
   const { offset, sizeBytes } = handle;
   invariant(sizeBytes >= blockTrailerSizeBytes, () => `A block has a trailer: ${sizeBytes} bytes`);
-  const bytes = readBytes(file, offset, sizeBytes, passing);
+  const bytes = readBytes(file, offset, sizeBytes);
   checkStored(bytes, { path: file.path, offset, seed });
   return bytes;
 }

@@ -6,7 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import type { Standby } from "../../../server/backup/standby.ts";
 import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
-import type { NodeConfig } from "../../../server/node/node.ts";
+import type { NodeConfig } from "../../../server/node/node_config.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { type ObjectStore, putPast, type RetentionRule } from "../../../storage/mod.ts";
 import { ByteWriter, latin1Decode } from "../../../storage/env/mod.ts";

@@ -11,7 +11,7 @@ import type {
   AdminOutcome,
   MemberRole,
 } from "../../../sharding/cluster/state/member.ts";
-import { Node, type NodeClusterConfig, type NodeConfig } from "../../../server/node/node.ts";
+import { Node } from "../../../server/node/node.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
@@ -21,6 +21,7 @@ import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
+import type { NodeClusterConfig, NodeConfig } from "../../../server/node/node_config.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {

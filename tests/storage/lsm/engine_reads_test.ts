@@ -319,7 +319,11 @@ Deno.test("Engine.cursor() wants a version at or above every horizon that its ra
   equal(at("kb", undefined, 2), 0);
   throws(() => at("kb", undefined, 1), { code: "version_vacuumed", oldestVersion: 2 });
   equal(at("k", undefined, 7), 2);
-  deepEqual([engine.horizonOf("ka1"), engine.horizonOf("kb"), engine.horizonOver("k", "kaa")], [
+  deepEqual([
+    horizonOf(engine.applied.horizons, "ka1"),
+    horizonOf(engine.applied.horizons, "kb"),
+    engine.horizonOver("k", "kaa"),
+  ], [
     6,
     2,
     6,

@@ -15,6 +15,7 @@ import type { Horizons, RetentionRule } from "../../../storage/model/key_space.t
 import { expirySpace } from "../../../storage/model/key_space.ts";
 import type { TreeOptions } from "../../../storage/model/options.ts";
 import { drain, textAt, tinyOptions } from "./engine_fixture.ts";
+import { horizonOf } from "../../../storage/mvcc/retention.ts";
 
 /** The bit that no plain text has. */
 const testExpiryFlag = 0x80;
@@ -122,7 +123,7 @@ function expectPoint(
   const { horizons } = engine.applied;
   const rule = ruleFor(horizons, key);
   const horizon = rule?.version ?? horizons.userVersion;
-  equal(engine.horizonOf(key), horizon);
+  equal(horizonOf(engine.applied.horizons, key), horizon);
   const place = `${key} at ${version}, horizon ${horizon}`;
   if (version >= horizon) {
     return equal(textAt(engine, key, version), model.get(key, version), place);
