@@ -18,6 +18,7 @@ import { message, textKey } from "../kv_connect/kv_client.ts";
 import { west } from "../../support/server/link_view.ts";
 import { type RealNode, withNode } from "../../support/server/real_node.ts";
 import { grant } from "./made_tokens.ts";
+import { readTree } from "../../lint/tree.ts";
 
 const root = { authorization: "Bearer root" };
 const config = { tokens: [{ name: "root", token: "root" }], isMetricsOpen: false };
@@ -124,17 +125,13 @@ Deno.test("every route has the class that is written down for it", async () => {
   h.closing.abort();
 });
 
-Deno.test("no route runs a command past the gate", async () => {
-  const found: string[] = [];
-  for (const folder of ["routes", "kv_connect"]) {
-    const url = new URL(`../../../server/${folder}/`, import.meta.url);
-    for await (const { name } of Deno.readDir(url)) {
-      const source = await Deno.readTextFile(new URL(name, url));
-      if (/database\s*\.(run|batch)\(/.test(source)) found.push(name);
-    }
-  }
+Deno.test("no route runs a command past the gate", () => {
+  const found = [...readTree(new URL("../../../", import.meta.url))]
+    .filter(([path]) => /^server\/(routes|kv_connect)\//.test(path))
+    .filter(([, source]) => /database\s*\.(run|batch)\(/.test(source ?? ""))
+    .map(([path]) => path);
   // It has the gate admit each operation.
-  deepEqual(found, ["batch.ts"]);
+  deepEqual(found, ["server/routes/keys/batch.ts"]);
 });
 
 Deno.test("admitCommand() takes a command that is not about keys for an order", () => {
