@@ -51,17 +51,18 @@ export function loadAll<Item>(
   read: (item: Item) => unknown,
 ): Promise<void> | undefined {
   const missed = items.map((item) => hint(pins, () => read(item)))
-    .filter((one) => pins.attempt(one) === blockMiss);
+    .filter((one) => one() === blockMiss);
   return missed.length === 0 ? undefined : awaitEach(retry(pins, missed));
 }
 
-/** Makes a read optional: it never blocks, and leaves storage errors to the read that needs the result. */
+/** Makes a read optional: it returns a miss instead of blocking, and leaves storage errors to the real read. */
 export function hint(pins: BlockPins, read: Read): Read {
   return () => {
     try {
-      if (!pins.isFull) read();
+      return pins.isFull ? undefined : pins.attempt(read);
     } catch (error) {
-      if (!(error instanceof StorageError)) throw error;
+      if (error instanceof StorageError) return undefined;
+      throw error;
     }
   };
 }

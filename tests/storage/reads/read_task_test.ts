@@ -1,6 +1,7 @@
 import { deepEqual, equal, fail, ok, rejects } from "node:assert/strict";
 import { Slices } from "../../../storage/env/mod.ts";
 import * as storage from "../../../storage/mod.ts";
+import { roundCountMax } from "../../../storage/reads/point_reads.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { applyEntry, openEngine, tinyOptions } from "../../support/storage/engine_fixture.ts";
 import { TableReads } from "../../support/storage/table_reads.ts";
@@ -113,6 +114,21 @@ Deno.test("A rehearsal returns only trials that missed nothing, and loads in par
   deepEqual(await runLoadSteps(steps, clock), [keys[2], keys[7]]);
   deepEqual([cold.counts.inFlightCountMax, cold.counts.blocking], [2, []]);
 });
+
+for (const [depth, what] of [[8, "a short"], [2 * roundCountMax, "too long a"]] as const) {
+  Deno.test(`A prefetch never blocks on ${what} chain of reads`, async () => {
+    await using cold = await coldEngine();
+    const chain = Array.from({ length: depth }, (_, at) => `uchain${at}`);
+    applyEntry(cold.engine, chain.map((key) => ({ key, value: key.padEnd(300) })));
+    await cold.engine.flush();
+    cold.counts.reset();
+    const { lastVersion } = cold.engine.applied;
+    using task = new ReadTask();
+    await task.prefetch([chain], (links) => links.map((key) => cold.engine.get(key, lastVersion)));
+    equal(cold.counts.blocking.length, 0);
+    ok(cold.counts.asyncCount >= Math.min(depth, roundCountMax));
+  });
+}
 
 Deno.test("A lookup fails if its task is cancelled or disposed while it waits", async () => {
   await using cold = await coldEngine();
