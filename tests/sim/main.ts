@@ -13,6 +13,7 @@ import { parseArgs } from "node:util";
 import process from "node:process";
 import { type DenseKind, denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
+import { longestFirst } from "./cluster/run_kind.ts";
 import { coveredSeedCount, neverReached, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
@@ -89,7 +90,8 @@ async function runNode(): Promise<void> {
 async function runCluster(): Promise<void> {
   const failed: number[] = [];
   let doneCount = 0;
-  const totals = await runSeeds(seedsFrom(Number(values.seed)), {
+  const seeds = seedsFrom(Number(values.seed));
+  const totals = await runSeeds(endMs < Infinity ? seeds : longestFirst([...seeds]).values(), {
     jobCount: Number(values.jobs),
     onOutcome: (outcome) => {
       if ("failure" in outcome) {

@@ -90,6 +90,7 @@ export class CatalogClients {
   #hasMembers = false;
   readonly #stage: ClusterStage;
   readonly #random: Random;
+  readonly #questions: readonly Question[];
   /** Versions of the keys that are written once, and never deleted. */
   readonly #lasting = new Map<string, number>();
   readonly #drops: { readonly prefix: string; readonly version: number }[] = [];
@@ -101,6 +102,8 @@ export class CatalogClients {
   constructor(stage: ClusterStage) {
     this.#stage = stage;
     this.#random = stage.random.fork("catalog");
+    const { previousProtocol = Infinity } = stage.members()[0].world;
+    this.#questions = questions.filter(({ protocolMin = 0 }) => protocolMin <= previousProtocol);
   }
 
   /** Drops of partitions that were acknowledged. */
@@ -325,11 +328,7 @@ export class CatalogClients {
     if (list === undefined) return;
     const { at, entries } = list;
     this.#lists.push({ at, versions: new Map(entries.map(({ key, version }) => [key, version])) });
-    const { where, order, takes } = this.#one(
-      questions.filter(({ protocolMin = 0 }) =>
-        protocolMin <= (lister.world.previousProtocol ?? Infinity)
-      ),
-    );
+    const { where, order, takes } = this.#one(this.#questions);
     const query = { where: where.map(parseCondition), order: order ? parseOrder(order) : [] };
     const prefix = this.#one([rowPrefix, ...partitions.slice(1)]);
     const member = memberOf(this.#stage) ?? lister;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Random } from "../../../storage/env/mod.ts";
+import { type Random, SeededRandom } from "../../../storage/env/mod.ts";
 
 /** Settings of a run. */
 export interface RunKind {
@@ -131,6 +131,13 @@ export function drawRunKind(random: Random): RunKind {
   const replicaCount = isPlaced ? replicaCounts[shards.below(replicaCounts.length)] : undefined;
   const isDeclaring = shards.below(declaringShares[shardCount === 1 ? "one" : "several"]) === 0;
   return { ...drawListed(random), shardCount, isResharded, replicaCount, isDeclaring };
+}
+
+/** Returns seeds with the longest runs first. One of those at the end of a sweep would leave the other cores idle. */
+export function longestFirst(seeds: readonly number[]): number[] {
+  const isLong = (seed: number) =>
+    !isIdleSeed(seed) && drawRunKind(new SeededRandom(seed)).durationMs >= 600_000;
+  return [...seeds.filter(isLong), ...seeds.filter((seed) => !isLong(seed))];
 }
 
 /** Returns true if a run has one shard from its start to its end. */

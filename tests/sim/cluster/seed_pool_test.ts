@@ -1,6 +1,8 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { coverageMark } from "../../../storage/env/mod.ts";
+import { numbersTo } from "../../support/share.ts";
 import { markNames, marksIn, withMarks } from "./coverage_marks.ts";
+import { longestFirst } from "./run_kind.ts";
 import { neverReached, runSeeds } from "./seed_pool.ts";
 
 Deno.test("coverageMark() counts only in a simulation, and only if its condition holds", () => {
@@ -20,6 +22,13 @@ Deno.test("each coverage mark has a literal name of its own", () => {
   ok(names.includes("copy piece refused"));
   equal(new Set(names).size, names.length);
   throws(() => marksIn("coverageMark(name);", "file.ts"), /not a literal/);
+});
+
+Deno.test("longestFirst() keeps every seed, and moves some ahead", () => {
+  const seeds = numbersTo(5_000);
+  const ordered = longestFirst(seeds);
+  ok(ordered.some((seed, place) => seed > seeds[place]));
+  deepEqual(ordered.toSorted((left, right) => left - right), seeds);
 });
 
 Deno.test("runSeeds() goes on after a failure and a crash, and knows the marks that no seed has reached", async () => {

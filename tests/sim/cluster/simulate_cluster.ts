@@ -244,13 +244,8 @@ async function simulateBusy(
   if (hasWitness || random.fork("log sizes").below(8) === 0) {
     // The bound holds for sound disks, and `rotUnread` may have left a table unreadable.
     mendCluster(nemesis);
-    if (hasWitness) {
-      // A witness keeps its bound by asking for flushes, which members of older protocols do not know.
-      finishUpgrade(nemesis);
-      const easing = scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
-      await scheduler.until(serving(run), mendedMsMax);
-      easing.cancel();
-    }
+    // A witness keeps its bound by asking for flushes, which members of older protocols do not know.
+    if (hasWitness) await upgrade(run, rareWays);
     const calming = scheduler.after(mendedMsMax, () => rareWays[Symbol.dispose]());
     await judgeLogSizes(nemesis.members, scheduler);
     calming.cancel();
@@ -406,6 +401,14 @@ function running(members: readonly SimMember[], random: Random): SimMember {
   return some.length > 0 ? some[random.below(some.length)] : members[0];
 }
 
+/** Finishes a rolling upgrade, and waits until all nodes serve. */
+async function upgrade(run: ClusterRun, rareWays: Disposable): Promise<void> {
+  finishUpgrade(run.nemesis);
+  const easing = run.scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
+  await run.scheduler.until(serving(run), mendedMsMax);
+  easing.cancel();
+}
+
 /** In some runs, requires progress during a lasting partial fault, while the clients go on. */
 async function outlastPartialFault(run: ClusterRun, rareWays: Disposable): Promise<void> {
   const { scheduler, nemesis, kind } = run;
@@ -413,6 +416,10 @@ async function outlastPartialFault(run: ClusterRun, rareWays: Disposable): Promi
   const random = run.random.fork("lasting");
   if (kind.quietMsMax === Infinity || random.below(hasOneShard(kind) ? 4 : 2) !== 0) return;
   const stage = { scheduler, network, members, random };
+  if (members[0].world.previousProtocol !== undefined && random.below(3) > 0) {
+    // The protocol changes under the clients, and the members can relay afterwards.
+    await upgrade(run, rareWays);
+  }
   const canRelay = members.length >= 3 &&
     members.every(({ protocolVersion }) => protocolVersion >= protocolSince.relay);
   const names = canRelay ? Object.keys(lastingLinkFaults) : [];

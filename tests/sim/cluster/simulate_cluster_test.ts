@@ -29,12 +29,15 @@ const least: Partial<SeedTotals["counts"]> = {
   idleReadCount: 50_000,
 };
 
+/** The counts above are those of 1,000 busy runs, and every fifth seed is an idle one. */
+const seedCount = coveredSeedCount * 5 / 4;
+
 // Guarantee: CON-1, CON-6, REQ-1, REQ-2
 Deno.test(
   "a cluster keeps its word under faults by chance",
   withShare({ few: 1, ci: 20 }, async (share) => {
     const totals = noTotals();
-    for (const seed of share.of(numbersTo(coveredSeedCount))) {
+    for (const seed of share.of(numbersTo(seedCount))) {
       addReport(totals, await simulateCluster(seed));
     }
     if (!share.hasRun(20)) return;
