@@ -17,8 +17,8 @@ import { type ReaderOptions, ReaderThreads } from "./reader_threads_deno.ts";
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
 const descriptorCountDefault = 32;
 
-/** Idle handles are searched linearly. */
-const idleCountMax = 64;
+/** Covers the reads in flight on a slow disk, which would otherwise reopen files. The search is linear. */
+const idleCountMax = 256;
 
 /** Reader threads of a node. Every data thread may have at least one. */
 const readerCountMax = 4;
