@@ -89,6 +89,10 @@ export interface LogFileGuard {
   readonly loss: DiskError | undefined;
   /** Compares an open segment with the file that has its name, and may set `loss`. */
   verify(path: string): void;
+  /** The same if the name is missing. Called during each sync, which hides its cost. */
+  verifyName(path: string): void;
+  /** The same after each sync, unless the last one was verified just before. */
+  verifySynced(path: string): void;
 }
 
 /** Dependencies and options of a `NodeLog`. */
@@ -456,14 +460,16 @@ export class NodeLog {
       return await this.#erase(writer, batch, error);
     }
     try {
-      await syncOrFail(current.file.path, () => current.file.sync());
+      const syncing = syncOrFail(current.file.path, () => current.file.sync());
+      guard?.verifyName(current.file.path);
+      await syncing;
     } catch (error) {
       this.#fail(error);
       return outcomeUnknown(error);
     }
     // The sync of a new segment may have failed meanwhile.
     if (this.#hasFailed) return outcomeUnknown("the log has failed");
-    guard?.verify(current.file.path);
+    guard?.verifySynced(current.file.path);
     if (guard?.loss !== undefined) {
       await this.#withdraw(current.file, place.position);
       this.#refuse(batch, guard.loss);

@@ -56,10 +56,17 @@ const simulation = ["tests/sim/simulate_test.ts"];
 /** Bugs of a lone node: its log, its tree, its commands and its watches. */
 export const nodeBugs: readonly PlantedBug[] = [
   {
-    name: "a sync into a deleted segment is acknowledged until the next scan",
+    name: "a sync into a replaced segment is acknowledged until the next scan",
     file: "consensus/log/node_log.ts",
-    find: "guard?.verify(current.file.path);",
+    find: "guard?.verifySynced(current.file.path);",
     replace: "",
+    tests: ["tests/server/node/file_guard_test.ts"],
+  },
+  {
+    name: "a busy log acknowledges syncs into a deleted segment",
+    file: "server/node/files/file_guard.ts",
+    find: "if (!this.#config.disk.exists(path)) this.verify(path);",
+    replace: "void path;",
     tests: ["tests/server/node/file_guard_test.ts"],
   },
   {
@@ -72,15 +79,15 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the log is not synced",
     file: "consensus/log/node_log.ts",
-    find: "await syncOrFail(current.file.path, () => current.file.sync());",
-    replace: "",
+    find: "syncOrFail(current.file.path, () => current.file.sync());",
+    replace: "undefined;",
     tests: crashPoints,
   },
   {
     name: "a command is acknowledged before the sync has ended",
     file: "consensus/log/node_log.ts",
-    find: "await syncOrFail(current.file.path, () => current.file.sync());",
-    replace: "void syncOrFail(current.file.path, () => current.file.sync());",
+    find: "await syncing;",
+    replace: "void syncing;",
     tests: crashPoints,
   },
   {

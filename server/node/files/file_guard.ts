@@ -2,7 +2,7 @@
  * Notices that another program has deleted, replaced or truncated files of a running node.
  *
  * An open file outlives its name, so the node could go on until a restart finds nothing. The log therefore has its
- * segment verified after each sync, and a scan visits all files.
+ * segment verified as it syncs, and a scan visits all files.
  *
  * | File                                | What follows                                                        |
  * | ----------------------------------- | ------------------------------------------------------------------- |
@@ -52,6 +52,7 @@ export const sliceFileCountMax = 250;
 const pauseMsMin = 100;
 /** Files are rewritten once no more have vanished for this long, so as not to race with a running `rm -r`. */
 const settleMs = 1_000;
+const syncInspectionMs = 10;
 const listedCountMax = 100;
 
 /** Tells a guard's report from one of corruption. Both reach other threads and nodes as text. */
@@ -73,6 +74,7 @@ export class FileGuard {
   #node: GuardedNode | undefined;
   #scan: Iterator<string, undefined> | undefined;
   #faultAtMs = -Infinity;
+  #syncInspectionAtMs = -Infinity;
   #report: string | undefined;
   #rewriting: Promise<void> | undefined;
   /** Set once a copy of all files was attempted. It has a directory if it is complete. */
@@ -121,6 +123,21 @@ export class FileGuard {
   /** Inspects one file now. */
   verify(path: string): void {
     if (this.#inspect(path)) this.#publish();
+  }
+
+  verifyName(path: string): void {
+    if (!this.#config.disk.exists(path)) this.verify(path);
+  }
+
+  /**
+   * Makes a busy log pay for an inspection only now and then: after a `stat`, Linux updates the inode on the next
+   * write, which slows a small sync by a quarter. Replacing a segment loses the writes during its copy in any case.
+   */
+  verifySynced(path: string): void {
+    const nowMs = this.#config.clock.monotonicMs();
+    if (nowMs < this.#syncInspectionAtMs) return;
+    this.#syncInspectionAtMs = nowMs + syncInspectionMs;
+    this.verify(path);
   }
 
   forgot(path: string): void {

@@ -168,6 +168,19 @@ for (const [name, lose, advice, active] of losses) {
     await rejects(given.member.put("late", "1"), { code: "outcome_unknown" });
     deepEqual(given.member.fatal, []);
   });
+
+  Deno.test(`a busy log stops acknowledging when ${name}`, async () => {
+    const given = await filled();
+    const { member, disk, world } = given;
+    await member.put("early", "1");
+    lose(given);
+    // A missing name is noticed at once, and other content at the next inspection.
+    const hasSegment = disk.image.files().some(({ path }) =>
+      path.includes(`${root.slice(1)}/log/`)
+    );
+    if (hasSegment) await world.scheduler.run(10);
+    await rejects(member.put("late", "1"), { code: "outcome_unknown" });
+  });
 }
 
 Deno.test("a write that met a deleted log does not appear below a version that was read since", async () => {
