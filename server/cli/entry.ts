@@ -4,7 +4,7 @@
  * @module
  */
 import { exemptLoopback } from "../wire/proxy.ts";
-import { processIo } from "./support/cli_io.ts";
+import { processIo } from "./cli_io.ts";
 import { runCli } from "./program.ts";
 
 // Before any thread or request, and for the life of the process.

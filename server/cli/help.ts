@@ -8,7 +8,7 @@ import { formatBounds, formatValue } from "../config/config.ts";
 import { type ConfigField, environmentNameOf, flagOf } from "../config/field.ts";
 import { configGroups } from "../config/fields.ts";
 import { usageError } from "./support/cli_error.ts";
-import type { CliIo } from "./support/cli_io.ts";
+import type { CliIo } from "./cli_io.ts";
 
 /** Columns that all help fits. */
 export const helpWidth = 100;

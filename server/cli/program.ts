@@ -15,7 +15,7 @@ import { addBackup } from "./backup/backup_verb.ts";
 import { addBench } from "./tools/bench_verb.ts";
 import { addCheck } from "./admin/check_verb.ts";
 import { CliError, exitCodes, oneLine } from "./support/cli_error.ts";
-import type { CliIo } from "./support/cli_io.ts";
+import type { CliIo } from "./cli_io.ts";
 import { addCluster } from "./cluster/cluster_verb.ts";
 import { addComplete } from "./tools/complete_verb.ts";
 import { addCompletions } from "./tools/completions.ts";

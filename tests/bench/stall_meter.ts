@@ -26,6 +26,6 @@ process.stdin.on("data", () => {
   process.stdout.write(`stall ${longest.join(" ")}\n`);
   longest = [0, 0];
 });
-const { processIo } = await import(pathToFileURL("server/cli/support/cli_io.ts").href);
+const { processIo } = await import(pathToFileURL("server/cli/cli_io.ts").href);
 const { runCli } = await import(pathToFileURL("server/cli/program.ts").href);
 Deno.exit(await runCli(Deno.args, processIo()));

@@ -7,7 +7,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Command } from "commander";
 import { parseAllDocuments } from "npm:yaml@2.9.1";
-import { processIo } from "../../server/cli/support/cli_io.ts";
+import { processIo } from "../../server/cli/cli_io.ts";
 import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";

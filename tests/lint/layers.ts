@@ -79,7 +79,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/kv_connect"],
   ["server/threads"],
   ["server"],
-  ["server/cli/support"],
+  ["server/cli/support", "server/cli/cli_io.ts"],
   ["server/cli/import"],
   ["server/cli/keys"],
   ["server/cli/admin"],

@@ -11,7 +11,7 @@ import { SystemClock } from "../../../storage/env/mod.ts";
 import { type AuditReport, reaches, verifyTrail } from "../../access/audit_seals.ts";
 import { parseDurationMs } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson, printPairs } from "../support/output.ts";
 import {

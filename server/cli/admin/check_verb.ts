@@ -11,7 +11,7 @@ import { SystemClock } from "../../../storage/env/mod.ts";
 import { indexCheckObject } from "../../routes/admin/indexes.ts";
 import { checkedDirectory } from "../support/caller_paths.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
 import { runJob } from "../support/job_follower.ts";

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { conflictCountMax } from "../../wire/limits.ts";
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import {
   keyBytes,

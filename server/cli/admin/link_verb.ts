@@ -7,7 +7,7 @@ import { type Command, Option } from "commander";
 import { parseTokens } from "../../config/credentials.ts";
 import { decodeTextFile } from "../../config/text_file.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { type CliIo, readInput } from "../support/cli_io.ts";
+import { type CliIo, readInput } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { runJob } from "../support/job_follower.ts";
 import { type Prefixed, prefixShown } from "../support/key_argument.ts";

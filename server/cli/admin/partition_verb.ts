@@ -7,7 +7,7 @@ import { type Command, Option } from "commander";
 import { localPartitionNamed, type Partitioning, partitionUnits } from "../../node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { partitionCountMax } from "../../wire/limits.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { confirmDeletion } from "../keys/delete_verb.ts";
 import {
   keyBytes,

@@ -10,7 +10,7 @@ import type { Command } from "commander";
 import { randomBytes } from "node:crypto";
 import { DenoDisk, type Disk } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, sizeText } from "../support/output.ts";
 import { size, withExamples, withKeys, withOutput } from "../support/verb_options.ts";
 

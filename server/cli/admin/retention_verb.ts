@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { durationHint, parseDurationMs } from "../../wire/durations.ts";
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import {
   prefixBase64Help,
   type Prefixed,

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { prefixBase64Help, prefixPath } from "../support/key_argument.ts";
 import { counted, grouped, printJson, printTable, shorten, sizeText } from "../support/output.ts";

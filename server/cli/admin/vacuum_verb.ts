@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import type { NodeKeys } from "../../access/key_rotation.ts";
 import { parseDurationMs } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { prefixBase64Help, prefixShown } from "../support/key_argument.ts";
 import {

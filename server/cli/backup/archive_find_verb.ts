@@ -19,7 +19,7 @@ import {
   withArchive,
 } from "./archive_options.ts";
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { prefixText } from "../support/key_argument.ts";
 import { localTimeText, readMoment } from "../support/moment_argument.ts";

@@ -10,7 +10,7 @@ import { type ObjectStore, withSelectedLogs } from "../../node/mod.ts";
 import { noKeyId } from "../../../storage/env/mod.ts";
 import { type OpenedStore, openStore } from "../../archive/open_store.ts";
 import { usageError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { ageText, shellOptions, shellWord } from "../support/output.ts";
 import {

@@ -12,7 +12,7 @@ import {
 } from "./archive_options.ts";
 import { addArchiveFind } from "./archive_find_verb.ts";
 import { runTask } from "./backup_verb.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { momentText } from "../support/moment_text.ts";
 import { ageText, printJson, printPairs, sizeText } from "../support/output.ts";
 import {

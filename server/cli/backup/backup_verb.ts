@@ -28,7 +28,7 @@ import {
   withTarget,
 } from "./archive_options.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { runJob } from "../support/job_follower.ts";
 import { localTimeText, readMoment } from "../support/moment_argument.ts";

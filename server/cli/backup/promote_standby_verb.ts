@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson } from "../support/output.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";

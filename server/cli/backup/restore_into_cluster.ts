@@ -5,7 +5,7 @@
  */
 import { endWarningsOf } from "../../node/mod.ts";
 import { versionstampText } from "../../wire/times.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";

@@ -9,7 +9,7 @@
 import { archivedKeys, planArchived } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { prefixText } from "../support/key_argument.ts";
 import { localTimeText } from "../support/moment_argument.ts";
 import {

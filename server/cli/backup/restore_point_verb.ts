@@ -5,7 +5,7 @@
  */
 import type { Command } from "commander";
 import { archivePath, type TargetOptions, withTarget } from "./archive_options.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { momentText } from "../support/moment_text.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { clientOf, withExamples } from "../support/verb_options.ts";

@@ -19,7 +19,7 @@ import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
 import { durationText, parseTime, timeText, versionstampText } from "../../wire/times.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, readLines } from "../support/cli_io.ts";
+import { type CliIo, readLines } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { readImportLine } from "../import/import_line.ts";
 import { keyBehind, type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";

@@ -6,7 +6,7 @@
 import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../node/mod.ts";
 import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { localTimeText, readMoment } from "../support/moment_argument.ts";
 
 /** A resolved recovery target. */

@@ -22,7 +22,7 @@ import { seedFromHost } from "../../assemble.ts";
 import { choicesText, type FoundMoment, type OpenArchive, unrelatedTo } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { prefixText } from "../support/key_argument.ts";
 import { localTimeText, momentHelp, withLocalTimes } from "../support/moment_argument.ts";
 import {

@@ -10,7 +10,7 @@ import type { Command } from "commander";
 import { fileURLToPath } from "node:url";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
 
 interface ClusterOptions {

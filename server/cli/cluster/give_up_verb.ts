@@ -7,7 +7,7 @@
  */
 import type { Command } from "commander";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { order } from "./split_verb.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { grouped, printJson, printTable } from "../support/output.ts";
 import {
   clientOf,

@@ -6,7 +6,7 @@
 import { type Command, Option } from "commander";
 import { durationText } from "../../wire/times.ts";
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { untilEmptied } from "./move_verb.ts";
 import { printJson, printPairs, printTable, sizeText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";

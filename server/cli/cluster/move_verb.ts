@@ -7,7 +7,7 @@
  */
 import type { Command } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { printJson, printTable, Progress, sizeText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import type { ShardRow } from "./shards_verb.ts";

@@ -15,7 +15,7 @@ import {
 } from "../../node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { seedFromHost } from "../../assemble.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, printPairs, printTable } from "../support/output.ts";
 import {
   diskOf,

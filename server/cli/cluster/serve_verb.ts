@@ -26,7 +26,7 @@ import { servedPath } from "../support/caller_paths.ts";
 import { narrowestCommand } from "./permissions.ts";
 import { createServer, type HostParts, type Server } from "../../mod.ts";
 import { CliError, exitCodes, oneLine } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { type OutputForm, printJson, printTable } from "../support/output.ts";
 import { withExamples, withOutput } from "../support/verb_options.ts";
 

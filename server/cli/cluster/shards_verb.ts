@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText } from "../support/output.ts";
 import {

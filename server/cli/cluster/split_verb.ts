@@ -8,7 +8,7 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { reshardOutcomeOf } from "../../node/mod.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { printJson, Progress, sizeText } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { hashesText, type ShardRow } from "./shards_verb.ts";

@@ -12,7 +12,7 @@ import type { EncryptionView } from "../../node/mod.ts";
 import type { AdmissionStatus } from "../../admission/controller.ts";
 import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import {
   type ClusterStatus,
   heldShards,

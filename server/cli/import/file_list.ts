@@ -4,7 +4,7 @@
  * @module
  */
 import { usageError } from "../support/cli_error.ts";
-import { givenPath } from "../support/cli_io.ts";
+import { givenPath } from "../cli_io.ts";
 import type { InputRecord } from "./changes.ts";
 import { type FileSourceOptions, openFileSource } from "./file_source.ts";
 import type { ImportSource } from "./source.ts";

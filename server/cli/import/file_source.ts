@@ -4,7 +4,7 @@
  * @module
  */
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { openBytes, peek } from "./byte_input.ts";
 import type { InputRecord } from "./changes.ts";
 import { detectTextFormat, isEnoughToDetect, isSqlite, refuseUnsupported } from "./detect.ts";

@@ -5,7 +5,7 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { batchOperationCountMax, batchSizeBytesMax } from "../../wire/limits.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import {
   type ColumnType,
   columnTypes,

@@ -4,7 +4,7 @@
  * @module
  */
 import { CliError, exitCodes, oneLine, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { keyBytes } from "../support/key_argument.ts";
 import { grouped, printJson, Progress, shellWord, visible } from "../support/output.ts";
 import { countRange } from "../support/range_reads.ts";

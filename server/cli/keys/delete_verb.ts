@@ -9,7 +9,7 @@
 import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import {
   keyBehind,
   keyBytes,

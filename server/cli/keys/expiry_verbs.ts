@@ -5,7 +5,7 @@
  */
 import type { Command } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { keyBytes, keyPath } from "../support/key_argument.ts";
 import { printJson, visible } from "../support/output.ts";

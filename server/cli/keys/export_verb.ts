@@ -7,7 +7,7 @@
  */
 import { type Command, Option } from "commander";
 import { usageError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { columnFormat } from "./export_columns.ts";
 import { type ExportFormat, exportFormats } from "./export_formats.ts";
 import {

@@ -5,7 +5,7 @@
  */
 import type { Command } from "commander";
 import { historyVersionCountMax } from "../../wire/limits.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue } from "../support/entry_text.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable, writerText } from "../support/output.ts";

@@ -10,7 +10,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { utf8Text } from "../../node/mod.ts";
 import { exactNumber } from "../../wire/exact_json.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { remainingTtl } from "./expiry_verbs.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";

@@ -10,7 +10,7 @@
 import { type Command, Option } from "commander";
 import { formatTuple, parseTuple, tupleParts } from "../../wire/tuples.js";
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { historyPath } from "./history_verb.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
 import { visible } from "../support/output.ts";

@@ -10,7 +10,7 @@ import { storedTypeHeader } from "../../wire/charset.ts";
 import { entryJson } from "../../wire/entries.ts";
 import { parseTime, parseVersionstamp } from "../../wire/times.ts";
 import { usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { givenPrefix } from "./key_forms.ts";
 import { runList } from "./list_verb.ts";

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { Buffer } from "node:buffer";
 import type { Explanation } from "../../../client/mod.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";

@@ -17,7 +17,7 @@ import {
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { trustingFetch } from "../../wire/trusting_fetch.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { holderOf, ownHolderName } from "./lock_holders.ts";
 import { printJson, visible } from "../support/output.ts";
 import {

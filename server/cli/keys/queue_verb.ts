@@ -9,7 +9,7 @@ import { parseExactJson } from "../../wire/exact_json.ts";
 import { itemType, openItem, parseItemName } from "../../wire/queue_item.ts";
 import { timeText } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue, storedBytes } from "../support/entry_text.ts";
 import { keyBytes, percentEncode, queryOf } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { decodeTextFile } from "../../config/text_file.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, readInput } from "../support/cli_io.ts";
+import { type CliIo, readInput } from "../cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";

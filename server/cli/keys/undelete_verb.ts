@@ -11,7 +11,7 @@
 import type { Command } from "commander";
 import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
 import { historyPages, historyPath } from "./history_verb.ts";

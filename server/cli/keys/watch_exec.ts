@@ -5,7 +5,7 @@
  */
 import type { Commit } from "../../../client/mod.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { entryKey, shownKey, storedBytes } from "../support/entry_text.ts";
 
 /**

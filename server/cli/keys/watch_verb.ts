@@ -9,7 +9,7 @@ import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
 import { CliError, oneLine, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { type OutputForm, visible } from "../support/output.ts";

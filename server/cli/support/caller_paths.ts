@@ -7,7 +7,7 @@
  */
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { type CliIo, givenPath } from "./cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 
 /** Resolves a path of `serve`. The checkout takes precedence, so that an upgraded node keeps its data and keys. */
 export function servedPath(io: CliIo, path: string, { isDataDirectory = false } = {}): string {

@@ -7,7 +7,7 @@
  * @module
  */
 import { CliError, oneLine } from "./cli_error.ts";
-import { readLines } from "./cli_io.ts";
+import { readLines } from "../cli_io.ts";
 
 /** The nodes that can serve a list. */
 export interface ListSource {

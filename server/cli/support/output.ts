@@ -7,7 +7,7 @@ import cliProgress from "cli-progress";
 import Table from "cli-table3";
 import { styleText } from "node:util";
 import { isRawNumber } from "../../wire/exact_json.ts";
-import type { CliIo } from "./cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import type { WriterNames } from "../../node/mod.ts";
 
 /** The form of a verb's output. */

@@ -5,7 +5,7 @@
  */
 import { pageEntryCountMax, timeoutMsMax } from "../../wire/limits.ts";
 import { CliError } from "./cli_error.ts";
-import type { CliIo } from "./cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "./key_argument.ts";
 import { counted, Progress } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";

@@ -32,7 +32,7 @@ import { proxyNote } from "../../wire/proxy.ts";
 import { type Fetch, trustingFetch } from "../../wire/trusting_fetch.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
-import type { CliIo } from "./cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { listLines } from "./list_stream.ts";
 import { unreachableText } from "./network_error.ts";
 import { acceptsStream, failoverLimits, lastResortLimits, watchedFetch } from "./watched_fetch.ts";

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { documentForm, isInvalidJson } from "../../node/mod.ts";
 import { usageError } from "./cli_error.ts";
-import { type CliIo, readInput } from "./cli_io.ts";
+import { type CliIo, readInput } from "../cli_io.ts";
 
 /** The options that `withValue` adds. */
 export interface ValueOptions {

@@ -11,7 +11,7 @@ import { parseSize, sizeHint } from "../../config/values.ts";
 import { durationHint, durationText, parseDurationMs } from "../../wire/durations.ts";
 import { momentHint, parseMoment, parseVersionstamp, timeText } from "../../wire/times.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
-import { type CliIo, givenPath } from "./cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import { localVersion } from "./moment_argument.ts";
 import type { OutputForm } from "./output.ts";
 import { ServerCalls } from "./server_calls.ts";

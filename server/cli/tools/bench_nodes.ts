@@ -5,7 +5,7 @@
  */
 import type { SilenceError, SilenceWatch } from "../../../client/mod.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { failoverLimits, lastResortLimits, responseMsMax } from "../support/watched_fetch.ts";
 

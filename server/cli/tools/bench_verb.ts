@@ -11,7 +11,7 @@ import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { BenchNodes } from "./bench_nodes.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { deleteRange } from "../keys/delete_verb.ts";
 import { grouped, printJson, printPairs, Progress } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";

@@ -11,7 +11,7 @@ import type { Command } from "commander";
 import { flagOf } from "../../config/field.ts";
 import { configFields } from "../../config/fields.ts";
 import { CliError } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { queryOf } from "../support/key_argument.ts";
 import { wordsOf } from "./shell_verb.ts";
 import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";

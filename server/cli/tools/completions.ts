@@ -6,7 +6,7 @@
  * @module
  */
 import { Argument, type Command } from "commander";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { withExamples } from "../support/verb_options.ts";
 
 interface Verb {

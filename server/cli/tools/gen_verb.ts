@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { isIPv4 } from "node:net";
 import { formatHostPort, parseListenAddress } from "../../config/values.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, givenPath } from "../support/cli_io.ts";
+import { type CliIo, givenPath } from "../cli_io.ts";
 import {
   type ClusterShape,
   composeFile,

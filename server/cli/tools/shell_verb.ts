@@ -10,7 +10,7 @@ import type { Command } from "commander";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { CliError, exitCodes } from "../support/cli_error.ts";
-import type { CliIo } from "../support/cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { silentLogger } from "../../../storage/env/mod.ts";
-import type { CliIo } from "../../../server/cli/support/cli_io.ts";
+import type { CliIo } from "../../../server/cli/cli_io.ts";
 import { runCli } from "../../../server/cli/program.ts";
 import { createServer, readConfig, type Server } from "../../../server/mod.ts";
 import { ways } from "../../support/server/application.ts";

@@ -6,7 +6,7 @@ import {
   StopPatience,
 } from "../../../../server/cli/cluster/serve_verb.ts";
 import { readConfig } from "../../../../server/config/config.ts";
-import type { CliIo } from "../../../../server/cli/support/cli_io.ts";
+import type { CliIo } from "../../../../server/cli/cli_io.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { cli, fakeIo, smallNode } from "../harness.ts";
 import { spawnServe, withFolder } from "../serve_process.ts";

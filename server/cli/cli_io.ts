@@ -5,7 +5,7 @@
  */
 import process from "node:process";
 import { resolve } from "node:path";
-import { CliError } from "./cli_error.ts";
+import { CliError } from "./support/cli_error.ts";
 
 /** A stream for progress bars. */
 export interface TerminalStream {
