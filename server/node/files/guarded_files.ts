@@ -31,6 +31,8 @@ interface Witness {
 }
 
 const witnessSizeBytes = 32;
+/** Far more than the writes between two inspections. It bounds a segment that is never inspected. */
+const witnessCountMax = 1_024;
 
 const scratch = new Uint8Array(witnessSizeBytes);
 
@@ -60,14 +62,14 @@ export class GuardedTable implements GuardedFile {
 }
 
 /**
- * An open log segment. The file under its name must have the last write, which a copy lacks, and the write that
- * was verified before, which a file lacks that was overwritten in place.
+ * An open log segment. The file under its name must have the write that was verified last, and all later ones: a
+ * copy that overwrites it in place erases some of them, and those that follow are written into it as usual.
  */
 export class GuardedSegment extends GuardedTable {
   override readonly kind = "segment";
   readonly #firstId: string | undefined;
-  #last: Witness | undefined;
-  #verified: Witness | undefined;
+  /** Oldest first. */
+  #witnesses: Witness[] = [];
   /** The name has led to another inode number at some time. */
   isRenumbered = false;
 
@@ -78,15 +80,15 @@ export class GuardedSegment extends GuardedTable {
 
   /** Forgets the bytes that a write is about to change. */
   willWrite(position: number, sizeBytes: number): void {
-    const isKept = (witness?: Witness) =>
-      witness !== undefined && (witness.position + witness.bytes.length <= position ||
-        witness.position >= position + sizeBytes);
-    if (!isKept(this.#verified)) this.#verified = undefined;
-    if (!isKept(this.#last)) this.#last = undefined;
+    const isKept = (witness: Witness) =>
+      witness.position + witness.bytes.length <= position ||
+      witness.position >= position + sizeBytes;
+    if (!this.#witnesses.every(isKept)) this.#witnesses = this.#witnesses.filter(isKept);
   }
 
   wrote(source: Uint8Array, position: number): void {
-    this.#last = { position, bytes: new Uint8Array(source.subarray(0, witnessSizeBytes)) };
+    const bytes = new Uint8Array(source.subarray(0, witnessSizeBytes));
+    if (this.#witnesses.push({ position, bytes }) > witnessCountMax) this.#witnesses.splice(1, 1);
   }
 
   /** Tells whether the open file still has its content, whatever its name leads to. @throws {DiskError} */
@@ -108,14 +110,12 @@ export class GuardedSegment extends GuardedTable {
         : disk.peek(path, target, position)
     );
     if (!hasWitnesses) return "replaced";
-    this.#verified = this.#last ?? this.#verified;
-    this.#last = undefined;
+    this.#witnesses = this.#witnesses.slice(-1);
     return undefined;
   }
 
   #hasWitnesses(read: (target: Uint8Array, position: number) => number): boolean {
-    return [this.#verified, this.#last].every((witness) => {
-      if (witness === undefined) return true;
+    return this.#witnesses.every((witness) => {
       const found = scratch.subarray(0, witness.bytes.length);
       return read(found, witness.position) === found.length && isEqual(found, witness.bytes);
     });

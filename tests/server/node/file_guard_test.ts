@@ -432,3 +432,16 @@ Deno.test("a rescue goes on when a table becomes obsolete while it is copied", a
   await scheduler.until(guard.stop());
   ok(disk.exists(`${root}/rescued/NODE`));
 });
+
+for (const pauseMs of [0, 20]) {
+  Deno.test(`a recent copy that overwrites the log is noticed, with writes ${pauseMs} ms apart`, async () => {
+    const { member, disk, world: { scheduler } } = await filled();
+    await member.put("first", "1");
+    await scheduler.run(pauseMs);
+    const copy = contentOf(disk, /\.log$/);
+    await member.put("erased", "1");
+    for (const file of copy) write(disk, file);
+    await scheduler.run(10);
+    await rejects(member.put("late", "1"), { code: "outcome_unknown" });
+  });
+}
