@@ -14,6 +14,7 @@ export type { SnapshotOptions } from "./group/snapshot_wire.ts";
 export type {
   CommittedEntry,
   EntryPrefetch,
+  PreparedHeader,
   SnapshotSink,
   SnapshotSource,
   StateMachine,
@@ -50,5 +51,5 @@ export { TcpTransport } from "./peers/transport_tcp_deno.ts";
 export { encodeMembership, isSameList } from "./raft/membership.ts";
 export type { FollowerStatus } from "./raft/ready.ts";
 export type { LogStand } from "./raft/takeover.ts";
-export type { EntryId, Membership, MembershipTarget, NodeId } from "./raft/types.ts";
+export type { Endorsement, EntryId, Membership, MembershipTarget, NodeId } from "./raft/types.ts";
 export { EntryCacheBudget } from "./raft/entry_cache_budget.ts";

@@ -11,6 +11,7 @@
  *  2. A proposal rejected with another code than `outcome_unknown` was not and will not be applied.
  *  3. While an entry is in flight, proposals gather for the next one. That follows before the first is
  *     committed only if a commit takes long, and never on a leader without followers.
+ *  4. The same holds while a header is being prepared (`header_queue.ts`).
  *
  * @module
  */
@@ -26,6 +27,7 @@ import { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError, outcomeUnknown } from "../errors.ts";
 import type { Entry, EntryId } from "../raft/types.ts";
 import { FlowControl } from "./flow_control.ts";
+import { HeaderQueue } from "./header_queue.ts";
 import { type BatchReader, ProposalBatch } from "./proposal_batch.ts";
 import type { GroupState } from "./state.ts";
 
@@ -56,15 +58,16 @@ export class GroupProposals<Result> {
   readonly #free: ProposalBatch<Result>[] = [];
   /** Batches that gather, oldest first; only the last takes more. */
   readonly #queue: ProposalBatch<Result>[] = [];
-  /** The header of the oldest of them, while the machine prepares it: that one takes no more. */
-  #header: { isReady: boolean } | undefined;
+  /** The headers of the oldest of them, which take no more. */
+  readonly #headers = new HeaderQueue(() => this.#group.run());
   /** Batches that became entries and are not answered, in the order of the log. */
   readonly #inFlight: ProposalBatch<Result>[] = [];
   #isInWave = false;
   /** Settles once the machine, which slows its callers, lets the next batch pass; undefined otherwise. */
   #admitting: Promise<void> | undefined;
   #isAdmitted = false;
-  /** Time of the last entry, on the monotonic clock. */
+  /** Times at which the last batch was closed, and the last entry started, on the monotonic clock. */
+  #closedAtMs = -Infinity;
   #startedAtMs = -Infinity;
   #stop: ConsensusError | undefined;
   #onDecided: (() => void) | undefined;
@@ -150,9 +153,7 @@ export class GroupProposals<Result> {
     if (this.#isInWave) this.#reviewWave();
     if (this.#queue.length === 0) return;
     if (this.#group.node.lacksRoom) this.#refuseGathering(membersFull(this.#group.log.shortage));
-    while (this.#queue.length > 0 && this.#mayStart() && this.#isReady(this.#queue[0])) {
-      this.#start(this.#queue[0]);
-    }
+    while (this.#queue.length > 0 && this.#advance());
   }
 
   /**
@@ -162,7 +163,8 @@ export class GroupProposals<Result> {
    * @throws {ConsensusError} `deadline_exceeded` (rejected).
    */
   whenCaughtUp(deadlineMs: number): Promise<void> | undefined {
-    const last = this.#header === undefined ? this.#inFlight.at(-1) : this.#queue[0];
+    const { count } = this.#headers;
+    const last = count === 0 ? this.#inFlight.at(-1) : this.#queue[count - 1];
     if (last === undefined) return undefined;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     last.readers.push({ deadlineMs, resolve, reject });
@@ -176,7 +178,7 @@ export class GroupProposals<Result> {
   }
 
   get isCaughtUp(): boolean {
-    return this.#header === undefined && this.#inFlight.length === 0;
+    return this.#headers.count === 0 && this.#inFlight.length === 0;
   }
 
   /** Returns the entry at an index if it is the oldest one in flight: the machine has let it pass. */
@@ -221,7 +223,7 @@ export class GroupProposals<Result> {
   /** Refuses what gathers, as the leadership is lost. Entries wait for their fate. */
   lost(why: string): void {
     this.#isAdmitted = false;
-    this.#header = undefined;
+    this.#headers.clear();
     for (const batch of this.#queue.splice(0)) {
       this.refusedCount += batch.count;
       this.#reject(batch, new ConsensusError("not_leader", `Cannot propose: ${why}`));
@@ -271,7 +273,7 @@ export class GroupProposals<Result> {
   /** Refuses all proposals that gather, and those to come. */
   stop(error: ConsensusError): void {
     this.#stop ??= error;
-    this.#header = undefined;
+    this.#headers.clear();
     this.#throttleTimer?.cancel();
     for (const batch of this.#queue.splice(0)) this.#reject(batch, error);
   }
@@ -292,7 +294,7 @@ export class GroupProposals<Result> {
   #gatheringBatch(): ProposalBatch<Result> {
     const last = this.#queue.at(-1);
     if (last === undefined || last.isUpkeep) return this.#newBatch();
-    const isClosed = this.#header !== undefined && this.#queue.length === 1;
+    const isClosed = this.#headers.count === this.#queue.length;
     return isClosed || (last.count > 0 && buggify("entry_alone")) ? this.#newBatch() : last;
   }
 
@@ -305,7 +307,7 @@ export class GroupProposals<Result> {
 
   /** Returns a batch ahead of the backlog; the usual one if there is no backlog. */
   #urgentBatch(): ProposalBatch<Result> {
-    const first = this.#header === undefined ? 0 : 1;
+    const first = this.#headers.count;
     if (this.#queue.length - first < 2) return this.#gatheringBatch();
     const place = this.#queue.findLastIndex(({ isUrgent }) => isUrgent);
     return place >= first ? this.#queue[place] : this.#newUrgentBatch();
@@ -313,7 +315,7 @@ export class GroupProposals<Result> {
 
   /** Inserts a batch before the first ordinary one that may still be overtaken, or else at the end. */
   #newUrgentBatch(): ProposalBatch<Result> {
-    const first = this.#header === undefined ? 0 : 1;
+    const first = this.#headers.count;
     const place = this.#queue.findIndex(({ isUpkeep, isUrgent, overtakenCount }, at) =>
       at >= first && !isUpkeep && !isUrgent && overtakenCount < overtakenCountMax
     );
@@ -329,7 +331,7 @@ export class GroupProposals<Result> {
   #upkeepBatch(): ProposalBatch<Result> {
     const batch = this.#newBatch();
     batch.isUpkeep = true;
-    this.#queue.splice(this.#header === undefined ? 0 : 1, 0, ...this.#queue.splice(-1));
+    this.#queue.splice(this.#headers.count, 0, ...this.#queue.splice(-1));
     return batch;
   }
 
@@ -339,61 +341,105 @@ export class GroupProposals<Result> {
     this.#group.scheduler.proposed(this.#group);
   }
 
-  /** Returns whether another entry may be in flight now. If only later, the loop runs again then. */
-  #mayStart(): boolean {
-    const { node, options, clock, isLeading } = this.#group;
-    if (!isLeading || this.#stop !== undefined || node.transferTarget !== undefined) return false;
-    let uncommittedCount = 0;
-    for (let at = this.#inFlight.length - 1; at >= 0; at--) {
-      if ((this.#inFlight[at].entry?.index ?? 0) <= node.commitIndex) break;
-      uncommittedCount++;
+  /** Moves one batch a step toward the log. Returns false if all must wait; the loop then runs again later. */
+  #advance(): boolean {
+    const headers = this.#headers;
+    const { first } = headers;
+    if (first?.state === "failed") {
+      this.#refuseFirst(first.error);
+      return true;
     }
+    const uncommittedCount = this.#uncommittedCount();
+    if (!this.#mayStart(uncommittedCount)) return false;
+    if (first?.state === "ready") {
+      // A new header overtakes all later ones. Replacing those one by one would cost a round trip each.
+      if (first.header.select()) this.#start(this.#queue[0]);
+      else headers.clear();
+      return true;
+    }
+    const batch = this.#queue.at(headers.count);
+    if (batch === undefined || !this.#isDue(batch, uncommittedCount)) return false;
+    if (!this.#mayClose(batch)) return false;
+    this.#close(batch);
+    return true;
+  }
+
+  #uncommittedCount(): number {
+    const { commitIndex } = this.#group.node;
+    let count = 0;
+    for (let at = this.#inFlight.length - 1; at >= 0; at--) {
+      if ((this.#inFlight[at].entry?.index ?? 0) <= commitIndex) break;
+      count++;
+    }
+    return count;
+  }
+
+  /** Returns whether another entry may be in flight now. */
+  #mayStart(uncommittedCount: number): boolean {
+    const { node, options, isLeading } = this.#group;
+    if (!isLeading || this.#stop !== undefined || node.transferTarget !== undefined) return false;
     if (uncommittedCount === 0) return true;
     const { voters, votersOutgoing, learners } = node.membership;
     const isAlone = voters.length + votersOutgoing.length + learners.length === 1;
-    if (isAlone || uncommittedCount >= options.inFlightEntryCountMax) return false;
-    if (this.#header !== undefined) return true;
-    const paceMs = options.entryPaceMs + (this.#mayGrow() ? this.#group.scheduler.paceMs : 0);
-    const dueMs = this.#startedAtMs + paceMs;
+    return !isAlone && uncommittedCount < options.inFlightEntryCountMax;
+  }
+
+  /** Returns whether a batch has waited long enough behind earlier ones. If not, the loop runs again in time. */
+  #isDue(batch: ProposalBatch<Result>, uncommittedCount: number): boolean {
+    const { options: { entryPaceMs, inFlightEntryCountMax }, clock, scheduler } = this.#group;
+    const headerCount = this.#headers.count;
+    if (uncommittedCount + headerCount === 0) return true;
+    if (headerCount >= inFlightEntryCountMax) return false;
+    const { minimumMs, queueingMs, paceMs } = scheduler;
+    // Pipelining hides distance. Where the delay is queueing, more entries would only add to it.
+    const isSaturated = 2 * queueingMs > minimumMs;
+    let dueMs = (isSaturated ? Math.max(this.#closedAtMs, this.#startedAtMs) : this.#closedAtMs) +
+      entryPaceMs;
+    if (this.#mayGrow(batch)) {
+      // The pauses of a full pipeline add up to a round trip, so that a burst does not fill it and then stall.
+      const depth = Math.max(uncommittedCount, headerCount);
+      const spreadMs = 2 * minimumMs * depth / inFlightEntryCountMax ** 2 - entryPaceMs;
+      dueMs += Math.max(spreadMs, isSaturated && headerCount > 0 ? 2 * queueingMs : paceMs);
+    }
     if (dueMs <= clock.monotonicMs()) return true;
-    this.#group.scheduler.pace(this.#group, dueMs);
+    scheduler.pace(this.#group, dueMs);
     return false;
   }
 
-  /** Returns whether the oldest batch gains from waiting for more commands. */
-  #mayGrow(): boolean {
-    const batch = this.#queue[0];
-    return this.#queue.length === 1 && !batch.isUpkeep && batch.sizeBytes < amortizedSizeBytes;
+  /** Returns whether a batch gains from waiting for more commands. */
+  #mayGrow(batch: ProposalBatch<Result>): boolean {
+    return batch === this.#queue.at(-1) && !batch.isUpkeep && batch.sizeBytes < amortizedSizeBytes;
   }
 
   #reviewWave(): void {
     const { node, scheduler, isLeading } = this.#group;
-    if (isLeading && (this.#header !== undefined || node.commitIndex < node.lastIndex)) return;
+    if (isLeading && (this.#headers.count > 0 || node.commitIndex < node.lastIndex)) return;
     this.#isInWave = false;
     scheduler.leave(this.#group);
   }
 
-  /** Returns whether a batch can become an entry now. If only later, the loop runs again then. */
-  #isReady(batch: ProposalBatch<Result>): boolean {
-    if (this.#header !== undefined) return this.#header.isReady;
+  /** Returns whether nothing holds a batch back. Otherwise the loop runs again later. */
+  #mayClose(batch: ProposalBatch<Result>): boolean {
     if (this.#isThrottled(batch)) return false;
     if (!this.#isLetPass(batch)) return false;
-    if (this.#mayGrow()) {
+    if (this.#mayGrow(batch)) {
       if (!this.#group.scheduler.join(this.#group)) return false;
       this.#isInWave = true;
     }
-    const preparing = this.#group.machine.prepareHeader?.(batch.count);
-    if (preparing === undefined) return true;
-    const header = { isReady: false };
-    this.#header = header;
-    preparing.then(() => {
-      header.isReady = true;
-      this.#group.run();
-    }, (error) => {
-      if (this.#header === header) this.#refuseFirst(error);
-      this.#group.run();
-    });
-    return false;
+    return true;
+  }
+
+  /** Requests the header of a batch, or starts its entry if the machine prepares none. */
+  #close(batch: ProposalBatch<Result>): void {
+    const { clock, machine } = this.#group;
+    if (batch.count > 0) {
+      if (!batch.isUpkeep) this.#isAdmitted = false;
+      this.#hasWaited = false;
+      this.#closedAtMs = clock.monotonicMs();
+    }
+    const header = machine.prepareHeader?.(batch.count);
+    if (header === undefined) this.#start(batch);
+    else this.#headers.push(header);
   }
 
   /** Returns whether a batch waits for a lagging follower. The loop runs again after the pause. */
@@ -413,7 +459,7 @@ export class GroupProposals<Result> {
 
   /** Refuses the batch whose header could not be prepared. */
   #refuseFirst(error: unknown): void {
-    this.#header = undefined;
+    this.#headers.shift();
     const batch = this.#queue.shift();
     if (batch === undefined) return;
     this.refusedCount += batch.count;
@@ -458,12 +504,11 @@ export class GroupProposals<Result> {
     const nowMs = clock.monotonicMs();
     if (nowMs > batch.deadlineMs) this.#expireGathering(batch, nowMs);
     this.#queue.shift();
-    this.#header = undefined;
+    this.#headers.shift();
     if (batch.count === 0) {
       this.#passReaders(batch);
       return this.#recycle(batch);
     }
-    if (!batch.isUpkeep) this.#isAdmitted = false;
     this.#entryWait.observe(nowMs - batch.gatheringSinceMs);
     let payload: Uint8Array;
     try {
@@ -488,7 +533,6 @@ export class GroupProposals<Result> {
     this.#inFlight.push(batch);
     this.#startedAtMs = nowMs;
     this.#group.scheduler.started(this.#group);
-    this.#hasWaited = false;
     this.entryCount++;
     this.entryBytes += payload.length;
   }
@@ -498,12 +542,14 @@ export class GroupProposals<Result> {
     if (this.#stop !== undefined) return;
     const refusal = error instanceof ConsensusError ? error : machineRefusal(error);
     if (refusal === undefined) return this.#group.crash(error);
-    const [first] = this.#queue;
+    // Readers behind a refused batch do not wait for upkeep before it, so that needs a newer header.
+    if (this.#queue.slice(0, this.#headers.count).some(({ isUpkeep }) => !isUpkeep)) {
+      this.#headers.clear();
+    }
     for (const batch of this.#queue.splice(0)) {
       if (batch.isUpkeep) this.#queue.push(batch);
       else this.#reject(batch, refusal);
     }
-    if (this.#queue[0] !== first) this.#header = undefined;
   }
 
   #expireGathering(batch: ProposalBatch<Result>, nowMs: number): void {

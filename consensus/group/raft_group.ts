@@ -28,11 +28,12 @@ import type { ByteWriter, DurationStatistics } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
+import { protocolSince } from "../peers/protocol.ts";
 import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { EntryLoad, FollowerStatus, Ready } from "../raft/ready.ts";
 import type { LogStand } from "../raft/takeover.ts";
-import type { Membership, MembershipTarget, NodeId, Role } from "../raft/types.ts";
+import type { Endorsement, Membership, MembershipTarget, NodeId, Role } from "../raft/types.ts";
 import { GroupApply } from "./apply.ts";
 import { GroupCatchUp } from "./catch_up.ts";
 import { GroupChanges } from "./changes.ts";
@@ -331,10 +332,21 @@ export class RaftGroup<Result> implements Ticked {
    * Resolves once a linearizable read may look at the machine: everything committed before the call is
    * applied here, and this member has led at some time since.
    *
+   * @param options.endorsement From the request of a follower. The read then counts from when that was sent.
    * @throws {ConsensusError} `not_leader`, `deadline_exceeded`, `stopped`.
    */
-  confirmRead(options: { readonly deadlineMs: number }): Promise<void> {
-    return this.#reads.confirm(options.deadlineMs);
+  confirmRead(
+    options: { readonly deadlineMs: number; readonly endorsement?: Endorsement },
+  ): Promise<void> {
+    return this.#reads.confirm(options.deadlineMs, options.endorsement);
+  }
+
+  /** Returns the endorsement for a request that goes to the leader now. It must not serve reads that begin later. */
+  endorse(): Endorsement | undefined {
+    const { leaderId, endorsement } = this.#group.node;
+    if (leaderId === undefined || this.#isStopped) return undefined;
+    const protocol = this.#shared.peers?.channel.protocolOf(leaderId) ?? 0;
+    return protocol >= protocolSince.endorsements ? endorsement : undefined;
   }
 
   /** Does what `confirmRead` does, but trusts no lease: for answers that must hold whatever clocks do. */

@@ -9,6 +9,7 @@
  */
 import { ConsensusError } from "../errors.ts";
 import type { ConfirmedRead } from "../raft/ready.ts";
+import type { Endorsement } from "../raft/types.ts";
 import type { GroupState } from "./state.ts";
 
 /** Far less than the time by which the others' patience outlasts a lease. */
@@ -66,8 +67,11 @@ export class GroupReads {
   }
 
   /** See `RaftGroup.confirmRead`. */
-  confirm(deadlineMs: number): Promise<void> {
-    const index = this.#group.isLeading ? this.#leaseIndex() : undefined;
+  confirm(deadlineMs: number, endorsement?: Endorsement): Promise<void> {
+    const { isLeading, node } = this.#group;
+    const index = isLeading
+      ? this.#leaseIndex() ?? (endorsement && node.endorsedIndex(endorsement))
+      : undefined;
     return index === undefined ? this.askQuorum(deadlineMs) : this.whenApplied(index, deadlineMs);
   }
 

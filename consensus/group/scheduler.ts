@@ -72,7 +72,17 @@ export class WriteScheduler {
 
   /** Time for which proposals may wait for uncommitted entries, beyond `entryPaceMs`. */
   get paceMs(): number {
-    return Math.min(paceMsMax, 2 * Math.max(0, this.#commitMs - this.#minimumMs));
+    return Math.min(paceMsMax, 2 * this.queueingMs);
+  }
+
+  /** Time by which commits exceed their recent minimum. */
+  get queueingMs(): number {
+    return Math.max(0, this.#commitMs - this.#minimumMs);
+  }
+
+  /** The recent minimum of the commit latency: a round trip and a sync. */
+  get minimumMs(): number {
+    return this.#minimumMs;
   }
 
   /** Runs a group once the pending events have been handled, so that their proposals share an entry. */

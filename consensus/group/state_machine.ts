@@ -35,13 +35,12 @@ export interface StateMachine<Result> {
   readonly headerSizeBytes: number;
 
   /**
-   * Asks others for what the header of a batch needs. The batch takes no more commands from now on, and
-   * `sealHeader` follows, unless nothing of it is left by then. A later call takes the place of this one.
+   * Requests what the header of a batch needs from other nodes. The batch accepts no more commands from now on.
+   * Several headers may be in preparation, and any of them may be discarded.
    *
-   * @returns Undefined if nobody has to be asked, else a promise.
-   * @throws if nobody answers (rejected). Then the batch is refused with this error.
+   * @returns Undefined if this machine's headers need no preparation.
    */
-  prepareHeader?(commandCount: number): Promise<void> | undefined;
+  prepareHeader?(commandCount: number): PreparedHeader | undefined;
   /**
    * Writes the header of a batch that is complete. Called on a leader only, in the order of the log.
    *
@@ -126,6 +125,18 @@ export interface StateMachine<Result> {
   noted?(note: number, index?: number): void;
   /** Forgets a leader's note that does not hold yet. Its entry may be lost with the majority, and another come. */
   forgetNote?(): void;
+}
+
+/** A header that a machine has begun to prepare. */
+export interface PreparedHeader {
+  /** Undefined if the header is ready at once. If it rejects, the batch is refused with that error. */
+  readonly ready: Promise<void> | undefined;
+  /**
+   * Makes this the header that the next `sealHeader` writes. Called once it is ready, in the order of the log.
+   *
+   * @returns False if it cannot follow the header that was sealed last. It is then prepared again, like all later ones.
+   */
+  select(): boolean;
 }
 
 /** Data that a machine loads and keeps in memory for one entry. */

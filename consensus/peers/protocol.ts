@@ -83,6 +83,8 @@ export const protocolSince = {
   flushRequests: 15,
   /** A node tells the random ID of its process, for the shard map of clients. */
   processIds: 15,
+  /** A follower's request carries its term, which may confirm the leader (`raft/read_index.ts`). */
+  endorsements: 15,
 } as const;
 
 /** The name of a protocol feature. */

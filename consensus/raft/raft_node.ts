@@ -65,7 +65,7 @@ import {
   startQuietRound,
 } from "./quiet_round.ts";
 import { check, type RaftConfig, RaftState, type SleepPolicy } from "./raft_state.ts";
-import { askRead, leaseIndex, soleAtMs } from "./read_index.ts";
+import { askRead, endorsedIndex, endorsementOf, leaseIndex, soleAtMs } from "./read_index.ts";
 import type { EntryLoad, FollowerStatus, Ready } from "./ready.ts";
 import {
   advanceCommit,
@@ -77,7 +77,15 @@ import {
 import { stepDown } from "./roles.ts";
 import { fence, type LogStand, standOf, takeOver } from "./takeover.ts";
 import { isOfLeader, settleTerm } from "./terms.ts";
-import type { Entry, EntryId, Membership, MembershipTarget, NodeId, Role } from "./types.ts";
+import type {
+  Endorsement,
+  Entry,
+  EntryId,
+  Membership,
+  MembershipTarget,
+  NodeId,
+  Role,
+} from "./types.ts";
 
 /** The core of one member of one group. */
 export class RaftNode {
@@ -387,6 +395,16 @@ export class RaftNode {
   leaseIndex(nowMs: number): number | undefined {
     this.#core.at(nowMs);
     return leaseIndex(this.#core);
+  }
+
+  /** This follower's endorsement of its leader, if it can give one now. */
+  get endorsement(): Endorsement | undefined {
+    return endorsementOf(this.#core);
+  }
+
+  /** Returns the index for a read that began before an endorsement; undefined if it needs a round. */
+  endorsedIndex(endorsement: Endorsement): number | undefined {
+    return endorsedIndex(this.#core, endorsement);
   }
 
   /** Gives up the lease until a quorum has answered a round that is sent later than now. */

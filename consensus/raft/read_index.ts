@@ -16,11 +16,16 @@
  * anew, and a wall clock that has moved further than the monotonic one (`group/reads.ts`). Only a round sent
  * after that brings it back.
  *
+ * No lease outlasts a long round trip. A follower's request may then carry an _endorsement_: it followed this leader's
+ * term after the read began, which is all that its response to a round would prove. If the two are a quorum, the leader
+ * skips steps 2 and 3 for that request, without relying on any clock.
+ *
  * @module
  */
 import { buggify, coverageMark } from "../../storage/env/mod.ts";
 import { quorumValue } from "./membership.ts";
 import type { RaftState } from "./raft_state.ts";
+import type { Endorsement } from "./types.ts";
 
 /** Election timeouts that a lease lasts. */
 const leaseElectionTimeouts = 0.25;
@@ -87,6 +92,22 @@ export function leaseIndex(core: RaftState): number | undefined {
   const leaseMs = Math.min(leaseMsMax, leaseElectionTimeouts * options.electionTimeoutMs);
   coverageMark("lease of a quiet leader expired", core.isQuiet && nowMs >= sentAtMs + leaseMs);
   return nowMs < sentAtMs + leaseMs ? commitIndex : undefined;
+}
+
+/** Returns this member's endorsement of its leader; undefined if it would not answer a heartbeat now. */
+export function endorsementOf(core: RaftState): Endorsement | undefined {
+  const { id: nodeId, term, role, leaderId, log, floor } = core;
+  if (role !== "follower" || leaderId === undefined) return undefined;
+  return log.durableTerm === term && term >= floor.term ? { nodeId, term } : undefined;
+}
+
+/** Returns the index for a read that began before an endorsement; undefined if it needs a round. */
+export function endorsedIndex(core: RaftState, { nodeId, term }: Endorsement): number | undefined {
+  const { id, leader, commitIndex } = core;
+  if (leader === undefined || core.isWitness || commitIndex < leader.startIndex) return undefined;
+  if (term !== core.term) return undefined;
+  const agrees = (voter: number) => voter === id || voter === nodeId ? 1 : 0;
+  return quorumValue(core.membership, agrees) === 1 ? commitIndex : undefined;
 }
 
 /**

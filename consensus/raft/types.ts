@@ -82,3 +82,9 @@ export const noMembership: Membership = {
 
 /** Role of a member in its group. */
 export type Role = "follower" | "preCandidate" | "candidate" | "leader";
+
+/** A member's statement that it follows the leader of a term (`read_index.ts`). */
+export interface Endorsement {
+  readonly nodeId: NodeId;
+  readonly term: number;
+}

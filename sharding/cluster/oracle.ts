@@ -5,27 +5,28 @@
  * were answered before it was asked for.
  *
  * ```
- * versions   u64 above which | varint count   answer: u64 first version
+ * versions   u64 above which | varint count | optional: varint node id, varint term   answer: u64 first version
  * ```
  *
  * A version is a time in microseconds, strictly rising. The next leader must begin above all that this one has
  * given. So this one gives only versions of a **window**, whose end is committed in the log of the meta group.
  * While versions are asked for, a timer renews the window in time.
- * On slow disks the window is extended, or it would end before it is committed. The next leader waits for the
+ * On slow disks and distant voters the window is extended, or it would end before it is committed. The next leader waits for the
  * extension to pass, so that versions run no further ahead of the time than usual.
  *
- * A node has one question on its way. Whoever comes meanwhile shares the next one, because versions must be drawn
- * after their command has come.
+ * Versions must be drawn after their command has arrived, so only callers of the same turn share a request. Requests are
+ * pipelined. Each carries the node's endorsement, which among three voters replaces the lease at any distance.
  *
  * Invariants:
  *
  *  1. No version is given twice, and each is above all that were given before, under any leader.
- *  2. A version is given under a lease, or after a quorum has confirmed the leader since the question came.
+ *  2. A version is given under a lease, or after a quorum has confirmed the leader since the request was sent.
  *
  * Source: the timestamp oracles of Percolator (Peng and Dabek, 2010) and of TiKV's placement driver.
  *
  * @module
  */
+import { ConsensusError, type Endorsement } from "../../consensus/mod.ts";
 import {
   buggify,
   ByteReader,
@@ -38,6 +39,7 @@ import {
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
 import { checkDeadline, noLeader, unanswered } from "../shard/model/failures.ts";
 import { givenWindowMicros, type VersionGiver } from "../shard/replica/given_versions.ts";
+import { readEndorsement, writeEndorsement } from "../shard/rpc/endorsement_codec.ts";
 import type { CallKind, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 
 /** Dependencies of an {@linkcode Oracle}. */
@@ -57,9 +59,12 @@ export interface OracleGroup {
     /** Sync latency that a commit waits for; 0 by default. */
     readonly commitSyncMs?: number;
     holdsLease(): boolean;
-    confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
+    confirmRead(
+      options: { readonly deadlineMs: number; readonly endorsement?: Endorsement },
+    ): Promise<void>;
+    endorse(): Endorsement | undefined;
   };
-  readonly calls: Pick<GroupCalls, "handle" | "atLeader" | "retry">;
+  readonly calls: Pick<GroupCalls, "handle" | "atLeaderOnce" | "retry">;
   /** The end of the last window that is committed. */
   windowEnd(): number;
   /** Commits the end of a window. @throws {ConsensusError} */
@@ -69,6 +74,7 @@ export interface OracleGroup {
 interface VersionQuestion {
   readonly count: number;
   readonly above: number;
+  readonly endorsement?: Endorsement;
 }
 
 /** Askers that share a question. */
@@ -85,15 +91,22 @@ interface Gathering {
 const versionsKind: CallKind<VersionQuestion, number> = {
   name: "versions",
   question: {
-    encode({ count, above }) {
-      const out = new ByteWriter(16);
+    encode({ count, above, endorsement }) {
+      const out = new ByteWriter(32);
       out.u64(above);
       out.varint(count);
+      if (endorsement !== undefined) writeEndorsement(out, endorsement);
       return out.view();
     },
     decode(bytes) {
       const reader = new ByteReader(bytes);
-      return { above: reader.u64(), count: reader.varint() };
+      const above = reader.u64();
+      const count = reader.varint();
+      return {
+        above,
+        count,
+        endorsement: reader.remaining > 0 ? readEndorsement(reader) : undefined,
+      };
     },
   },
   answer: {
@@ -115,6 +128,11 @@ const askMsMax = 1_000;
 /** A window must outlast its own commit and that of the next one, each of which may take two syncs. */
 const syncsPerWindow = 4;
 const extensionMsMax = 10_000;
+/** Bound of the extension for distance. An election takes longer, so the next leader does not wait for it. */
+const distanceExtensionMsMax = givenWindowMicros / 1_000;
+const inFlightCountMax = 64;
+/** Each so many requests in flight delay the next by a millisecond, so that a burst does not reach the bound. */
+const inFlightCountPerMs = 8;
 
 /** Gives versions, on the leader of the meta group, and asks for them on all other nodes. */
 export class Oracle implements VersionGiver {
@@ -129,7 +147,10 @@ export class Oracle implements VersionGiver {
   #resumeAtMs = -Infinity;
   #committing: Promise<unknown> | undefined;
   #next: Gathering | undefined;
-  #asking: Promise<void> | undefined;
+  #isSendScheduled = false;
+  #inFlightCount = 0;
+  /** Durations of the last two commits of a window. */
+  #commitsMs = [0, 0];
   #wantedAtMs = -Infinity;
   readonly #task: PeriodicTask;
   #counts = { givenCount: 0, askedCount: 0, windowCount: 0 };
@@ -179,14 +200,19 @@ export class Oracle implements VersionGiver {
     const meta = this.#meta;
     if (meta === undefined) return Promise.reject(noLeader());
     const question = { count, above };
-    const isHere = meta.group.isLeader && meta.group.holdsLease() && !buggify("oracle_asked");
+    // Overtaking a request that is about to leave would make its versions useless.
+    const isHere = meta.group.isLeader && this.#next === undefined && meta.group.holdsLease() &&
+      !buggify("oracle_asked");
     const base = isHere ? this.#take(meta, question) : undefined;
-    if (base !== undefined) return base;
+    if (base !== undefined) {
+      this.heard(base + count - 1);
+      return base;
+    }
     const ask = () => this.#ask(meta, question);
     if (deadlineMs === undefined) return ask();
     const { clock } = this.#config;
     const allowedMs = deadlineMs - clock.monotonicMs();
-    // A shared request has a time limit of its own, and may wait for the previous one.
+    // A shared request has a time limit of its own, and may wait for earlier ones.
     const drawing = meta.calls.retry(ask, { deadlineMs, effect: "read" });
     return untilDeadline(drawing, { clock, deadlineMs, failure: () => unanswered(allowedMs) });
   }
@@ -194,10 +220,18 @@ export class Oracle implements VersionGiver {
   /** Answers a question on the leader. */
   async #give(meta: OracleGroup, question: VersionQuestion, deadlineMs: number): Promise<number> {
     const { group } = meta;
+    const { endorsement } = question;
     for (;;) {
-      if (!group.holdsLease()) await group.confirmRead({ deadlineMs });
+      if (!group.isLeader) {
+        throw new ConsensusError("not_leader", "Cannot give versions: another node leads");
+      }
+      // Taken before the confirmation, versions follow the order in which the requests arrive.
       const base = this.#take(meta, question);
-      if (base !== undefined) return base;
+      if (base !== undefined) {
+        if (!group.holdsLease()) await group.confirmRead({ deadlineMs, endorsement });
+        this.heard(base + question.count - 1);
+        return base;
+      }
       const { clock } = this.#config;
       const waitMs = this.#resumeAtMs - clock.monotonicMs();
       if (waitMs > 0) await clock.sleep(Math.min(Math.ceil(waitMs), renewMs));
@@ -226,7 +260,6 @@ export class Oracle implements VersionGiver {
     if (base + count - 1 > meta.windowEnd()) return undefined;
     this.#last = base + count - 1;
     invariant(Number.isSafeInteger(this.#last), () => `Versions end: ${this.#last}`);
-    this.#known = Math.max(this.#known, this.#last);
     this.#counts.givenCount++;
     return base;
   }
@@ -242,10 +275,13 @@ export class Oracle implements VersionGiver {
     const usualEnd = this.#config.time.wallMicros() + count + givenWindowMicros;
     const end = buggify("oracle_window_short")
       ? needed + 1
-      : Math.max(needed + roomCountMin, usualEnd + extensionMicros(meta));
-    const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
+      : Math.max(needed + roomCountMin, usualEnd + this.#extensionMicros(meta));
+    const { clock } = this.#config;
+    const startMs = clock.monotonicMs();
+    const deadlineMs = startMs + askMsMax;
     this.#committing ??= meta.commitWindow(end, { deadlineMs }).finally(() => {
       this.#committing = undefined;
+      this.#commitsMs = [this.#commitsMs[1], clock.monotonicMs() - startMs];
       this.#counts.windowCount++;
     });
     await this.#committing;
@@ -256,7 +292,7 @@ export class Oracle implements VersionGiver {
     const { clock } = this.#config;
     const meta = this.#meta;
     if (meta === undefined) return "idle";
-    const extension = extensionMicros(meta);
+    const extension = this.#extensionMicros(meta);
     const isWanted = clock.monotonicMs() - this.#wantedAtMs <= wantedMs + extension / 1_000;
     if (!meta.group.isLeader || !isWanted) return "idle";
     if (meta.windowEnd() - this.#nextAbove(0) > givenWindowMicros / 2 + extension) return;
@@ -270,35 +306,52 @@ export class Oracle implements VersionGiver {
     next.askers.push({ offset: next.count, resolve, reject });
     next.count += count;
     next.above = Math.max(next.above, above);
-    this.#asking ??= this.#askInTurn(meta);
+    this.#scheduleSend(meta);
     return promise;
   }
 
-  /** Asks the leader, one question after the other. Never rejects. */
-  async #askInTurn({ calls, group }: OracleGroup): Promise<void> {
+  /** Sends the gathered request once the other callers of this turn have joined it. */
+  #scheduleSend(meta: OracleGroup): void {
+    const count = this.#inFlightCount;
+    if (this.#next === undefined || this.#isSendScheduled || count >= inFlightCountMax) return;
+    this.#isSendScheduled = true;
     const { clock } = this.#config;
-    // All shards that ask in this turn share the first question.
-    await undefined;
-    for (let asked = this.#next; asked !== undefined; asked = this.#next) {
-      this.#next = undefined;
-      const { count, above, askers } = asked;
-      this.#counts.askedCount++;
-      try {
-        const call = { kind: versionsKind, group, question: { count, above } };
-        const deadlineMs = clock.monotonicMs() + askMsMax;
-        const base = await calls.atLeader(call, { deadlineMs, effect: "read" });
-        this.#known = Math.max(this.#known, base + count - 1);
-        for (const { offset, resolve } of askers) resolve(base + offset);
-      } catch (error) {
-        for (const { reject } of askers) reject(error);
-      }
-    }
-    this.#asking = undefined;
+    const send = () => void this.#send(meta);
+    if (count === 0) queueMicrotask(send);
+    else if (count < inFlightCountPerMs) clock.defer(send);
+    else clock.setTimer(Math.floor(count / inFlightCountPerMs), send);
   }
-}
 
-/** Returns the extension of a window; 0 while the usual one leaves enough time for its renewal. */
-function extensionMicros({ group: { commitSyncMs = 0 } }: OracleGroup): number {
-  const extensionMs = Math.round(syncsPerWindow * commitSyncMs) - renewMs;
-  return 1_000 * Math.max(0, Math.min(extensionMsMax, extensionMs));
+  /** Never rejects. */
+  async #send(meta: OracleGroup): Promise<void> {
+    const { calls, group } = meta;
+    invariant(this.#next !== undefined, "A request that is scheduled has callers");
+    const { count, above, askers } = this.#next;
+    this.#next = undefined;
+    this.#isSendScheduled = false;
+    this.#inFlightCount++;
+    this.#counts.askedCount++;
+    const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
+    const options = { deadlineMs, effect: "read" } as const;
+    try {
+      const base = await calls.retry(() => {
+        const question = { count, above, endorsement: group.endorse() };
+        return calls.atLeaderOnce({ kind: versionsKind, group, question }, options);
+      }, options);
+      this.heard(base + count - 1);
+      for (const { offset, resolve } of askers) resolve(base + offset);
+    } catch (error) {
+      for (const { reject } of askers) reject(error);
+    }
+    this.#inFlightCount--;
+    this.#scheduleSend(meta);
+  }
+
+  /** Returns the extension of a window; 0 while the usual one leaves enough time for its renewal. */
+  #extensionMicros({ group: { commitSyncMs = 0 } }: OracleGroup): number {
+    const diskMs = Math.min(extensionMsMax, syncsPerWindow * commitSyncMs - renewMs);
+    // A single slow commit may have been a pause.
+    const distanceMs = Math.min(distanceExtensionMsMax, 2 * Math.min(...this.#commitsMs) - renewMs);
+    return 1_000 * Math.round(Math.max(0, diskMs, distanceMs));
+  }
 }

@@ -11,6 +11,10 @@ const oracle = {
   tests: ["tests/sharding/cluster/oracle_test.ts"],
 };
 const versions = { tests: ["tests/sharding/shard/replica/given_versions_test.ts"] };
+const proposals = {
+  file: "consensus/group/proposals.ts",
+  tests: ["tests/consensus/group/proposals_test.ts"],
+};
 const transactions = {
   file: "sharding/router/transactions.ts",
   tests: ["tests/sharding/router/transactions_test.ts", "tests/sharding/router/router_test.ts"],
@@ -42,15 +46,34 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...oracle,
     name: "an oracle answers after its lease",
-    find: "if (!group.holdsLease()) await group.confirmRead({ deadlineMs });",
+    find: "if (!group.holdsLease()) await group.confirmRead({ deadlineMs, endorsement });",
     replace: "",
   },
   {
     ...versions,
     name: "an entry gets versions that were asked for under an earlier leadership",
     file: "sharding/shard/replica/given_versions.ts",
-    find: "if (asked === this.#asked) this.#run",
-    replace: "this.#run",
+    find: "epoch === this.#epoch && ",
+    replace: "",
+  },
+  {
+    ...versions,
+    name: "an entry takes versions below those of the previous one",
+    file: "sharding/shard/replica/given_versions.ts",
+    find: " && given > this.#taken",
+    replace: "",
+  },
+  {
+    ...proposals,
+    name: "a reader waits only for the first header in preparation",
+    find: "this.#queue[count - 1];",
+    replace: "this.#queue[0];",
+  },
+  {
+    ...proposals,
+    name: "a batch grows after it has requested its header",
+    find: "this.#headers.count === this.#queue.length;",
+    replace: "this.#headers.count === 1 && this.#queue.length === 1;",
   },
   {
     ...versions,

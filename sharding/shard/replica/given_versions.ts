@@ -4,11 +4,15 @@
  * A version is above those of all commits of all shards that were answered before its command came. So the
  * question leaves once the batch takes no more commands, and no answer serves two batches.
  *
+ * Several requests may be in flight, and the oracle may serve them in any order. A batch whose versions do not exceed
+ * those of the previous entry requests new ones. `tests/models/oracle/` has the model.
+ *
  * There are no windows: whoever leads next asks later, and gets more. In their place, an entry carries the
  * version up to which all shards have settled their transactions.
  *
  * @module
  */
+import type { PreparedHeader } from "../../../consensus/mod.ts";
 import { invariant } from "../../../storage/env/mod.ts";
 import type { VersionRun, VersionTime } from "../../../storage/mod.ts";
 import type { ReplicaVersionSource } from "./replica_versions.ts";
@@ -45,8 +49,10 @@ export class GivenVersions implements ReplicaVersionSource {
   #last = 0;
   /** Versions for the next entry. */
   #run: { readonly base: number; readonly count: number } | undefined;
-  /** Number of the last question. */
-  #asked = 0;
+  /** Last version of the previous entry. */
+  #taken = 0;
+  /** Rises whenever earlier requests become invalid. */
+  #epoch = 0;
 
   readonly #settled: () => number;
 
@@ -57,16 +63,18 @@ export class GivenVersions implements ReplicaVersionSource {
     this.#settled = settled;
   }
 
-  prepare(count: number): Promise<void> | undefined {
-    const asked = ++this.#asked;
-    this.#run = undefined;
-    const take = (base: number) => {
-      if (asked === this.#asked) this.#run = { base, count };
-    };
+  prepare(count: number): PreparedHeader {
+    const epoch = this.#epoch;
     const base = this.#oracle.draw(count, { above: this.#last });
-    if (typeof base !== "number") return base.then(take);
-    take(base);
-    return undefined;
+    let given = typeof base === "number" ? base : 0;
+    return {
+      ready: typeof base === "number" ? undefined : base.then((late) => void (given = late)),
+      select: () => {
+        const isUsable = epoch === this.#epoch && given > this.#taken;
+        this.#run = isUsable ? { base: given, count } : undefined;
+        return isUsable;
+      },
+    };
   }
 
   take(count: number): VersionRun {
@@ -76,13 +84,13 @@ export class GivenVersions implements ReplicaVersionSource {
       run !== undefined && run.count >= count,
       () => `An entry of ${count} commands has asked for as many versions: ${run?.count}`,
     );
-    this.#last = run.base + count - 1;
+    this.#last = this.#taken = run.base + count - 1;
     return { base: run.base, windowEnd: Math.min(this.#settled(), run.base) };
   }
 
   startAbove(version: number): void {
     // What was asked for under an earlier leadership may lie below what others have got since.
-    this.#asked++;
+    this.#epoch++;
     this.#run = undefined;
     // Taken for the time itself, each change of the oracle would move it ahead by a window.
     this.#time.reached?.(version - givenWindowMicros);

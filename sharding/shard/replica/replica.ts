@@ -31,6 +31,7 @@ import type {
   CommittedEntry,
   EntryId,
   EntryPrefetch,
+  PreparedHeader,
   SnapshotSink,
   SnapshotSource,
   StateMachine,
@@ -363,7 +364,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#observer = observer;
   }
 
-  prepareHeader(commandCount: number): Promise<void> | undefined {
+  prepareHeader(commandCount: number): PreparedHeader | undefined {
     return this.#versions.prepare(commandCount);
   }
 

@@ -25,6 +25,7 @@
  *
  * @module
  */
+import type { PreparedHeader } from "../../../consensus/mod.ts";
 import { invariant } from "../../../storage/env/mod.ts";
 import type { Engine, VersionRun, VersionSource } from "../../../storage/mod.ts";
 
@@ -32,8 +33,8 @@ import type { Engine, VersionRun, VersionSource } from "../../../storage/mod.ts"
 export interface ReplicaVersionSource extends VersionSource {
   /** Set if other shards have versions of the same source. */
   readonly isShared?: boolean;
-  /** Asks for the versions of the next `take`; undefined if they are there. Rejects with a `ShardError`. */
-  prepare?(count: number): Promise<void> | undefined;
+  /** Requests the versions of a later `take`. Its `ready` rejects with a `ShardError`. */
+  prepare?(count: number): PreparedHeader;
 }
 
 /** Dependencies of `ReplicaVersions`. */
@@ -142,8 +143,8 @@ export class ReplicaVersions {
     this.#source.startAbove(version);
   }
 
-  /** Asks for the versions of the next entry, if another node gives them. */
-  prepare(count: number): Promise<void> | undefined {
+  /** Asks for the versions of an entry, if the oracle gives them. */
+  prepare(count: number): PreparedHeader | undefined {
     return this.#source.prepare?.(count);
   }
 

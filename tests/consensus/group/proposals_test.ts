@@ -328,15 +328,86 @@ Deno.test("a full witness has writes refused until the data node that is away is
 
 /** Has the machine prepare headers: each waits for the next of the returned answers. */
 function preparing(opened: Opened) {
-  const asked: (PromiseWithResolvers<void> & { readonly count: number })[] = [];
+  const asked: (PromiseWithResolvers<void> & { count: number; isUsable: boolean })[] = [];
   Object.assign(opened.machine, {
     prepareHeader: (count: number) => {
-      asked.push({ ...Promise.withResolvers<void>(), count });
-      return asked[asked.length - 1].promise;
+      const request = { ...Promise.withResolvers<void>(), count, isUsable: true };
+      asked.push(request);
+      return { ready: request.promise, select: () => request.isUsable };
     },
   });
   return asked;
 }
+
+function lastTexts({ offered }: Opened): string[] {
+  return offered.map(({ payload }) => String.fromCharCode(...payload.slice(-1)));
+}
+
+Deno.test("a bounded number of headers is prepared at once, and entries keep the order of their batches", async () => {
+  const opened = open();
+  const asked = preparing(opened);
+  const proposed = await proposeEach(opened, ["a", "b", "c", "d", "e"]);
+  equal(asked.length, 3);
+  asked[2].resolve();
+  asked[1].reject(new ConsensusError("unreachable", "nobody answers"));
+  await settle();
+  equal(opened.offered.length, 0);
+  asked[0].resolve();
+  await rejects(proposed[1], { code: "unreachable" });
+  deepEqual([lastTexts(opened), asked.map(({ count }) => count)], [["a", "c"], [1, 1, 1, 2]]);
+  end(opened);
+  for (const promise of proposed) await rejects(promise);
+});
+
+Deno.test("a header that cannot follow the previous one is requested again, together with all later ones", async () => {
+  const opened = open();
+  const asked = preparing(opened);
+  const proposed = await proposeEach(opened, ["a", "b", "c"]);
+  asked[1].isUsable = false;
+  for (const { resolve } of asked) resolve();
+  await settle();
+  deepEqual([lastTexts(opened), asked.length], [["a"], 5]);
+  for (const { resolve } of asked) resolve();
+  await settle();
+  deepEqual(lastTexts(opened), ["a", "b", "c"]);
+  end(opened);
+  for (const promise of proposed) await rejects(promise);
+});
+
+Deno.test("whenCaughtUp() waits for every batch that has requested its header", async () => {
+  const opened = open();
+  const asked = preparing(opened);
+  const proposed = await proposeEach(opened, ["a", "b"]);
+  let isCaughtUp = false;
+  const caughtUp = opened.proposals.whenCaughtUp(Infinity)?.then(() => isCaughtUp = true);
+  for (const { resolve } of asked) resolve();
+  await settle();
+  opened.proposals.applied({ index: 1, term: 1 }, ["1:a"]);
+  await settle();
+  equal(isCaughtUp, false);
+  opened.proposals.applied({ index: 2, term: 1 }, ["2:b"]);
+  await Promise.all([caughtUp, ...proposed]);
+  end(opened);
+});
+
+Deno.test("upkeep requests a new header if a batch behind it is refused, whose readers go on", async () => {
+  const opened = open();
+  const asked = preparing(opened);
+  const options = { deadlineMs: Infinity, isUpkeep: true };
+  const upkeep = opened.proposals.propose((out) => out.latin1("u"), options);
+  const [refused] = await proposeEach(opened, ["a"]);
+  const caughtUp = opened.proposals.whenCaughtUp(Infinity);
+  opened.node.lacksRoom = true;
+  asked[0].resolve();
+  await rejects(refused, { code: "disk_full" });
+  await caughtUp;
+  deepEqual([asked.length, opened.offered.length], [3, 0]);
+  asked[2].resolve();
+  await settle();
+  deepEqual(lastTexts(opened), ["u"]);
+  end(opened);
+  await rejects(upkeep);
+});
 
 Deno.test("a batch takes no more commands once its header is being prepared, and upkeep goes behind it", async () => {
   const opened = open();
@@ -350,16 +421,10 @@ Deno.test("a batch takes no more commands once its header is being prepared, and
     isUpkeep: true,
   });
   await settle();
-  deepEqual([asked.length, opened.offered.length], [1, 0]);
-  asked[0].resolve();
+  deepEqual([asked.map(({ count }) => count), opened.offered.length], [[2, 1, 1], 0]);
+  for (const { resolve } of asked) resolve();
   await settle();
-  deepEqual([asked.length, opened.offered.length], [2, 1]);
-  asked[1].resolve();
-  await settle();
-  asked[2].resolve();
-  await settle();
-  const texts = opened.offered.map(({ payload }) => String.fromCharCode(...payload.slice(-1)));
-  deepEqual(texts, ["b", "u", "c"]);
+  deepEqual(lastTexts(opened), ["b", "u", "c"]);
   end(opened);
   for (const promise of [...first, late, upkeep]) await rejects(promise);
 });

@@ -234,7 +234,7 @@ export class DrivenArchive {
     const shard = this.map.shardOf(key);
     const payload = buildEntry({ base: 0 }, [{ command }]);
     const replica = this.replicas[shard];
-    replica.prepareHeader(1);
+    replica.prepareHeader(1)?.select();
     replica.sealHeader(payload, 0, 1);
     replica.apply({ index: ++this.#indexes[shard], term: 1, payload });
     const treeKey = treeKeyOf(key);

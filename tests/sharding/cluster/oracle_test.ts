@@ -29,6 +29,7 @@ class Members {
     const group = Object.assign(node.group(2), {
       holdsLease: () => this.leased.has(node.nodeId),
       confirmRead: () => this.confirming,
+      endorse: () => undefined,
     });
     Object.defineProperty(group, "term", { get: () => this.term });
     oracle.start({

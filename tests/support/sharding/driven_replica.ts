@@ -79,7 +79,7 @@ export class DrivenReplica {
     ...commands: readonly (Command | UpkeepCommand | StepCommand | ImportCommand)[]
   ): Uint8Array {
     const payload = buildEntry({ base: 0 }, commands.map((command) => ({ command })));
-    this.replica.prepareHeader(commands.length);
+    this.replica.prepareHeader(commands.length)?.select();
     this.replica.sealHeader(payload, 0, commands.length);
     return payload;
   }

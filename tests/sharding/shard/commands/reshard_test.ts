@@ -36,7 +36,7 @@ class Shard {
   run(command: Command | StepCommand | Reshard): string {
     const payload = buildEntry({ base: 0 }, [{ command }]);
     this.clock.micros += 2_000_000;
-    this.replica.prepareHeader(1);
+    this.replica.prepareHeader(1)?.select();
     this.replica.sealHeader(payload, 0, 1);
     return this.replica.apply({ index: this.replica.appliedIndex + 1, term: 1, payload })[0]
       .outcome;

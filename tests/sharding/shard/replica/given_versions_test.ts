@@ -36,29 +36,38 @@ function open() {
 
 Deno.test("GivenVersions has the oracle's versions at once if that is here", () => {
   const { oracle, settled, source } = open();
-  equal(source.prepare(3), undefined);
+  const header = source.prepare(3);
+  deepEqual([header.ready, header.select()], [undefined, true]);
   settled.version = 7;
   deepEqual(source.take(3), { base: 10, windowEnd: 7 });
   throws(() => source.take(1), /has asked for as many versions/);
   source.startAbove(50);
-  equal(source.prepare(1), undefined);
+  equal(source.prepare(1).ready, undefined);
   equal(oracle.known, 60);
 });
 
-Deno.test("GivenVersions never uses an answer that belongs to an earlier question or leadership", async () => {
+Deno.test("GivenVersions never uses an answer that belongs to an earlier leadership", async () => {
   const { oracle, source } = open();
   oracle.isHere = false;
-  const first = source.prepare(1);
-  const second = source.prepare(1);
-  oracle.asked[0].answer(100);
-  oracle.asked[1].answer(200);
-  await Promise.all([first, second]);
-  equal(source.take(1).base, 200);
   const late = source.prepare(1);
   source.startAbove(300);
-  oracle.asked[2].answer(250);
-  await late;
+  oracle.asked[0].answer(250);
+  await late.ready;
+  equal(late.select(), false);
   throws(() => source.take(1), /has asked for as many versions/);
+});
+
+Deno.test("GivenVersions gives each entry its own response, unless that is below the previous entry", async () => {
+  const { oracle, source } = open();
+  oracle.isHere = false;
+  const headers = [source.prepare(2), source.prepare(3), source.prepare(1)];
+  oracle.asked[2].answer(150);
+  oracle.asked[1].answer(200);
+  oracle.asked[0].answer(100);
+  await Promise.all(headers.map(({ ready }) => ready));
+  deepEqual([headers[0].select(), source.take(2).base], [true, 100]);
+  deepEqual([headers[1].select(), source.take(3).base], [true, 200]);
+  equal(headers[2].select(), false);
 });
 
 Deno.test("ReplicaVersions among other shards is current once an entry of the own leadership is applied", () => {
@@ -66,7 +75,7 @@ Deno.test("ReplicaVersions among other shards is current once an entry of the ow
   equal(versions.isCurrent, true);
   versions.lead(true);
   equal(versions.isCurrent, false);
-  versions.prepare(1);
+  versions.prepare(1)?.select();
   const { base } = versions.seal(1);
   versions.check(base);
   apply(base);
@@ -80,12 +89,12 @@ Deno.test("ReplicaVersions among other shards is current once an entry of the ow
 Deno.test("ReplicaVersions closes what it has promised, and draws above it", () => {
   const { versions, apply, oracle } = open();
   versions.lead(true);
-  versions.prepare(1);
+  versions.prepare(1)?.select();
   apply(versions.seal(1).base);
   oracle.known = 70;
   versions.promise(70);
   equal(versions.closed, 70);
-  versions.prepare(1);
+  versions.prepare(1)?.select();
   const { base } = versions.seal(1);
   equal(base > 70, true);
   throws(() => versions.check(70), /comes after 70 was closed/);
