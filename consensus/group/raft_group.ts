@@ -341,6 +341,11 @@ export class RaftGroup<Result> implements Ticked {
     return this.#reads.confirm(options.deadlineMs, options.endorsement);
   }
 
+  /** Returns whether the read of an endorsed request may look at the machine now, even without a lease. */
+  isConfirmedBy(endorsement: Endorsement | undefined): boolean {
+    return endorsement !== undefined && this.#reads.isConfirmedBy(endorsement);
+  }
+
   /** Returns the endorsement for a request that goes to the leader now. It must not serve reads that begin later. */
   endorse(): Endorsement | undefined {
     const { leaderId, endorsement } = this.#group.node;

@@ -66,6 +66,13 @@ export class GroupReads {
     return index !== undefined && index <= this.#group.machine.appliedIndex;
   }
 
+  /** See `RaftGroup.isConfirmedBy`. */
+  isConfirmedBy(endorsement: Endorsement): boolean {
+    const { isLeading, node, machine } = this.#group;
+    if (this.#stop !== undefined || !isLeading) return false;
+    return (node.endorsedIndex(endorsement) ?? Infinity) <= machine.appliedIndex;
+  }
+
   /** See `RaftGroup.confirmRead`. */
   confirm(deadlineMs: number, endorsement?: Endorsement): Promise<void> {
     const { isLeading, node } = this.#group;

@@ -97,6 +97,20 @@ const coreBugs: readonly PlantedBug[] = [
     tests: [scripts, random],
   },
   {
+    name: "an endorsement of another term confirms a leader",
+    file: core("read_index"),
+    find: "if (term !== core.term) return undefined;",
+    replace: "",
+    tests: [twin("raft/read_index")],
+  },
+  {
+    name: "an endorsement confirms a leader without a quorum",
+    file: core("read_index"),
+    find: "quorumValue(core.membership, agrees) === 1 ? commitIndex : undefined;",
+    replace: "commitIndex;",
+    tests: [twin("raft/read_index")],
+  },
+  {
     name: "a read is confirmed by an older round",
     file: core("read_index"),
     find: "if (round > confirmedRound) break;",

@@ -45,6 +45,12 @@ export const shardBugs: readonly PlantedBug[] = [
   },
   {
     ...oracle,
+    name: "the window of a distant oracle ends before the next is committed",
+    find: "Math.max(0, diskMs, distanceMs)",
+    replace: "Math.max(0, diskMs)",
+  },
+  {
+    ...oracle,
     name: "an oracle answers after its lease",
     find: "if (!group.holdsLease()) await group.confirmRead({ deadlineMs, endorsement });",
     replace: "",
@@ -68,6 +74,12 @@ export const shardBugs: readonly PlantedBug[] = [
     name: "a reader waits only for the first header in preparation",
     find: "this.#queue[count - 1];",
     replace: "this.#queue[0];",
+  },
+  {
+    ...proposals,
+    name: "upkeep keeps its header although readers behind it have gone on",
+    find: ".some(({ isUpkeep }) => !isUpkeep)",
+    replace: ".some(() => false)",
   },
   {
     ...proposals,

@@ -3,7 +3,7 @@
  *
  * ```
  * read_index  u64 version that has to be closed, or 0    response: u64 mark | u64 index
- *             | u8 0 all keys, 1 listed keys | varint length, key …
+ *             | u8 flags: 1 listed keys, 2 endorsed | endorsement | varint length, key …
  * ```
  *
  * Among several shards, a reader waits for the writes of its keys that are in flight. Otherwise it
@@ -18,12 +18,13 @@
  * @module
  */
 import { ByteReader, ByteWriter, type Clock } from "../../../storage/env/mod.ts";
-import { ConsensusError } from "../../../consensus/mod.ts";
+import { ConsensusError, type Endorsement } from "../../../consensus/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
 import type { Footprint } from "../commands/footprint.ts";
 import type { AppliedResult } from "../model/command_result.ts";
 import { ShardError } from "../model/errors.ts";
 import { checkDeadline, isUncertain, resharding } from "../model/failures.ts";
+import { readEndorsement, writeEndorsement } from "../rpc/endorsement_codec.ts";
 import type { CallKind, GroupCalls } from "../rpc/group_calls.ts";
 import { checkTerm, type DataGroup, hasCeded, whenUnlocked } from "./leadership.ts";
 import type { Replica } from "./replica.ts";
@@ -34,6 +35,7 @@ export interface IndexQuestion {
   readonly version: number;
   /** Keys that will be read; all keys if left out. */
   readonly keys?: readonly string[];
+  readonly endorsement?: Endorsement;
 }
 
 /** A version, and the entry after which none comes at or below it. It is closed but for the locks of then. */
@@ -59,20 +61,23 @@ const beginPauseMs = 20;
 const readIndexKind: CallKind<IndexQuestion, ClosedMark> = {
   name: "read_index",
   question: {
-    encode({ version, keys }) {
+    encode({ version, keys, endorsement }) {
       const out = new ByteWriter(64);
       out.u64(version);
-      out.u8(keys === undefined ? 0 : 1);
+      out.u8((keys === undefined ? 0 : 1) | (endorsement === undefined ? 0 : 2));
+      if (endorsement !== undefined) writeEndorsement(out, endorsement);
       for (const key of keys ?? []) out.latin1Prefixed(key);
       return out.view();
     },
     decode(bytes) {
       const reader = new ByteReader(bytes);
       const version = reader.u64();
-      if (reader.u8() === 0) return { version };
+      const flags = reader.u8();
+      const endorsement = flags & 2 ? readEndorsement(reader) : undefined;
+      if ((flags & 1) === 0) return { version, endorsement };
       const keys: string[] = [];
       while (reader.remaining > 0) keys.push(reader.latin1Prefixed());
-      return { version, keys };
+      return { version, keys, endorsement };
     },
   },
   answer: {
@@ -114,6 +119,7 @@ export class LeaderReads {
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<ClosedMark> {
     const { calls, group } = this.#config;
+    if (!group.isLeader) question = { ...question, endorsement: group.endorse?.() };
     const call = { kind: readIndexKind, group, question };
     return calls.atLeaderOnce(call, { deadlineMs, effect: "read" });
   }
@@ -222,9 +228,10 @@ export class LeaderReads {
   }
 
   /** Answers a reader of a key, or closes a version, like `#close`; undefined if that would wait or fail. */
-  readIndexNow(target: string | number): ClosedMark | undefined {
+  readIndexNow(target: string | number, endorsement?: Endorsement): ClosedMark | undefined {
     const { replica, group, isShared } = this.#config;
-    if (!group.isLeader || replica.isFollowing || !group.holdsLease()) return undefined;
+    if (!group.isLeader || replica.isFollowing) return undefined;
+    if (!group.holdsLease() && group.isConfirmedBy?.(endorsement) !== true) return undefined;
     if (typeof target === "string") {
       return this.isClear(target) ? this.#newestMark() : undefined;
     }
@@ -242,12 +249,12 @@ export class LeaderReads {
 
   /** Closes a version, if this node leads. */
   async #close(
-    { version, keys }: IndexQuestion,
+    { version, keys, endorsement }: IndexQuestion,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<ClosedMark> {
     const { replica, group, clock, isShared } = this.#config;
     group.expedite?.();
-    if (!group.holdsLease()) await group.confirmRead({ deadlineMs });
+    if (!group.holdsLease()) await group.confirmRead({ deadlineMs, endorsement });
     if (replica.isFollowing) {
       const { closedVersion: mark, appliedIndex: index } = replica;
       if (version <= mark) return { mark, index };

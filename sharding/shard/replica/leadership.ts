@@ -4,7 +4,7 @@
  * @module
  */
 import type { ByteWriter, Clock } from "../../../storage/env/mod.ts";
-import { ConsensusError } from "../../../consensus/mod.ts";
+import { ConsensusError, type Endorsement } from "../../../consensus/mod.ts";
 import type { AppliedResult } from "../model/command_result.ts";
 import { ShardError } from "../model/errors.ts";
 import { answerMsMax } from "../model/failures.ts";
@@ -24,8 +24,14 @@ export interface DataGroup extends GroupView {
     },
   ): Promise<AppliedResult>;
   /** Resolves once a quorum has confirmed that this member leads. */
-  confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
+  confirmRead(
+    options: { readonly deadlineMs: number; readonly endorsement?: Endorsement },
+  ): Promise<void>;
   holdsLease(): boolean;
+  /** Returns this follower's endorsement, for a request to the leader. */
+  endorse?(): Endorsement | undefined;
+  /** Returns whether an endorsement replaces the lease for the read that carries it. */
+  isConfirmedBy?(endorsement: Endorsement | undefined): boolean;
   /** Sends followers what was deferred, so that their reads need not wait for it. */
   expedite?(): void;
   readonly term: number;

@@ -2,7 +2,7 @@
  * Requests the read indexes of many shards in one call per peer.
  *
  * ```
- * read_indexes   for each read: varint group id | u8 0, key; or u8 1, u64 version to close
+ * read_indexes   for each read: varint group id | u8 flags: 1 version, 2 endorsed | key or u64 version | endorsement
  * response       for each read: u8 0 unanswered; or u8 1 | u64 mark | varint index
  * ```
  *
@@ -15,6 +15,7 @@
  */
 import { type NodeId, type PeerChannel, peerSupports } from "../../../consensus/mod.ts";
 import { ByteReader, ByteWriter, type Clock, InvariantError } from "../../../storage/env/mod.ts";
+import { readEndorsement, writeEndorsement } from "../rpc/endorsement_codec.ts";
 import type { ClosedMark, IndexQuestion, LeaderReads } from "./leader_reads.ts";
 import type { DataGroup } from "./leadership.ts";
 
@@ -23,6 +24,7 @@ export type ReadTarget = string | number;
 
 /** The leader's response to a batch. */
 export interface BatchResponse {
+  /** No later than the endorsements of its reads. */
   readonly sentAtMs: number;
   /** In the order of the reads; undefined for those that are unanswered. */
   readonly marks: readonly (ClosedMark | undefined)[];
@@ -43,7 +45,10 @@ interface OpenBatch extends ReadBatch {
 
 /** A shard for which this node answers while it leads. */
 export interface BatchedShard {
-  readonly group: Pick<DataGroup, "groupId" | "isLeader" | "holdsLease" | "expedite">;
+  readonly group: Pick<
+    DataGroup,
+    "groupId" | "isLeader" | "holdsLease" | "isConfirmedBy" | "expedite"
+  >;
   readonly leader: Pick<LeaderReads, "readIndex" | "readIndexNow">;
 }
 
@@ -84,10 +89,11 @@ export class ReadIndexBatcher {
 
   /** Appends a read to the batch for its leader; undefined if that is unknown or does not support batches. */
   add(
-    { groupId, leaderId }: Pick<DataGroup, "groupId" | "leaderId">,
+    group: Pick<DataGroup, "groupId" | "leaderId" | "endorse">,
     target: ReadTarget,
     deadlineMs: number,
   ): ReadBatch | undefined {
+    const { groupId, leaderId } = group;
     if (leaderId === undefined) return undefined;
     const isKey = typeof target === "string";
     const isShort = deadlineMs - this.#config.clock.monotonicMs() < shortTimeoutMs;
@@ -97,9 +103,11 @@ export class ReadIndexBatcher {
     if (batch === undefined) return undefined;
     const { out } = batch;
     out.varint(groupId);
-    out.u8(isKey ? 0 : 1);
+    const endorsement = group.endorse?.();
+    out.u8((isKey ? 0 : 1) | (endorsement === undefined ? 0 : 2));
     if (isKey) out.latin1Prefixed(target);
     else out.u64(target);
+    if (endorsement !== undefined) writeEndorsement(out, endorsement);
     batch.count++;
     if (deadlineMs < batch.deadlineMs) batch.deadlineMs = deadlineMs;
     if (out.length >= batchSizeBytesMax) batches.delete(leaderId);
@@ -112,10 +120,11 @@ export class ReadIndexBatcher {
     const { promise: response, resolve } = Promise.withResolvers<BatchResponse>();
     const batch: OpenBatch = { count: 0, deadlineMs: Infinity, out: new ByteWriter(512), response };
     batches.set(nodeId, batch);
+    const sentAtMs = clock.monotonicMs();
     clock.defer(() => {
       if (batches.get(nodeId) === batch) batches.delete(nodeId);
-      const sentAtMs = clock.monotonicMs();
-      const deadlineMs = Math.min(sentAtMs + callMsMax, (sentAtMs + batch.deadlineMs) / 2);
+      const nowMs = clock.monotonicMs();
+      const deadlineMs = Math.min(nowMs + callMsMax, (nowMs + batch.deadlineMs) / 2);
       channel.call(nodeId, callKind, batch.out.view(), { deadlineMs, isUrgent: true })
         .then((body) => resolve({ sentAtMs, marks: decodeMarks(body) }))
         .catch(() => resolve({ sentAtMs, marks: [] }));
@@ -128,18 +137,23 @@ export class ReadIndexBatcher {
     const pending: Promise<unknown>[] = [];
     for (const reader = new ByteReader(body); reader.remaining > 0;) {
       const shard = this.#shards.get(reader.varint());
-      const target = reader.u8() === 0 ? reader.latin1Prefixed() : reader.u64();
+      const flags = reader.u8();
+      const target = flags & 1 ? reader.u64() : reader.latin1Prefixed();
+      const endorsement = flags & 2 ? readEndorsement(reader) : undefined;
       shard?.group.expedite?.();
-      const mark = shard?.leader.readIndexNow(target);
+      const mark = shard?.leader.readIndexNow(target, endorsement);
       const place = marks.push(mark) - 1;
       if (mark !== undefined || shard?.group.isLeader !== true) continue;
       const isAlone = place === 0 && reader.remaining === 0;
       // The key is being written, and reads of other keys must not wait for that.
-      if (typeof target === "string" && !isAlone && shard.group.holdsLease()) continue;
-      const asked = shard.leader.readIndex(questionOf(target), options);
+      const isConfirmed = shard.group.holdsLease() || shard.group.isConfirmedBy?.(endorsement);
+      if (typeof target === "string" && !isAlone && isConfirmed) continue;
+      const asked = shard.leader.readIndex({ ...questionOf(target), endorsement }, options);
       pending.push(asked.then((late) => marks[place] = late, rethrowBug));
     }
     if (pending.length > 0) {
+      // While all wait, as for a distant quorum, none delays another.
+      if (pending.length === marks.length) await Promise.race(pending);
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = this.#config.clock.setTimer(waitMsMax, resolve);
       await Promise.race([Promise.all(pending), promise]).finally(() => timer.cancel());

@@ -191,6 +191,22 @@ Deno.test("R7: a leader without lease reads by asking a majority, and none witho
     cluster.hub.heal();
   }));
 
+Deno.test("a follower's endorsement confirms a read without a lease or a round", () =>
+  TestCluster.run({ count: 3, options: { isLeaseOn: false } }, async (cluster) => {
+    const leader = await cluster.led();
+    await cluster.propose("a");
+    await cluster.settled();
+    const follower = cluster.running.find((node) => node !== leader);
+    const endorsement = follower?.group.endorse();
+    cluster.hub.isolate(`node${leader.nodeId}`);
+    deepEqual([endorsement, undefined].map((one) => leader.group.isConfirmedBy(one)), [
+      true,
+      false,
+    ]);
+    await leader.group.confirmRead({ ...cluster.deadline(leader, 300), endorsement });
+    cluster.hub.heal();
+  }));
+
 Deno.test("confirmByQuorum() fails on a leader that is cut off, though it has a lease", () =>
   TestCluster.run({ count: 3 }, async (cluster) => {
     const leader = await cluster.led();

@@ -203,3 +203,46 @@ Deno.test("soleAtMs is when the last round was sent that a quorum has answered",
   cluster.run(50);
   equal(cluster.node(1).soleAtMs, sentAtMs);
 });
+
+// Guarantee: CON-1
+Deno.test("an endorsement confirms a leader only in its term, and only if the two are a quorum", () => {
+  const cluster = three();
+  cluster.settle();
+  const { endorsement } = cluster.node(2);
+  deepEqual(endorsement, { nodeId: 2, term: cluster.node(1).term });
+  ok(endorsement !== undefined);
+  equal(cluster.node(1).endorsement, undefined);
+  equal(cluster.node(1).endorsedIndex(endorsement), cluster.node(1).commitIndex);
+  equal(cluster.node(1).endorsedIndex({ ...endorsement, nodeId: 4 }), undefined);
+  equal(cluster.node(3).endorsedIndex(endorsement), undefined);
+
+  cluster.isolate(1);
+  cluster.pass(120);
+  cluster.node(3).campaign(cluster.nowMs, { isForced: true });
+  cluster.pump(3);
+  cluster.settle();
+  const newer = cluster.node(2).endorsement;
+  ok(newer !== undefined && cluster.node(1).role === "leader");
+  equal(cluster.node(1).endorsedIndex(newer), undefined);
+
+  const five = new RaftCluster({ membership: membership([1, 2, 3, 4, 5]) });
+  five.elect(1);
+  equal(five.node(1).endorsedIndex({ nodeId: 2, term: five.node(1).term }), undefined);
+});
+
+Deno.test("an endorsement confirms no read before the first commit of the term", () => {
+  const cluster = three();
+  cluster.pass(200);
+  cluster.node(2).campaign(cluster.nowMs, { isForced: true });
+  cluster.pump(2);
+  cluster.deliver();
+  cluster.deliver();
+  equal(cluster.node(2).role, "leader");
+  equal(cluster.node(2).endorsedIndex({ nodeId: 3, term: cluster.node(2).term }), undefined);
+});
+
+Deno.test("a follower that is fenced endorses nobody", () => {
+  const cluster = three();
+  cluster.node(2).fence(cluster.node(2).term + 10, cluster.nowMs);
+  equal(cluster.node(2).endorsement, undefined);
+});

@@ -132,6 +132,42 @@ Deno.test("Oracle asks once for all who come in one turn, and once for those who
   ok(bases[1] + 3 <= bases[2], "no versions twice");
 });
 
+Deno.test("Oracle pipelines a bounded number of requests, and serves them in the order of their arrival", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  const [, second] = members.oracles;
+  await second.draw(1);
+  members.leased.clear();
+  const confirmed = Promise.withResolvers<void>();
+  members.confirming = confirmed.promise;
+  const drawings: (number | Promise<number>)[] = [];
+  for (let turn = 0; turn < 70; turn++) {
+    drawings.push(second.draw(1));
+    await clock.sleep(10);
+  }
+  equal(second.counts.askedCount, 1 + 64);
+  // A later request that needs no quorum must not get lower versions for that.
+  members.leased.add(1);
+  const overtaking = await members.oracles[0].draw(1);
+  confirmed.resolve();
+  const bases = await Promise.all(drawings);
+  deepEqual(bases, bases.toSorted((left, right) => left - right));
+  ok(bases[63] < overtaking && overtaking < bases[64]);
+});
+
+Deno.test("Oracle renews its window in time although each commit takes a long round trip", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  const [oracle] = members.oracles;
+  Object.defineProperty(members, "committing", { get: () => clock.sleep(200) });
+  for (let turn = 0; turn < 200; turn++) {
+    const base = oracle.draw(1);
+    if (turn >= 100) equal(typeof base, "number");
+    await base;
+    await clock.sleep(20);
+  }
+});
+
 Deno.test("Oracle keeps a window while versions are asked for, and lets the meta group sleep then", async () => {
   await using members = await open();
   const { clock } = members.fixture;

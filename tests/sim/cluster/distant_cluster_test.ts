@@ -1,13 +1,29 @@
 import { ok } from "node:assert/strict";
-import { DistantCluster, write } from "./distant_cluster.ts";
+import { fewOf } from "../../support/share.ts";
+import { DistantCluster, read, write } from "./distant_cluster.ts";
 
-// Two of three requests are forwarded. With six shards, two of three leaders also ask the oracle, and without a lease
-// the third asks a quorum. That makes 1.67, 2.33 and 2.67 round trips, plus the wait for a batch.
-for (const [roundTripMs, shardCount, most] of [[40, 1, 1.9], [40, 6, 2.6], [150, 6, 2.85]]) {
-  Deno.test(`a write to ${shardCount} shards takes at most ${most} round trips of ${roundTripMs} ms`, async () => {
-    using cluster = new DistantCluster(roundTripMs, { shardCount });
+// Two of three writes are forwarded. With six shards, two of three leaders also ask the oracle, and without a lease the
+// third asks a quorum. That makes 1.67, 2.33 and 2.67 round trips, plus the wait for a batch.
+const cases = [
+  { roundTripMs: 40, shardCount: 6, writeMax: 2.6, readMax: 0.9 },
+  { roundTripMs: 150, shardCount: 6, writeMax: 2.85, readMax: 1.1 },
+  { roundTripMs: 40, shardCount: 1, writeMax: 1.9, readMax: 0.9 },
+  { roundTripMs: 150, shardCount: 1, writeMax: 1.9, readMax: 1.1 },
+  // Without endorsements, a request to a leader that has no lease takes two round trips.
+  { roundTripMs: 150, shardCount: 6, writeMax: 3.6, readMax: 1.9, protocolVersion: 14 },
+];
+
+for (const { roundTripMs, writeMax, readMax, ...layout } of fewOf(2, cases)) {
+  const about = `${layout.shardCount} shards, ${roundTripMs} ms apart`;
+  const older = layout.protocolVersion === undefined ? "" : ", on an older protocol";
+  Deno.test(`requests take few round trips with ${about}${older}`, async () => {
+    using cluster = new DistantCluster(roundTripMs, layout);
     await cluster.start();
-    const roundTrips = await cluster.roundTrips(write);
-    ok(roundTrips <= most, `${roundTrips}`);
+    const writing = await cluster.roundTrips(write);
+    ok(writing <= writeMax, `a write takes ${writing}`);
+    const reading = await cluster.roundTrips(read, { requestCount: 6 });
+    ok(reading <= readMax, `a read takes ${reading}`);
+    // An older leader cannot decode an endorsement, so none may be sent.
+    if (layout.protocolVersion !== undefined) ok(reading > 1.5, `a read takes ${reading}`);
   });
 }

@@ -50,3 +50,14 @@ Deno.test("ReadIndexBatcher adds no read to a batch that has left, or for an old
   equal(batcher.add({ groupId: 1, leaderId: 9 }, 5, Infinity), undefined);
   await scheduler.until(clock.sleep(100));
 });
+
+Deno.test("ReadIndexBatcher does not give up on reads while all of them wait", async () => {
+  const { batcher, scheduler, clock } = open();
+  batcher.serve({
+    group: { groupId: 4, isLeader: true, holdsLease: () => false },
+    leader: { readIndexNow: () => undefined, readIndex: () => clock.sleep(150).then(() => mark) },
+  });
+  const [batch] = [4, 2].map((groupId) => batcher.add({ groupId, leaderId: 1 }, 5, Infinity));
+  const response = batch && await scheduler.until(batch.response);
+  deepEqual(response?.marks, [mark, undefined]);
+});
