@@ -178,6 +178,7 @@ export class Connection {
       const url = request.url || (!tryCount && leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, 6e5));
+      const triedAt = now();
       const late = alarm(isLast ? Infinity : tryMs, signal);
       // On a congested link probes are slow too, so each round of silence doubles their time.
       const probeMs = probeMsMin * 2 ** Math.floor(silentCount / this.#urls.length);
@@ -231,6 +232,8 @@ export class Connection {
         const isBypassRefused = isRouted && url !== this.#nextUrl && refusesAddress(error);
         if (isFinal(error) && !isBypassRefused) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
+        // A write that the deadline cuts short would turn a definite failure into an unknown outcome.
+        const nextTryMs = isWrite && !doubt ? Math.min(1_000, 2 * (now() - triedAt)) : 0;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         // Forwarding through another node would not relieve an overloaded leader.
@@ -251,7 +254,7 @@ export class Connection {
           if (delayMs > leftMs) throw doubt ?? error;
           retryAfterMs = undefined;
         }
-        if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
+        if (now() + nextTryMs >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
       } finally {
         silence?.clear();
         late.clear();

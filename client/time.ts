@@ -54,7 +54,7 @@ export function alarm(delayMs: number, ...others: (AbortSignal | undefined)[]): 
   const controller = new AbortController();
   const ring = () => controller.abort(others.find((other) => other?.aborted)?.reason);
   // A timer cannot wait for longer.
-  const timer = delayMs < 2 ** 31 ? setTimeout(ring, delayMs) : undefined;
+  const timer = delayMs < 2 ** 31 ? setTimeout(ring, Math.max(0, delayMs)) : undefined;
   for (const other of others) {
     other?.addEventListener("abort", ring);
     if (other?.aborted) ring();

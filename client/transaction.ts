@@ -4,8 +4,9 @@
  * @module
  */
 import type { Connection, Timed } from "./connection.ts";
-import { isConflict } from "./errors.ts";
-import { now, pauseBefore } from "./time.ts";
+import { AnkyloError, isConflict } from "./errors.ts";
+import { RetryBudget } from "./retry_budget.ts";
+import { now, sleep } from "./time.ts";
 import type { Atomic, Call, Key, Transaction, Value } from "./types.ts";
 import { jsonOf, nameOf, type Operation, parse, type Shown, valueOf } from "./wire.ts";
 import { decimalSum } from "./numbers.ts";
@@ -66,24 +67,39 @@ export async function transact<T>(
   { signal, timeout }: Call = {},
 ): Promise<T> {
   const endsAt = connection.endOf({ timeout });
-  for (let tryCount = 0;; tryCount++) {
+  const budget = new RetryBudget(endsAt);
+  const halfwayAt = (now() + endsAt) / 2;
+  // Set once conflicts have used up most of the time.
+  let lateConflict: AnkyloError | undefined;
+  for (;;) {
     signal?.throwIfAborted();
-    const { tx, commit } = attempt(connection, { signal, endsAt });
+    const { tx, commit } = attempt(connection, { signal, endsAt }, budget);
     try {
       const result = await run(tx);
       await commit();
       return result;
     } catch (error) {
-      if (!isConflict(error) || now() > endsAt) throw error;
+      if (!isConflict(error)) throw finalError(error, lateConflict);
+      const delayMs = budget.backoffMs();
+      if (delayMs === undefined) throw error;
+      await sleep(delayMs, signal);
+      if (now() > halfwayAt) lateConflict = error;
     }
-    await pauseBefore(tryCount);
   }
+}
+
+/** Reports a timeout that applied nothing as a conflict if contention caused it. */
+function finalError(error: unknown, lateConflict: AnkyloError | undefined): unknown {
+  if (!(error instanceof AnkyloError) || error.code !== "unavailable") return error;
+  if (error.problem?.code !== "contended") return lateConflict ?? error;
+  return new AnkyloError("conflict", error.message, error.problem, error);
 }
 
 /** Begins one run of a transaction: every read also checks that the earlier ones still hold. */
 function attempt(
   connection: Connection,
   options: Timed,
+  budget: RetryBudget,
 ): { tx: Transaction; commit(): Promise<void> } {
   const seen = changesOver(connection);
   const changes = changesOver(connection);
@@ -96,7 +112,7 @@ function attempt(
   const readNext = async () => {
     const keys = wanted;
     wanted = [];
-    const { reads } = await seen.send(keys, options);
+    const { reads } = await budget.measure(seen.send(keys, options));
     keys.forEach((key, at) => {
       for (const one of [seen, changes]) one.check(key, reads[at]?.versionstamp ?? null);
     });
@@ -150,7 +166,11 @@ function attempt(
     // What was only read has been true together at the last read.
     async commit() {
       await reads;
-      if (isWrite) await changes.send([], options);
+      if (!isWrite) return;
+      if (!budget.canCommit) {
+        throw new AnkyloError("unavailable", "Cannot commit: too little of the timeout is left");
+      }
+      await budget.measure(changes.send([], options));
     },
   };
 }

@@ -3,7 +3,9 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
+import { SeededRandom } from "../../storage/env/mod.ts";
 
 /** A busy machine may need longer than a program would wait. */
 export const patient = { timeout: "2m" } as const;
@@ -32,4 +34,43 @@ export function steppedTime(): Disposable {
   let nowMs = 0;
   performance.now = () => nowMs++;
   return { [Symbol.dispose]: () => void (performance.now = now) };
+}
+
+/** Replaces timers, `performance.now` and `Math.random`. Time passes only within `run`, from timer to timer. */
+export function virtualTime() {
+  const { setTimeout, clearTimeout } = globalThis;
+  const [{ now }, { random }] = [performance, Math];
+  const timers = new Map<number, { atMs: number; callback: () => void }>();
+  const seeded = new SeededRandom(1);
+  let [nowMs, lastId] = [0, 0];
+  performance.now = () => nowMs;
+  Math.random = () => seeded.below(2 ** 30) / 2 ** 30;
+  Object.assign(globalThis, {
+    setTimeout(callback: () => void, delayMs = 0) {
+      ok(delayMs >= 0, "a negative delay");
+      timers.set(++lastId, { atMs: nowMs + delayMs, callback });
+      return lastId;
+    },
+    clearTimeout: (id: number) => timers.delete(id),
+  });
+  return {
+    async run<Result>(work: Promise<Result>): Promise<Result> {
+      let isDone = false;
+      work.then(() => isDone = true, () => isDone = true);
+      for (;;) {
+        await new Promise((resolve) => setImmediate(resolve));
+        if (isDone) return work;
+        const next = [...timers].sort(([, a], [, b]) => a.atMs - b.atMs).at(0);
+        if (next === undefined) continue;
+        timers.delete(next[0]);
+        nowMs = next[1].atMs;
+        next[1].callback();
+      }
+    },
+    [Symbol.dispose]() {
+      Object.assign(globalThis, { setTimeout, clearTimeout });
+      performance.now = now;
+      Math.random = random;
+    },
+  };
 }
