@@ -29,18 +29,26 @@ export interface ClusterPeer {
 
 const nodeCount = 3;
 
-/** Starts a cluster and resolves once it has a leader. @param shardCount Of ours. */
+/** Options of {@linkcode startCluster}. Redis has none. */
+interface StartOptions {
+  /** Of ours. */
+  readonly shardCount?: number;
+  /** Returns the port at which other nodes reach a peer port. */
+  readonly proxyOf?: (port: number) => number;
+}
+
+/** Starts a cluster and resolves once it has a leader. */
 export async function startCluster(
   name: ClusterName,
   directory: string,
-  shardCount = 1,
+  options: StartOptions = {},
 ): Promise<ClusterPeer> {
   Deno.mkdirSync(directory, { recursive: true });
   switch (name) {
     case "ankylo":
-      return await ankyloCluster(directory, shardCount);
+      return await ankyloCluster(directory, options);
     case "etcd":
-      return await etcdCluster(directory);
+      return await etcdCluster(directory, options);
     case "redis":
       return await redisCluster(directory);
   }
@@ -48,13 +56,13 @@ export async function startCluster(
 
 async function ankyloCluster(
   directory: string,
-  shardCount: number,
+  options: StartOptions,
 ): Promise<AnkyloCluster> {
   const processes = await ClusterProcesses.start({
     directory,
     nodeCount,
     isDirect: true,
-    shardCount,
+    ...options,
   });
   await processes.leader();
   return new AnkyloCluster(processes);
@@ -189,10 +197,17 @@ class ForeignCluster implements ClusterPeer {
   }
 }
 
-async function etcdCluster(directory: string): Promise<ClusterPeer> {
+async function etcdCluster(
+  directory: string,
+  { proxyOf = (port) => port }: StartOptions,
+): Promise<ClusterPeer> {
   const ports = freePorts(2 * nodeCount);
   const peerOf = (index: number) => `http://127.0.0.1:${ports[2 * index + 1]}`;
-  const list = Array.from({ length: nodeCount }, (_, index) => `e${index}=${peerOf(index)}`);
+  const advertised = Array.from(
+    { length: nodeCount },
+    (_, index) => `http://127.0.0.1:${proxyOf(ports[2 * index + 1])}`,
+  );
+  const list = advertised.map((url, index) => `e${index}=${url}`);
   const programs = Array.from({ length: nodeCount }, (_, index) => {
     const port = ports[2 * index];
     const client = `http://127.0.0.1:${port}`;
@@ -202,7 +217,7 @@ async function etcdCluster(directory: string): Promise<ClusterPeer> {
       `--listen-client-urls=${client}`,
       `--advertise-client-urls=${client}`,
       `--listen-peer-urls=${peerOf(index)}`,
-      `--initial-advertise-peer-urls=${peerOf(index)}`,
+      `--initial-advertise-peer-urls=${advertised[index]}`,
       `--initial-cluster=${list.join(",")}`,
       "--quota-backend-bytes=8589934592",
       "--log-level=error",

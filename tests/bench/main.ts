@@ -4,7 +4,7 @@
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
  * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
- * scale-out, scale-sim, idle-shards, import and cores, separated by commas.
+ * network, contention, scale-out, scale-sim, idle-shards, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `.tmp/results/`. Peers that are not installed are left out.
@@ -36,6 +36,7 @@ import { runLookupsPart } from "./lookups_part.ts";
 import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runMovePart } from "./move_part.ts";
+import { runContentionPart, runNetworkPart } from "./network_part.ts";
 import { runOraclePart } from "./oracle_part.ts";
 import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
@@ -74,6 +75,8 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     drop: runDropPart,
     cluster: runClusterPart,
     shards: runShardsPart,
+    network: runNetworkPart,
+    contention: runContentionPart,
     "scale-out": runScaleOutPart,
     "scale-sim": runScaleSimPart,
     split: runSplitPart,

@@ -19,7 +19,7 @@ export async function runOraclePart(settings: RunSettings, samples: Samples): Pr
   await using opened = new AsyncDisposableStack();
   const start = async (shardCount: number) => {
     const directory = `${settings.directory}/oracle-${shardCount}`;
-    const cluster = await startCluster("ankylo", directory, shardCount);
+    const cluster = await startCluster("ankylo", directory, { shardCount });
     opened.defer(() => cluster.remove());
     return cluster;
   };

@@ -42,7 +42,7 @@ export async function runShardsPart(settings: RunSettings, samples: Samples): Pr
     const directory = `${settings.directory}/shards-${count}`;
     clusters.push({
       system,
-      cluster: await startCluster("ankylo", directory, count),
+      cluster: await startCluster("ankylo", directory, { shardCount: count }),
     });
   };
   try {

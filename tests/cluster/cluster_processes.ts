@@ -31,6 +31,8 @@ export interface ClusterOptions {
   readonly argumentsOf?: (index: number) => readonly string[];
   /** Without relays nodes speak to each other directly: for measuring. */
   readonly isDirect?: boolean;
+  /** With `isDirect`, returns the port at which other nodes reach a peer port. */
+  readonly proxyOf?: (port: number) => number;
   readonly machines?: Machines;
   /** Set if clocks and disks are to fail. */
   readonly hasShim?: boolean;
@@ -172,7 +174,7 @@ export class ClusterProcesses {
   /** Finds ports and an address for one more node. @returns Its place. */
   async #addPlace(): Promise<number> {
     const index = this.#places.length;
-    const { machines, isDirect, threadCount = 1 } = this.#options;
+    const { machines, isDirect, proxyOf, threadCount = 1 } = this.#options;
     const [apiPort, peerPort] = machines === undefined
       ? freePorts(1 + threadCount)
       : [4_512, 4_513];
@@ -184,7 +186,7 @@ export class ClusterProcesses {
       return new Relay({ index, peerPort: peerPort + at, cuts: this.cuts, port, places });
     });
     this.#relays.push(...relays);
-    const address = relays.at(0)?.address ?? `${host}:${peerPort}`;
+    const address = relays.at(0)?.address ?? `${host}:${proxyOf?.(peerPort) ?? peerPort}`;
     this.#places.push({ host, apiPort, peerPort, address });
     await machines?.add(index);
     return index;
