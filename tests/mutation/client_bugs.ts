@@ -78,4 +78,25 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "error",
     tests: ["tests/client/connection_test.ts"],
   },
+  {
+    name: "the client's backoff does not grow with contention",
+    file: "client/retry_budget.ts",
+    find: "attemptMs * this.#backoffFactor",
+    replace: "100",
+    tests: ["tests/client/transaction_test.ts"],
+  },
+  {
+    name: "the client sends a commit that its timeout cuts short",
+    file: "client/transaction.ts",
+    find: "if (!budget.canCommit) {",
+    replace: "if (false) {",
+    tests: ["tests/client/transaction_test.ts"],
+  },
+  {
+    name: "the client repeats a rejected write that its timeout cuts short",
+    file: "client/connection.ts",
+    find: "now() + nextTryMs >= endsAt",
+    replace: "now() >= endsAt",
+    tests: ["tests/client/transaction_test.ts"],
+  },
 ];
