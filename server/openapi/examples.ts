@@ -483,7 +483,12 @@ export const examples: Readonly<Record<string, Example>> = {
       metaTerm: 1,
       dataTerm: 1,
       changing: false,
-      settings: { autoReplaceAfterMs: 0, splitSizeBytes: 0, splitWritesPerSecond: 0 },
+      settings: {
+        autoReplaceAfterMs: 0,
+        splitSizeBytes: 0,
+        splitSizeIsDefault: true,
+        splitWritesPerSecond: 0,
+      },
       replicas: null,
       members: [{
         name: "node1",

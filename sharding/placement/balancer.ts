@@ -7,8 +7,8 @@
  * come or gone, and nothing moves while they still do: the threads of a machine arrive one by one.
  *
  * Each second it gives placed shards the replicas that they lack, and takes them from nodes that are emptied or lost.
- * Each minute it splits the largest shard above `splitSize`, and the next one as soon as that has succeeded. Unless
- * replicas are moving, it also does the first of these that is due:
+ * Each minute it splits the largest shard above the split size (`split_size.ts`), and the next one as soon as that has
+ * succeeded. Unless replicas are moving, it also does the first of these that is due:
  *
  * | when                                                                | what                                  |
  * | ------------------------------------------------------------------- | ------------------------------------- |
@@ -21,7 +21,7 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import { isThread } from "../cluster/state/machines.ts";
 import type { AdminOutcome, ShardView } from "../cluster/state/member.ts";
-import { memberOfId, memberOfName, type MetaState } from "../cluster/state/meta_state.ts";
+import { memberOfId, memberOfName } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
 import { whyUnconfirmed } from "../cluster/features.ts";
 import { beginMoves, planMoves } from "./placement_orders.ts";
@@ -33,6 +33,7 @@ import { reshard } from "./reshard_order.ts";
 import { type LeaderMove, planLeaderMoves, writesByLeader } from "./leader_moves.ts";
 import { leadersOf } from "./placement.ts";
 import { LoadHistory, type ShardLoads } from "./shard_loads.ts";
+import { splitSizeBytesOf } from "./split_size.ts";
 
 interface Deadline {
   readonly deadlineMs: number;
@@ -47,20 +48,12 @@ const calmMsMax = 10_000;
 /** Replicas of a cluster with threads that was made without a number, unless it has more machines. */
 const replicaCountDefault = 3;
 const workMsMax = 10_000;
-/** Splitting gives a cluster more room only if its shards are placed. */
-const placedSizeBytesDefault = 2 * 1_073_741_824;
 /** A split is futile if one half gets this fraction of the bytes, as with one large hash tag. */
 const lopsidedPart = 0.95;
 /** A node has little to do below this part of a shard's load. */
 const idlePart = 0.4;
 /** One hot key would have its shard split again and again. */
 const hotShardsPerNodeMax = 4;
-
-/** Returns the size from which a shard is split; 0 for never. */
-export function splitSizeBytesOf({ settings, shards }: MetaState): number {
-  return settings.splitSizeBytes ??
-    (shards?.replicaCount === undefined ? 0 : placedSizeBytesDefault);
-}
 
 /** Moves and splits shards. */
 export class Balancer {

@@ -17,10 +17,25 @@ const placing = twinOf("sharding/placement/placement");
 const orders = twinOf("sharding/placement/placement_orders");
 const recovery = twinOf("sharding/placement/shard_recovery");
 const machines = twinOf("sharding/cluster/state/machines");
+const splitSize = twinOf("sharding/placement/split_size");
 const balancer = twinOf("sharding/placement/balancer");
 
 /** Every one of them. */
 export const placementBugs: readonly PlantedBug[] = [
+  {
+    ...splitSize,
+    name: "a split size of 0 counts as not set",
+    find: "settings.splitSizeBytes !== undefined",
+    replace: "settings.splitSizeBytes",
+    filter: "an explicit size",
+  },
+  {
+    ...splitSize,
+    name: "members without placed shards lower the split size",
+    find: "dataMembers(members).length",
+    replace: "members.length",
+    filter: "no learner or witness",
+  },
   {
     ...placing,
     name: "a machine takes two copies of a shard",

@@ -269,7 +269,12 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
         "long; 0s disables",
       duration,
     )
-    .option("--split-size <size>", "split a shard automatically at this size; 0 disables", size)
+    .option(
+      "--split-size <size>",
+      "split a shard automatically at this size; 0 disables (default: 2 to 32 GiB for placed " +
+        "shards, growing with the replicas per node)",
+      size,
+    )
     .option(
       "--split-writes <n>",
       "split a shard automatically at this many writes per second; 0 disables",
@@ -300,9 +305,10 @@ async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void
   if (options.output === "json") return await printJson(io, settings);
   const shown = (value: number, text: (value: number) => string) =>
     value > 0 ? text(value) : "never";
+  const origin = settings.splitSizeIsDefault ? " (default for this cluster's size)" : "";
   await printPairs(io, [
     ["--auto-replace-after", shown(settings.autoReplaceAfterMs, durationText)],
-    ["--split-size", shown(settings.splitSizeBytes, sizeText)],
+    ["--split-size", shown(settings.splitSizeBytes, sizeText) + origin],
     ["--split-writes", shown(settings.splitWritesPerSecond, String)],
   ]);
 }

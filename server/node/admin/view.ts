@@ -13,7 +13,7 @@ import {
 } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
-import { splitSizeBytesOf } from "../../../sharding/placement/balancer.ts";
+import { splitSizeBytesOf } from "../../../sharding/placement/split_size.ts";
 import type {
   ClusterView,
   Member,
@@ -80,6 +80,7 @@ export async function clusterView(
     shards,
     isChanging: knownGroupsOf(parts).some(({ isChanging }) => isChanging),
     settings: { ...state.settings, splitSizeBytes: splitSizeBytesOf(state) },
+    ...state.settings.splitSizeBytes === undefined && { isSplitSizeDefault: true },
     ...state.shards?.replicaCount !== undefined && { replicaCount: state.shards.replicaCount },
     members: state.members.map((member) => {
       const view = memberView(parts, member, lags);

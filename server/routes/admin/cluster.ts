@@ -186,7 +186,11 @@ const clusterSchema = objectSchema("Cluster", {
   changing: described("boolean", "True while a membership change is in progress"),
   settings: objectSchema("ClusterSettings", {
     autoReplaceAfterMs: described("number", "0 for never"),
-    splitSizeBytes: described("integer", "Shard size that triggers a split; 0 disables it"),
+    splitSizeBytes: described("integer", "Shard size that now triggers a split; 0 disables it"),
+    splitSizeIsDefault: described(
+      "boolean",
+      "True if no split size is set, so that it grows with the replicas per node",
+    ),
     splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
   }),
   replicas: described(
@@ -354,6 +358,7 @@ function clusterObject(
     settings: {
       autoReplaceAfterMs: view.settings.autoReplaceAfterMs,
       splitSizeBytes: view.settings.splitSizeBytes ?? 0,
+      splitSizeIsDefault: view.isSplitSizeDefault === true,
       splitWritesPerSecond: view.settings.splitWritesPerSecond ?? 0,
     },
     replicas: view.replicaCount ?? null,

@@ -96,6 +96,8 @@ export interface ClusterView {
   /** Set while a membership changes. */
   readonly isChanging: boolean;
   readonly settings: ClusterSettings;
+  /** Set if no operator has chosen the split size in `settings`. */
+  readonly isSplitSizeDefault?: boolean;
   /** Replicas of each shard; undefined while all nodes with data hold all shards. */
   readonly replicaCount?: number;
   readonly members: readonly MemberView[];
@@ -181,7 +183,7 @@ export interface CopyView {
 export interface ClusterSettings {
   /** Time after which a learner replaces a dead member; 0 for never. */
   readonly autoReplaceAfterMs: number;
-  /** Size from which a shard is split; 0 for never. See `balancer.ts` for the default. */
+  /** Size from which a shard is split; 0 for never. See `split_size.ts` for the default. */
   readonly splitSizeBytes?: number;
   /** Load from which a shard is split; 0 or absent for never. */
   readonly splitWritesPerSecond?: number;

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { Balancer, splitSizeBytesOf } from "../../../sharding/placement/balancer.ts";
+import { Balancer } from "../../../sharding/placement/balancer.ts";
 import { planLeaderMoves } from "../../../sharding/placement/leader_moves.ts";
 import { shardsOf } from "../../../sharding/cluster/parts.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
@@ -47,12 +47,14 @@ async function plainCluster(settings: object, shardCount = 2): Promise<FakeClust
 
 const lastReason = ({ machine }: FakeCluster) => machine.state.events.at(-1)?.reason;
 
-Deno.test("splitSizeBytesOf() is 2 GiB once shards are placed, unless it is set", async () => {
-  equal(splitSizeBytesOf((await FakeCluster.open()).machine.state), 0);
-  const cluster = await placedCluster([[1], [2]]);
-  equal(splitSizeBytesOf(cluster.machine.state), 2 * 2 ** 30);
-  cluster.apply({ kind: "set", settings: { splitSizeBytes: 0 } });
-  equal(splitSizeBytesOf(cluster.machine.state), 0);
+Deno.test("Balancer lets shards grow larger when each node has many", async () => {
+  for (const [gibibytes, isSplit] of [[3.9, false], [4, true]] as const) {
+    const pairs = Array.from({ length: 16 }, (_, at) => at % 2 === 0 ? [1, 2] : [3, 4]);
+    const cluster = await placedCluster(pairs);
+    const sizes = pairs.map((): [string, number, number] => ["n1", 0, gibibytes * 2 ** 30]);
+    await (await balancerOf(cluster, viewsOf(...sizes)))(60_000);
+    equal(cluster.machine.state.shards?.job !== undefined, isSplit);
+  }
 });
 
 Deno.test("Balancer splits the largest shard above the size, a minute into its term", async () => {

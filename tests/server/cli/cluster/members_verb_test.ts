@@ -230,6 +230,7 @@ Deno.test("what the cluster refuses exits 1 with its reason", async () => {
 
 Deno.test("cluster-settings without a setting shows them", async () => {
   await withNode(async (run) => {
+    match((await run(["cluster-settings"])).stdout, /--split-size +│ never \(default/);
     await run(["cluster-settings", "--auto-replace-after", "5m", "--split-size", "2GiB"]);
     const { stdout } = await run(["cluster-settings"]);
     match(
@@ -239,6 +240,7 @@ Deno.test("cluster-settings without a setting shows them", async () => {
     deepEqual(JSON.parse((await run(["cluster-settings", "-o", "json"])).stdout), {
       autoReplaceAfterMs: 300_000,
       splitSizeBytes: 2 ** 31,
+      splitSizeIsDefault: false,
       splitWritesPerSecond: 0,
     });
   });

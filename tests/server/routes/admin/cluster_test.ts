@@ -245,9 +245,9 @@ Deno.test("GET /v1/cluster shows the number of replicas, and when shards are spl
     return [replicas, settings];
   };
   const never = { autoReplaceAfterMs: 0, splitSizeBytes: 0, splitWritesPerSecond: 0 };
-  deepEqual(await read(), [null, never]);
+  deepEqual(await read(), [null, { ...never, splitSizeIsDefault: false }]);
   const settings = { ...never, splitSizeBytes: 5, splitWritesPerSecond: 7 };
-  const view = { ...await h.cluster.view(), replicaCount: 3, settings };
+  const view = { ...await h.cluster.view(), replicaCount: 3, settings, isSplitSizeDefault: true };
   h.cluster.view = () => Promise.resolve(view);
-  deepEqual(await read(), [3, settings]);
+  deepEqual(await read(), [3, { ...settings, splitSizeIsDefault: true }]);
 });
