@@ -23,6 +23,8 @@ const deferMsMax = 50;
 const busyEntryCount = 64;
 const busyPauseMsMin = 10;
 const minimumWindowMs = 10_000;
+/** Where even the fastest commit takes longer, the depth of the pipeline already limits the rate of entries. */
+const nearCommitMsMax = 10;
 
 /** A group, as the scheduler drives it. */
 export interface ScheduledGroup {
@@ -75,9 +77,10 @@ export class WriteScheduler {
     return Math.min(paceMsMax, 2 * this.queueingMs);
   }
 
-  /** Time by which commits exceed their recent minimum. */
+  /** Time by which commits exceed their recent minimum, beyond the jitter of distant members. */
   get queueingMs(): number {
-    return Math.max(0, this.#commitMs - this.#minimumMs);
+    const jitterMs = Math.max(0, this.#minimumMs - nearCommitMsMax) / 2;
+    return Math.max(0, this.#commitMs - this.#minimumMs - jitterMs);
   }
 
   /** The recent minimum of the commit latency: a round trip and a sync. */

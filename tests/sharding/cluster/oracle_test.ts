@@ -113,6 +113,7 @@ Deno.test("Oracle without a lease gives nothing before a quorum has confirmed it
   members.leased.clear();
   const refused = Promise.withResolvers<void>();
   members.confirming = refused.promise;
+  refused.promise.catch(() => {});
   const deadlineMs = members.fixture.clock.monotonicMs() + 100;
   const drawing = Promise.resolve(members.oracles[0].draw(1, { deadlineMs }));
   const failed = rejects(drawing, { code: "no_leader" });
