@@ -1,25 +1,26 @@
 /**
- * Puts on 3, 6 and 9 real nodes, over plain HTTP and through the TypeScript client.
+ * Puts on one cluster of nine nodes, against three independent clusters of three nodes, which scale perfectly.
  *
- * All processes share one machine, so the measured rate cannot grow with the nodes. The CPU time
- * per put on the busiest node shows what a core for each node would allow.
+ * Both are nine saturated processes on the same cores, so the effects of sharing a machine cancel. The ratio is the
+ * cost of forwarding requests and of ordering commits across shards.
  *
  * @module
  */
-import { connect } from "../../client/mod.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
+import type { NodeProcess } from "../cluster/node_process.ts";
 import { Api } from "../datasets/api.ts";
 import { until } from "./ankylo_node.ts";
-import { linePlots } from "./line_plot.ts";
 import { programPath } from "./peers.ts";
 import { cpuSeconds } from "./process_meter.ts";
-import { valueText } from "./protocols.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 import { median } from "./statistics.ts";
 import { runWrk } from "./wrk_load.ts";
 
-/** Runs for a time, and returns the number of successful puts. */
-type Load = (seconds: number) => Promise<number>;
+interface Layout {
+  readonly system: string;
+  readonly clusterCount: number;
+  readonly shardCount: number;
+}
 
 interface ShardList {
   readonly shards: readonly {
@@ -28,145 +29,126 @@ interface ShardList {
   }[];
 }
 
-const nodeCounts = [3, 6, 9];
-const connectionsPerNode = 24;
-const callersPerNode = 128;
-/** Nine nodes that still compile their code on shared cores can miss the default deadline of 5 s. */
-const timeout = "30s";
-const keyCount = 100_000;
-const value = valueText(256);
-const figures = [
-  { title: "Measured puts/s, shared cores", unit: "1/s" },
-  { title: "CPU µs per put, busiest node", unit: "µs" },
-  { title: "Implied puts/s, one core per node", unit: "1/s" },
-];
+const nodeCount = 9;
+const independent: Layout = { system: "independent clusters", clusterCount: 3, shardCount: 1 };
+const single: Layout = { system: "ankylo", clusterCount: 1, shardCount: nodeCount };
+const connectionsPerNode = 256;
+/** In all clusters together. */
+const keyCount = 300_000;
+const valueSizeBytes = 256;
+/** Nine nodes that compile their code on shared cores need much longer than other parts. */
+const warmUpFactor = 40;
+const loadFactor = 3;
+const rateMetric = "nine nodes: puts";
 
-/** Runs the part, and writes the plot to `docs/scale_out.svg`. */
+/** Runs the part. */
 export async function runScaleOutPart(settings: RunSettings, samples: Samples): Promise<void> {
   if (programPath("wrk") === undefined) return settings.onStep("skipped: wrk is not installed");
-  for (const nodeCount of nodeCounts) {
-    const directory = `${settings.directory}/scale-out`;
-    Deno.mkdirSync(directory);
-    const cluster = await ClusterProcesses.start({
-      directory,
-      nodeCount,
-      shardCount: nodeCount,
-      isDirect: true,
-    });
-    try {
-      await measure(cluster, { settings, samples });
-    } finally {
-      await cluster.remove();
+  using _policy = batchScheduling(settings);
+  for (const layout of [independent, single]) {
+    await using stack = new AsyncDisposableStack();
+    const nodes: NodeProcess[] = [];
+    for (let count = 0; count < layout.clusterCount; count++) {
+      const cluster = await ClusterProcesses.start({
+        directory: Deno.makeTempDirSync({ dir: settings.directory }),
+        nodeCount: nodeCount / layout.clusterCount,
+        shardCount: layout.shardCount,
+        arguments: ["--election-timeout", "3s", "--heartbeat", "250ms"],
+        isDirect: true,
+      });
+      stack.defer(() => cluster.remove());
+      await whenPlaced(apiOf(cluster.nodes[0]));
+      nodes.push(...cluster.nodes);
     }
+    await measure(nodes, { layout, settings, samples });
   }
-  const panels = figures.map(({ title }) => ({
-    title,
-    series: samples.systems(metricOf(nodeCounts[0], title)).map((name) => ({
-      name,
-      values: nodeCounts.map((count) => median(samples.values(metricOf(count, title), name))),
-    })),
-  }));
-  Deno.writeTextFileSync(
-    new URL("../../docs/scale_out.svg", import.meta.url),
-    linePlots(
-      "Puts by number of nodes, with one shard per node and three replicas",
-      nodeCounts,
-      panels,
-    ),
+  const [ours, theirs] = [single, independent]
+    .map(({ system }) => median(samples.values(rateMetric, system)));
+  samples.sections.push(
+    `## Scale-out\n\nOne cluster of nine nodes takes ${(ours / theirs).toFixed(2)}x the puts of ` +
+      "three independent clusters.",
   );
-  samples.sections.push("## Scale-out\n\n![Puts by number of nodes](../../docs/scale_out.svg)");
+}
+
+/** Starts processes with `SCHED_BATCH` until disposed: a message to a peer must not take the core from its sender. */
+function batchScheduling(settings: RunSettings): Disposable {
+  const set = (policy: string): boolean =>
+    programPath("chrt") !== undefined &&
+    new Deno.Command("chrt", { args: [policy, "--all-tasks", "--pid", "0", `${Deno.pid}`] })
+      .outputSync().success;
+  if (!set("--batch")) settings.onStep("chrt failed: nodes will preempt each other");
+  return { [Symbol.dispose]: () => void set("--other") };
+}
+
+async function whenPlaced(api: Api): Promise<void> {
+  // Shards are placed once the cluster has a key.
+  await api.json("PUT", "/v1/kv/first", { body: 1 });
+  await until("three replicas per shard, and leaders on different nodes", async () => {
+    const { shards } = await api.json<ShardList>("GET", "/v1/shards");
+    return shards.every(({ leader, replicas }) => leader !== null && replicas.length === 3) &&
+      new Set(shards.map(({ leader }) => leader)).size === shards.length;
+  }, 1_000);
 }
 
 async function measure(
-  { nodes }: ClusterProcesses,
-  { settings, samples }: { readonly settings: RunSettings; readonly samples: Samples },
+  nodes: readonly NodeProcess[],
+  { layout, settings, samples }: { layout: Layout; settings: RunSettings; samples: Samples },
 ): Promise<void> {
-  const ports = nodes.map(({ setting }) => setting.apiPort);
-  const urls = ports.map((port) => `http://127.0.0.1:${port}`);
-  await using stack = new AsyncDisposableStack();
-  const clients = urls.map((url) => stack.use(connect(url, { timeout, routing: false })));
-  const routed = stack.use(connect(urls, { timeout }));
-  // Shards are placed once the cluster has a key.
-  await routed.set("first", value);
-  await until("three replicas per shard and one leader per node", async () => {
-    const { shards } = await new Api({ url: urls[0] }).json<ShardList>("GET", "/v1/shards");
-    return shards.every(({ leader, replicas }) => leader !== null && replicas.length === 3) &&
-      new Set(shards.map(({ leader }) => leader)).size === nodes.length;
-  }, 1_000);
-  const loads: Record<string, Load> = {
-    HTTP: httpLoad(ports, settings.directory, (count) => {
-      const note =
-        `${nodes.length} nodes, HTTP: ${count} puts failed on one node and are not counted.`;
-      settings.onStep(note);
-      samples.sections.push(note);
-    }),
-    client: clientLoad(clients.map(() => routed)),
-    "client, routing off": clientLoad(clients),
-  };
-  for (const [system, load] of Object.entries(loads)) {
-    settings.onStep(`${nodes.length} nodes, ${system}: warm-up`);
-    // Every node compiles its own code on the shared cores. The first load warms up replication too.
-    await load(nodes.length * (system === "HTTP" ? 5 : 1.5) * settings.warmUpMs / 1_000);
-  }
-  // The loads alternate, so that none is measured on colder nodes than another.
+  const { system } = layout;
+  const nodeSeconds = (): number => sum(nodes.map(({ pid }) => cpuSeconds(pid)));
+  settings.onStep(`${system}: warm-up`);
+  await load(nodes, { layout, settings, durationMs: warmUpFactor * settings.warmUpMs });
   for (let repetition = 0; repetition < settings.repetitionCount; repetition++) {
-    for (const [system, load] of Object.entries(loads)) {
-      const before = nodes.map(({ pid }) => cpuSeconds(pid));
-      const startMs = performance.now();
-      const count = await load(settings.loadMs / 1_000);
-      const busiest = Math.max(...nodes.map(({ pid }, at) => cpuSeconds(pid) - before[at]));
-      const values = [
-        count * 1_000 / (performance.now() - startMs),
-        busiest * 1e6 / count,
-        count / busiest,
-      ];
-      figures.forEach(({ title, unit }, at) =>
-        samples.add({ metric: metricOf(nodes.length, title), system, value: values[at], unit })
-      );
-    }
+    const framesBefore = await sentFrameCount(nodes);
+    const secondsBefore = nodeSeconds();
+    const durationMs = loadFactor * settings.loadMs;
+    const { count, rate } = await load(nodes, { layout, settings, durationMs });
+    const micros = (nodeSeconds() - secondsBefore) * 1e6 / count;
+    const frames = (await sentFrameCount(nodes) - framesBefore) / count;
+    samples.add({ metric: rateMetric, system, value: rate, unit: "1/s" });
+    samples.add({ metric: "nine nodes: CPU per put", system, value: micros, unit: "µs" });
+    samples.add({ metric: "nine nodes: peer frames per put", system, value: frames, unit: "" });
   }
 }
 
-/** Sends random keys to every node, as a load balancer would. */
-function httpLoad(
-  ports: readonly number[],
-  parent: string,
-  onFailed: (count: number) => void,
-): Load {
-  return async (seconds) => {
-    const counts = await Promise.all(ports.map(async (port) => {
-      const script = `math.randomseed(os.time() * ${port})
-headers = { ["ankylo-timeout"] = "${timeout}" }
-function request() return wrk.format("PUT", "/v1/kv/k/" .. math.random(${keyCount}), headers, "${value}") end`;
-      const directory = Deno.makeTempDirSync({ dir: parent });
-      const { goodCount, failedCount } = await runWrk({
-        port,
-        script,
-        directory,
-        clientCount: connectionsPerNode,
-        seconds: Math.ceil(seconds),
-      });
-      if (failedCount > 0) onFailed(failedCount);
-      return goodCount;
-    }));
-    return counts.reduce((sum, count) => sum + count);
+/** Sends random keys to every node, as a load balancer would. Returns the successful puts. */
+async function load(
+  nodes: readonly NodeProcess[],
+  { layout, settings, durationMs }: { layout: Layout; settings: RunSettings; durationMs: number },
+): Promise<{ count: number; rate: number }> {
+  const results = await Promise.all(nodes.map(({ setting: { apiPort: port } }) =>
+    runWrk({
+      port,
+      script: `math.randomseed(os.time() * ${port})
+noise = text(65536 + ${valueSizeBytes})
+function request()
+  local at = math.random(65536)
+  local path = "/v1/kv/k/" .. math.random(${keyCount / layout.clusterCount})
+  return wrk.format("PUT", path, { ["content-type"] = "text/plain" }, noise:sub(at, at + ${valueSizeBytes} - 1))
+end`,
+      directory: Deno.makeTempDirSync({ dir: settings.directory }),
+      clientCount: connectionsPerNode,
+      seconds: Math.ceil(durationMs / 1_000),
+    })
+  ));
+  const lostCount = sum(results.map(({ failedCount, shedCount }) => failedCount + shedCount));
+  if (lostCount > 0) settings.onStep(`${lostCount} puts failed or were shed, and are not counted`);
+  return {
+    count: sum(results.map(({ goodCount }) => goodCount)),
+    rate: sum(results.map(({ goodput }) => goodput)),
   };
 }
 
-/** @param clients One for each node. */
-function clientLoad(clients: readonly ReturnType<typeof connect>[]): Load {
-  return async (seconds) => {
-    const endMs = performance.now() + seconds * 1_000;
-    let count = 0;
-    await Promise.all(Array.from({ length: clients.length * callersPerNode }, async (_, caller) => {
-      for (const db = clients[caller % clients.length]; performance.now() < endMs; count++) {
-        await db.set(`k/${Math.floor(Math.random() * keyCount)}`, value);
-      }
-    }));
-    return count;
-  };
+async function sentFrameCount(nodes: readonly NodeProcess[]): Promise<number> {
+  const texts = await Promise.all(nodes.map(async (node) => (await node.ask("/metrics")).text()));
+  const lines = texts.join("\n").matchAll(/^ankylo_peer_sent_frames_total.* (\d+)$/gm);
+  return sum([...lines].map(([, count]) => Number(count)));
 }
 
-function metricOf(nodeCount: number, title: string): string {
-  return `${nodeCount} nodes: ${title}`;
+function apiOf({ setting }: NodeProcess): Api {
+  return new Api({ url: `http://127.0.0.1:${setting.apiPort}`, timeout: "30s" });
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
 }
