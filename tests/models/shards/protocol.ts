@@ -2,7 +2,7 @@
  * A model of cross-shard transactions (`sharding/router/`, `sharding/shard/`): one timestamp
  * oracle, a few groups and a few operations. `explore.ts` tries every interleaving, and `main.ts
  * NAME` runs one scenario or mutant. `tests/mutation/mistake_bugs.ts` applies the same mutants to
- * the real code.
+ * the real code. `rounds.ts` models the transactions that share their locks under contention.
  *
  * ```
  * oracle   issues increasing versions; a new one starts above the last window
