@@ -85,6 +85,8 @@ export const protocolSince = {
   processIds: 15,
   /** A follower's request carries its term, which may confirm the leader (`raft/read_index.ts`). */
   endorsements: 15,
+  /** Contended cross-shard transactions share their locks in rounds (`sharding/router/rounds.ts`). */
+  rounds: 15,
 } as const;
 
 /** The name of a protocol feature. */

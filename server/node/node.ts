@@ -137,6 +137,7 @@ export class Node {
         await damaged()?.repair.mend(error, options) === true,
     });
     this.database = database;
+    router.transactions.readWith(database);
     this.linkData = openLinkData({ ...config, parts, database }, opened);
     const ledCatalog = () => {
       if (parts.standby?.isActive !== false) return undefined;

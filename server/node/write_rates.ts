@@ -71,5 +71,7 @@ export class WriteRates {
 /** Returns the number of commands that could change keys. What spans several shards counts in each. */
 function writeCount(counts: Readonly<ApplyCounts>): number {
   const { put, delete: deletion, delete_range, transaction, revert, decide, settle } = counts;
-  return put + deletion + delete_range + transaction + revert + decide + settle - counts.conflict;
+  const ofRounds = counts.decide_member + counts.settle_round;
+  return put + deletion + delete_range + transaction + revert + decide + settle + ofRounds -
+    counts.conflict;
 }

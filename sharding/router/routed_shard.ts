@@ -9,7 +9,7 @@ import type { Leader } from "../shard/replica/leader.ts";
 import type { ReadGate } from "../shard/replica/read_gate.ts";
 import type { Replica } from "../shard/replica/replica.ts";
 import type { Sample } from "../shard/statistics/sample.ts";
-import type { TransactionShard } from "./transactions.ts";
+import type { TransactionShard } from "./transaction_plan.ts";
 
 /** An open shard. */
 export interface RoutedShard extends TransactionShard, ServingShard {

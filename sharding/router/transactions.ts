@@ -10,21 +10,14 @@
  * ```
  *
  * The first attempt prepares all shards at once, and waits for nobody: if another transaction holds a key, it lets
- * all go. From the second attempt on it prepares one shard after the other, home too, in the order of their
- * numbers, and waits for keys. So nobody waits in a ring.
+ * all go. The transaction then joins a **round** with others that want the same keys (`rounds.ts`), unless its checks
+ * have already failed (`failed_checks.ts`). One that cannot join prepares one shard after the other, home too, in the
+ * order of their numbers, and waits for keys. So nobody waits in a ring.
  *
  * A command that takes claims (`indexes/claims.ts`) has parts in their shards and in those of their owners. An
  * attempt that finds other claims or owners than planned is given up, and the next one knows better.
  *
- * A shard whose locks are not settled after a while asks home for the **outcome** of their attempt: it runs, has
- * committed, or never will. Only the leader that runs an attempt can commit it, so the last answer is final.
- *
- * | lost                                  | ends by                                                         |
- * | ------------------------------------- | --------------------------------------------------------------- |
- * | the leader of home, before it decides | the outcome: never. The asking node starts again                |
- * | the leader of home, after that        | the outcome: committed. The asking node finds the answer there  |
- * | the leader of another shard           | a new attempt                                                   |
- * | a message to settle                   | the outcome                                                     |
+ * `outcomes.ts` settles the locks that a failure leaves behind.
  *
  * Invariants:
  *
@@ -35,43 +28,17 @@
  *
  * @module
  */
-import {
-  buggify,
-  ByteReader,
-  type ByteWriter,
-  type Clock,
-  invariant,
-  latin1Decode,
-  type Logger,
-  PeriodicTask,
-  type Random,
-} from "../../storage/env/mod.ts";
-import { ReadTask } from "../../storage/mod.ts";
+import { buggify, invariant, type Random } from "../../storage/env/mod.ts";
 import { ConsensusError, type Feature } from "../../consensus/mod.ts";
-import { ShardError } from "../shard/model/errors.ts";
-import {
-  decodeCommand,
-  decodeHead,
-  encodeCommand,
-  footprint,
-  freesRoom,
-  type StepCommand,
-} from "../shard/commands/command.ts";
-import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
-import type { Attempt } from "../shard/commands/across.ts";
-import {
-  claimingPart,
-  type CommandPart,
-  cutTransaction,
-  declarationPart,
-  emptyPart,
-  keyedPart,
-  linkParts,
-  type PartAnswer,
-  rangeDeletionPart,
-} from "../shard/commands/part.ts";
 import type { RequestIdentity } from "../shard/api/database.ts";
+import type { Attempt } from "../shard/commands/across.ts";
+import type { StepCommand } from "../shard/commands/command.ts";
 import type { Declare } from "../shard/commands/declare.ts";
+import type { Footprint } from "../shard/commands/footprint.ts";
+import { emptyPart, type PartAnswer } from "../shard/commands/part.ts";
+import { type ClaimNote, ClaimPlan, lockedKeyOf } from "../shard/model/claim_plan.ts";
+import type { AppliedResult, CommandResult, Unclaimed } from "../shard/model/command_result.ts";
+import { ShardError } from "../shard/model/errors.ts";
 import {
   answerMsMax,
   isRetryable,
@@ -79,52 +46,26 @@ import {
   resharding,
   toShardError,
 } from "../shard/model/failures.ts";
-import { firstKey, type Footprint, noKeys, probeInSlices } from "../shard/commands/footprint.ts";
-import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
-import {
-  claimantsSizeBytesMax,
-  type ClaimNote,
-  ClaimPlan,
-  firstTooLarge,
-  lockedKeyOf,
-} from "../shard/model/claim_plan.ts";
-import type { AcrossShards, Leader, Offer } from "../shard/replica/leader.ts";
+import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
-import type { Replica } from "../shard/replica/replica.ts";
-import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/model/request_memory.ts";
-import { valueWriter } from "../shard/model/value.ts";
-import { lockCountMax } from "../shard/model/lock_limit.ts";
-
-/** A shard, as transactions use it. */
-export interface TransactionShard {
-  readonly leader: Pick<Leader, "runStep" | "decide">;
-  readonly replica: Pick<
-    Replica,
-    "locks" | "store" | "newestVersion" | "catalog" | "tenure" | "readPolicy"
-  >;
-  readonly group: GroupView & {
-    readonly term: number;
-    confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void>;
-    whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
-  };
-}
-
-/** A shard that need not be on this node. */
-export interface SpannedShard {
-  readonly leader: Pick<Leader, "runStep">;
-  /** Its group, as far as this node has heard of it. */
-  readonly group: GroupView;
-  /** Its replica on this node. */
-  readonly local?: TransactionShard;
-}
+import type { AcrossShards } from "../shard/replica/leader.ts";
+import { type CheckReader, hasFailedCheck, readFailedChecks, recordOf } from "./failed_checks.ts";
+import { never, Outcomes, type OutcomesConfig } from "./outcomes.ts";
+import { RoundCalls } from "./round_calls.ts";
+import { mayJoinRound } from "./round_queue.ts";
+import {
+  type Plan,
+  planOf,
+  type ShardLayout,
+  type SpannedShard,
+  withClaims,
+} from "./transaction_plan.ts";
+import { contention, drawName, offerOf, runBefore } from "./transaction_steps.ts";
 
 /** Dependencies of {@linkcode Transactions}. */
-export interface TransactionsConfig {
+export interface TransactionsConfig extends OutcomesConfig {
   readonly map: ShardMap;
-  readonly calls: Pick<GroupCalls, "handle" | "atLeaderOnce" | "retry">;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly logger: Logger;
   /** Says which member is not known to support a feature; undefined if all are. */
   whyUnconfirmed?(feature: Feature): string | undefined;
 }
@@ -138,21 +79,6 @@ export interface TransactionCounts {
   readonly orphanCount: number;
 }
 
-/** A command, cut by shard. */
-interface Plan {
-  /** All shards when it was cut. Their places count here. */
-  readonly shards: readonly SpannedShard[];
-  readonly home: number;
-  /** The replica of the home on this node. */
-  readonly here: TransactionShard;
-  readonly parts: ReadonlyMap<number, CommandPart>;
-  readonly touched: Footprint;
-  readonly request: RequestIdentity;
-  readonly firstKey: string;
-  readonly writer: string;
-  readonly hasClaims?: true;
-}
-
 /** A running attempt. */
 interface Running {
   readonly plan: Plan;
@@ -161,83 +87,62 @@ interface Running {
   readonly deadlineMs: number;
   /** Shards that may hold locks. */
   readonly asked: Set<number>;
+  /** Receives the shard in which it met a lock. */
+  readonly progress: Progress;
 }
 
-type Unclaimed = Extract<AppliedResult, { readonly outcome: "unclaimed" }>;
-
-interface OutcomeQuestion {
-  /** Name and request as hexadecimal digits. */
-  readonly name: string;
-  readonly requestId: string;
-  /** One number a character. */
-  readonly firstKey: readonly number[];
+/** What the attempts of one transaction have found out. */
+interface Progress {
+  blockedShard?: number;
+  /** Set once its checks were read, and held. */
+  isChecked?: boolean;
+  /** Set once a round has sent it back for good. */
+  isAlone?: boolean;
 }
 
-/** -1 while the attempt runs, 0 if it never commits, else the version of its commit. */
-const outcomeKind = jsonKind<OutcomeQuestion, number>("outcome");
-const runs = -1;
-const never = 0;
-
-const settleMsMax = 10_000;
 const pauseMsMax = 20;
 /** An ordered attempt takes a commit per shard in a row. Over more shards, only repeated conflicts justify that. */
 const narrowPartCountMax = 64;
 const wideConflictCountMax = 2;
-/** Time after which a lock is looked after. */
-const orphanMs = 200;
 /** Of a request whose client has given no identity: only nodes ask with it. */
 const noFingerprint = new Uint8Array(identitySizeBytes);
-const noTouch: Footprint = { reads: noKeys, writes: noKeys };
 
 /** Largest command that is planned and sent in one turn of the event loop. */
 const smallSizeBytesMax = 262_144;
 /** A transaction with more claim notes yields between the stages of an attempt. */
 const smallNoteCountMax = 2_048;
 
-/** Runs transactions over several shards, and looks after their locks. */
+/** Runs transactions over several shards. */
 export class Transactions implements AcrossShards {
   readonly #config: TransactionsConfig;
-  #map: ShardMap;
-  #shards: readonly SpannedShard[] = [];
-  /** Names of attempts that this node may commit. */
-  readonly #running = new Set<string>();
-  /**
-   * Locking attempts in the shards that this node leads, by shard and name, and since when they are known;
-   * `Infinity` while their outcome is asked for.
-   */
-  readonly #seenAtMs = new Map<string, number>();
-  readonly #background = new Set<Promise<void>>();
-  readonly #task: PeriodicTask;
-  #counts = { committedCount: 0, givenUpCount: 0, orphanCount: 0 };
+  #layout: ShardLayout;
+  readonly #outcomes: Outcomes;
+  readonly #rounds: RoundCalls;
+  #reader: CheckReader | undefined;
+  #counts = { committedCount: 0, givenUpCount: 0 };
 
   constructor(config: TransactionsConfig) {
     this.#config = config;
-    this.#map = config.map;
-    this.#task = new PeriodicTask({
-      clock: config.clock,
-      // A declaration locks every shard, and its participants must not flood the coordinator with inquiries.
-      periodMs: () => Math.max(orphanMs, this.#shards.length),
-      run: () => this.#lookAfterLocks(),
-    });
+    this.#layout = { map: config.map, shards: [] };
+    const layout = () => this.#layout;
+    this.#outcomes = new Outcomes(config, layout);
+    this.#rounds = new RoundCalls({ ...config, layout, outcomes: this.#outcomes });
   }
 
   get counts(): TransactionCounts {
-    return this.#counts;
+    return { ...this.#counts, orphanCount: this.#outcomes.orphanCount };
   }
 
   /** Answers other nodes for some shards from now on, and looks after their locks. @param shards In their order. */
   use(map: ShardMap, shards: readonly SpannedShard[]): void {
-    this.#map = map;
-    this.#shards = shards;
-    for (const { local: shard } of shards) {
-      if (shard === undefined) continue;
-      this.#config.calls.handle(
-        outcomeKind,
-        shard.group,
-        (question, options) => this.#outcomeOf(shard, question, options.deadlineMs),
-      );
-    }
-    this.#task.start();
+    this.#layout = { map, shards };
+    this.#outcomes.start();
+    this.#rounds.start();
+  }
+
+  /** Has the checks of contended transactions read through a database. It is built on this, so it comes later. */
+  readWith(reader: CheckReader): void {
+    this.#reader = reader;
   }
 
   /** Returns an identity for a command without one. Its decision is remembered under it. */
@@ -247,18 +152,17 @@ export class Transactions implements AcrossShards {
 
   /** Stops. Resolves once nothing is running. */
   async stop(): Promise<void> {
-    this.#task.stop();
-    await Promise.all(this.#background);
+    await this.#outcomes.stop();
   }
 
   spans({ reads, writes, range, isDeclaration }: Footprint, groupId?: number): boolean {
-    const map = this.#map;
+    const { map, shards } = this.#layout;
     if (map.count === 1) return false;
     if (isDeclaration === true) return true;
     if (range !== undefined) {
       const [only, home] = [map.deletingShardOf(range), map.shardOf("")];
       // A part of a range over all shards comes to the home of that range, wherever its own keys are.
-      return only === undefined || (only !== home && this.#shards[home].group.groupId === groupId);
+      return only === undefined || (only !== home && shards[home].group.groupId === groupId);
     }
     const keys = reads.length === 0 ? writes : writes.length === 0 ? reads : [...reads, ...writes];
     if (keys.length < 2) return false;
@@ -274,26 +178,34 @@ export class Transactions implements AcrossShards {
     // Encoding, cutting and sending each copy the whole command.
     const isLarge = command.length > smallSizeBytesMax;
     if (isLarge) await clock.yield();
-    let plan = this.#plan(command, { outlastsExpiry: false });
+    const identify = () => this.drawIdentity();
+    let plan = planOf(command, this.#layout, { identify });
     if (isLarge) await clock.yield();
     const claims = new ClaimPlan();
     // The home shard cannot see old values in other shards. Those shards tell their own notes.
     claims.amend(notes.filter((note) => {
-      const shard = this.#map.shardOf(lockedKeyOf(note));
+      const shard = plan.map.shardOf(lockedKeyOf(note));
       return shard === plan.home || !plan.parts.has(shard);
     }));
     // An attempt that waits for nobody would only be in the way of others.
     let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
     let conflictCount = 0;
+    const progress: Progress = {};
     for (;; isOrdered = true) {
       const isWide = plan.parts.size > narrowPartCountMax || buggify("transaction_wide");
       if (isWide) isOrdered = conflictCount >= wideConflictCountMax;
       const { checks } = claims;
       if (checks.length > smallNoteCountMax) await clock.yield();
-      const claiming = this.#withClaims(plan, checks);
+      const claiming = withClaims(plan, checks);
       if (checks.length > smallNoteCountMax) await clock.yield();
-      const result = await this.#attempt(claiming, { deadlineMs, isOrdered });
+      if (buggify("round_joined")) progress.blockedShard = [...claiming.parts.keys()].at(-1);
+      const isContended = isOrdered || progress.blockedShard !== undefined ||
+        this.#rounds.isHot(plan);
+      const shared = isContended && this.#config.whyUnconfirmed?.("rounds") === undefined
+        ? await this.#share(claiming, { command, checks, deadlineMs, progress })
+        : undefined;
+      const result = shared ?? await this.#attempt(claiming, { deadlineMs, isOrdered, progress });
       if (!(result instanceof ShardError)) {
         if (result.outcome !== "unclaimed") return result;
         if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contention();
@@ -309,62 +221,62 @@ export class Transactions implements AcrossShards {
       const mayOutlast = result === contended && plan.touched.range !== undefined &&
         this.#config.whyUnconfirmed?.("outlastingParts") === undefined;
       if (mayOutlast) {
-        plan = { ...plan, parts: this.#plan(command, { outlastsExpiry: true }).parts };
+        plan = { ...plan, parts: planOf(command, plan, { identify, outlastsExpiry: true }).parts };
       }
       if (isOrdered || result !== contended) await clock.sleep(1 + random.below(pauseMsMax));
     }
   }
 
-  #plan(command: Uint8Array, options: { readonly outlastsExpiry: boolean }): Plan {
-    const map = this.#map;
-    const reader = new ByteReader(command);
-    // Its keys may have been in one shard when it came, before a split.
-    const { request = this.drawIdentity(), kind: { code }, hasCondition, ...head } = decodeHead(
-      reader,
-    );
-    const whole = decodeCommand(command, 0, command.length).command;
-    const writer = whole.kind === "put"
-      ? valueWriter(whole.value, 0, whole.value.length)
-      : head.writer;
-    const touched = footprint(whole);
-    const first = firstKey(touched);
-    const keyCount = touched.reads.length + touched.writes.length;
-    checkKeyCount(Math.max(keyCount, touched.range?.keyCountMax ?? 0));
-    const home = map.shardOf(first);
-    const body = () => reader.bytes(reader.remaining);
-    const parts = touched.range !== undefined
-      ? this.#inAllShards(
-        (touched.isDeclaration ? declarationPart : rangeDeletionPart)(body(), options),
-      )
-      : whole.kind === "transaction"
-      ? cutTransaction(reader, (key) => map.shardOf(key))
-      : whole.kind === "link"
-      ? linkParts(reader, (key) => map.shardOf(key))
-      : new Map().set(
-        home,
-        whole.kind === "claim" ? emptyPart : keyedPart(body(), { code, hasCondition }),
-      );
-    const shards = this.#shards;
-    const here = shards[home].local;
-    if (here === undefined) throw resharding();
-    return { shards, home, here, parts, touched, request, firstKey: first, writer };
+  /** Attempts a contended transaction without queueing for locks by itself. Returns undefined if it has to. */
+  async #share(
+    plan: Plan,
+    { progress, ...options }: {
+      readonly command: Uint8Array;
+      readonly checks: readonly ClaimNote[];
+      readonly deadlineMs: number;
+      readonly progress: Progress;
+    },
+  ): Promise<CommandResult | Unclaimed | ShardError | undefined> {
+    const { command, deadlineMs } = options;
+    this.#checkHome(plan);
+    const remembered = recordOf(plan);
+    if (remembered !== undefined) return remembered;
+    if (progress.isChecked === true || !hasFailedCheck(plan)) {
+      const anchor = progress.isAlone !== true && mayJoinRound(plan, command)
+        ? this.#rounds.anchorOf(plan, progress.blockedShard)
+        : undefined;
+      if (anchor === undefined) return undefined;
+      const result = await this.#rounds.join(plan, { ...options, ...progress, anchor });
+      if (result === "alone") progress.isAlone = true;
+      if (result === "alone" || result === "repeat") return recordOf(plan);
+      if (result !== "doomed") {
+        if ("outcome" in result && result.outcome === "committed") this.#counts.committedCount++;
+        return result;
+      }
+    }
+    const failed = await readFailedChecks(plan, { reader: this.#reader, deadlineMs });
+    if (failed === undefined) {
+      progress.isChecked = true;
+      return await this.#share(plan, { ...options, progress });
+    }
+    // The log of home records the failure, unless it was an earlier attempt of this request that changed the keys.
+    const parts = new Map([[plan.home, emptyPart]]);
+    return await this.#attempt({ ...plan, parts }, {
+      deadlineMs,
+      isOrdered: false,
+      progress,
+      failed,
+    });
   }
 
-  /** Returns a plan whose parts have checks of claims. */
-  #withClaims(plan: Plan, checks: readonly ClaimNote[]): Plan {
-    if (checks.length === 0) return plan;
-    const { reads, writes } = plan.touched;
-    checkKeyCount(new Set([...reads, ...writes, ...checks.map(lockedKeyOf)]).size);
-    if (firstTooLarge(checks) !== -1) {
-      const message = "Cannot run: the keys are too long for so many new values of unique " +
-        `indexes. Their claims take more than ${claimantsSizeBytesMax} bytes`;
-      throw new ShardError("request_too_large", message);
+  /** Checks that this node can still decide a plan. @throws {ConsensusError} `not_leader`. */
+  #checkHome({ shards, here: { group, replica } }: Plan): void {
+    // The caller sends it again, and it is cut anew.
+    if (shards !== this.#layout.shards || replica.tenure.cededAt > 0) throw resharding();
+    // A candidate would keep its term, while the leader before it says that this attempt never commits.
+    if (!group.isLeader) {
+      throw new ConsensusError("not_leader", "Cannot coordinate: the leader may have changed");
     }
-    const parts = new Map(plan.parts);
-    for (const [shard, some] of Map.groupBy(checks, (one) => this.#map.shardOf(lockedKeyOf(one)))) {
-      parts.set(shard, claimingPart(parts.get(shard) ?? emptyPart, some));
-    }
-    return { ...plan, parts, hasClaims: true };
   }
 
   /** Commits a declaration, on the way to the commit of a command. */
@@ -375,11 +287,8 @@ export class Transactions implements AcrossShards {
       { request: this.drawIdentity() },
       options,
     );
-    await runBefore(this.#shards[this.#map.shardOf("")], offer, deadlineMs);
-  }
-
-  #inAllShards(part: CommandPart): Map<number, CommandPart> {
-    return new Map(this.#shards.map((_, shard) => [shard, part]));
+    const { map, shards } = this.#layout;
+    await runBefore(shards[map.shardOf("")], offer, deadlineMs);
   }
 
   /**
@@ -389,29 +298,37 @@ export class Transactions implements AcrossShards {
    */
   async #attempt(
     plan: Plan,
-    { deadlineMs, isOrdered }: { readonly deadlineMs: number; readonly isOrdered: boolean },
+    { deadlineMs, isOrdered, progress, failed }: {
+      readonly deadlineMs: number;
+      readonly isOrdered: boolean;
+      readonly progress: Progress;
+      /** Checks that are known to have failed. */
+      readonly failed?: PartAnswer;
+    },
   ): Promise<CommandResult | Unclaimed | ShardError> {
-    const { group, replica } = plan.here;
-    // The caller sends it again, and it is cut anew.
-    if (plan.shards !== this.#shards || replica.tenure.cededAt > 0) throw resharding();
-    // A candidate would keep its term, while the leader before it says that this attempt never commits.
-    if (!group.isLeader) {
-      throw new ConsensusError("not_leader", "Cannot coordinate: the leader may have changed");
-    }
-    const bytes = this.#config.random.bytes(identitySizeBytes);
-    new DataView(bytes.buffer, bytes.byteOffset).setUint32(0, group.groupId);
-    const name = latin1Decode(bytes, 0, bytes.length);
+    const { group } = plan.here;
+    this.#checkHome(plan);
+    const name = drawName(this.#config.random, group.groupId);
     const attempt = { name, requestId: plan.request.id, firstKey: plan.firstKey };
-    const running = { plan, attempt, deadlineMs, term: group.term, asked: new Set<number>() };
-    this.#running.add(name);
+    const running = {
+      plan,
+      attempt,
+      deadlineMs,
+      term: group.term,
+      asked: new Set<number>(),
+      progress,
+    };
+    this.#outcomes.begin(name);
     let decided: AppliedResult;
     try {
-      const answers = await this.#prepare(running, isOrdered);
+      const answers = failed === undefined
+        ? await this.#prepare(running, isOrdered)
+        : { answers: [failed], validUntil: Infinity };
       decided = "outcome" in answers ? answers : await this.#decide(running, answers);
     } catch (error) {
       if (isUncertain(error)) {
         // Its entry may still be applied: until then the attempt runs, and others settle it.
-        this.#inBackground(this.#forgetOnceDecided(group, name));
+        this.#outcomes.endOnceDecided(name, group);
         throw error;
       }
       this.#end(running, never);
@@ -421,6 +338,7 @@ export class Transactions implements AcrossShards {
     }
     if (decided.outcome !== "decided") {
       this.#end(running, never);
+      if (decided.outcome === "blocked") progress.blockedShard ??= plan.home;
       return decided.outcome === "unclaimed" ? decided : contention();
     }
     const { result, isOwn } = decided;
@@ -467,7 +385,10 @@ export class Transactions implements AcrossShards {
     for (const shard of others) {
       const result = prepared.get(shard);
       const places = parts.get(shard)?.places;
-      if (result?.outcome !== "prepared" || places === undefined) return { outcome: "blocked" };
+      if (result?.outcome !== "prepared" || places === undefined) {
+        running.progress.blockedShard = shard;
+        return { outcome: "blocked" };
+      }
       answers.push({ result: result.result, places });
       validUntil = Math.min(validUntil, result.validUntil);
     }
@@ -515,173 +436,12 @@ export class Transactions implements AcrossShards {
 
   /** Ends an attempt that this node will not commit any more, and has all shards settle it. */
   #end({ attempt: { name }, plan, asked }: Running, version: number): void {
-    this.#running.delete(name);
+    this.#outcomes.end(name);
     for (const shard of asked) {
       // What home held went with the decision.
       if (shard === plan.home && version !== never) continue;
       if (plan.hasClaims && buggify("claim_settle_lost")) continue;
-      this.#inBackground(this.#settle(plan.shards[shard], name, version));
+      this.#outcomes.settle(plan.shards[shard], { kind: "settle", name, version });
     }
   }
-
-  /** Settles an attempt in a shard. If that fails, its leader asks for the outcome. */
-  async #settle(
-    { leader }: Pick<SpannedShard, "leader">,
-    name: string,
-    version: number,
-  ): Promise<void> {
-    const command: StepCommand = { kind: "settle", name, version };
-    const offer = offerOf(command, {}, { isRemembered: true });
-    const deadlineMs = this.#config.clock.monotonicMs() + settleMsMax;
-    await leader.runStep(offer, { deadlineMs });
-  }
-
-  async #forgetOnceDecided(home: TransactionShard["group"], name: string): Promise<void> {
-    await home.whenCaughtUp({ deadlineMs: Infinity });
-    this.#running.delete(name);
-  }
-
-  #inBackground(work: Promise<void>): void {
-    const ended = work.catch((error) => {
-      if (this.#task.isStopped) return;
-      this.#config.logger.log("info", "transaction_left", { reason: String(error) });
-    }).finally(() => this.#background.delete(ended));
-    this.#background.add(ended);
-  }
-
-  /** Answers what became of an attempt whose home this node leads. */
-  async #outcomeOf(
-    { group, replica }: TransactionShard,
-    { name, requestId, firstKey }: OutcomeQuestion,
-    deadlineMs: number,
-  ): Promise<number> {
-    const { term } = group;
-    const attempt = textOf(name);
-    const key = String.fromCharCode(...firstKey);
-    const treeKey = requestTreeKey(key, { id: Uint8Array.fromHex(requestId) });
-    // Nothing may wait between the checks below and the read of the decision.
-    using task = new ReadTask();
-    if (replica.readPolicy?.isSlow === true) {
-      await task.prefetch(
-        [{ treeKey, attempt }],
-        (one) => commitOf(replica.store, one, replica.newestVersion),
-      );
-    }
-    // After a suspension that nobody has noticed, a lease lets it deny what a later leader runs.
-    await group.confirmByQuorum({ deadlineMs });
-    // It forgets its attempts with the leadership, though the next leader may commit their entries.
-    if (!group.isLeader || group.term !== term) {
-      throw new ConsensusError("not_leader", "The outcome is unknown: the leader may have changed");
-    }
-    // Its targets, which have larger ids, may run the attempt. A merge waits for the outcomes of all others.
-    const homeId = parseInt(name.slice(0, 8), 16);
-    if (replica.tenure.cededAt > 0 && homeId > group.groupId) throw resharding();
-    if (this.#running.has(attempt)) return runs;
-    // Not the version of before: it may have been decided since.
-    return commitOf(replica.store, { treeKey, attempt }, replica.newestVersion) ?? never;
-  }
-
-  /** Settles the attempts that hold keys in the shards of this node for too long. */
-  #lookAfterLocks(): void {
-    const { clock } = this.#config;
-    const nowMs = clock.monotonicMs();
-    const held = new Set<string>();
-    for (const { local: shard } of this.#shards) {
-      if (shard === undefined) continue;
-      const { group, replica: { locks } } = shard;
-      if (!group.isLeader || locks.size === 0) continue;
-      for (const { name, firstKey, requestId } of locks.attempts) {
-        const id = `${group.groupId} ${name}`;
-        held.add(id);
-        const sinceMs = this.#seenAtMs.get(id) ?? nowMs;
-        this.#seenAtMs.set(id, sinceMs);
-        if (nowMs - sinceMs < orphanMs) continue;
-        this.#seenAtMs.set(id, Infinity);
-        const settling = this.#settleOrphan(shard, { name, firstKey, requestId });
-        // Asked again only after as long.
-        this.#inBackground(settling.finally(() => this.#seenAtMs.set(id, clock.monotonicMs())));
-      }
-    }
-    for (const id of this.#seenAtMs.keys()) if (!held.has(id)) this.#seenAtMs.delete(id);
-  }
-
-  async #settleOrphan(
-    shard: TransactionShard,
-    { name, firstKey, requestId }: Attempt,
-  ): Promise<void> {
-    const { calls, clock } = this.#config;
-    const question: OutcomeQuestion = {
-      name: hexOf(name),
-      requestId: requestId.toHex(),
-      firstKey: [...firstKey].map((character) => character.charCodeAt(0)),
-    };
-    const options = { deadlineMs: clock.monotonicMs() + settleMsMax, effect: "read" } as const;
-    const outcome = await calls.retry(() => {
-      // Home may be split or merged meanwhile.
-      const { group } = this.#shards[this.#map.shardOf(firstKey)];
-      return calls.atLeaderOnce({ kind: outcomeKind, group, question }, options);
-    }, options);
-    if (outcome === runs) return;
-    await this.#settle(shard, name, outcome);
-    this.#counts.orphanCount++;
-  }
-}
-
-/** Runs what comes before a decision. */
-async function runBefore(
-  { leader }: SpannedShard,
-  offer: Offer,
-  deadlineMs: number,
-): Promise<AppliedResult> {
-  try {
-    return await leader.runStep(offer, { deadlineMs });
-  } catch (error) {
-    // Prepared or not, it will not be committed.
-    if (!isUncertain(error)) throw error;
-    const message = "Cannot commit: a shard has not responded in time";
-    throw new ShardError("deadline_exceeded", message, { cause: error });
-  }
-}
-
-function contention(): ShardError {
-  return new ShardError(
-    "contended",
-    "Cannot commit: other transactions have locked one of the keys",
-  );
-}
-
-function checkKeyCount(count: number): void {
-  if (count <= lockCountMax) return;
-  const message = `Cannot run: a cross-shard transaction is limited to ${lockCountMax} keys`;
-  throw new ShardError("request_too_large", message);
-}
-
-/** Returns a step as its shard's leader takes it. */
-function offerOf(
-  command: StepCommand | Declare,
-  context: { readonly request?: RequestIdentity; readonly writer?: string },
-  options: Partial<Pick<Offer, "isImpatient" | "isRemembered" | "isStep">> = {},
-): Offer {
-  const touched = command.kind === "settle" ? noTouch : footprint(command);
-  const { request, writer } = context;
-  return {
-    encode: (out: ByteWriter) =>
-      encodeCommand(out, command, { request, writer, valueSizeBytesMax: 0 }),
-    touched,
-    probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
-    isRemembered: false,
-    freesRoom: freesRoom(command, touched),
-    isStep: true,
-    isUrgent: command.kind === "decide" || command.kind === "settle",
-    ...options,
-  };
-}
-
-function hexOf(text: string): string {
-  return Uint8Array.from(text, (character) => character.charCodeAt(0)).toHex();
-}
-
-function textOf(hex: string): string {
-  const bytes = Uint8Array.fromHex(hex);
-  return latin1Decode(bytes, 0, bytes.length);
 }

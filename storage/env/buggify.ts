@@ -77,6 +77,10 @@ export const buggifyPoints = [
   "transaction_wide",
   /** The leaders of a few shards are assigned by hash, as those of more than 64 are. */
   "leaders_hashed",
+  /** A transaction joins a round although it has met no lock. */
+  "round_joined",
+  /** The coordinator of a round does not settle it in a shard. */
+  "round_settle_lost",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

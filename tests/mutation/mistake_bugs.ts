@@ -22,6 +22,7 @@ const versions = "sharding/shard/replica/given_versions.ts";
 const gate = "sharding/shard/replica/read_gate.ts";
 const leader = "sharding/shard/replica/leader.ts";
 const transactions = "sharding/router/transactions.ts";
+const outcomes = "sharding/router/outcomes.ts";
 const memory = "sharding/shard/model/request_memory.ts";
 const draw = "const base = this.#oracle.draw(count, { above: this.#last });";
 
@@ -158,8 +159,8 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   attempt_reused: {
     file: transactions,
-    find: "const bytes = this.#config.random.bytes(identitySizeBytes);",
-    replace: "const bytes = plan.name ??= this.#config.random.bytes(identitySizeBytes);",
+    find: "const name = drawName(",
+    replace: "const name = plan.name ??= drawName(",
     shownBy: "slow messages",
   },
   later_term: {
@@ -167,7 +168,7 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
     shownBy: "leaders that come back",
   },
   outcome_by_deposed: {
-    file: transactions,
+    file: outcomes,
     find: "await group.confirmByQuorum({ deadlineMs });",
     replace: "",
     shownBy: "leaders that miss their end",
@@ -177,9 +178,10 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
     shownBy: "lost nodes",
   },
   settled_by_guess: {
-    file: transactions,
+    file: outcomes,
     find: "const settling = this.#settleOrphan(shard, { name, firstKey, requestId });",
-    replace: "const settling = this.#settle(shard, name, never);",
+    replace:
+      "const settling = this.#settle(shard, { kind: 'settle', name: attempt.name, version: never });",
     shownBy: "late steps",
   },
   running_forgotten: {
@@ -187,15 +189,16 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
     shownBy: "late steps",
   },
   runs_by_request: {
-    file: transactions,
-    find: "if (this.#running.has(attempt)) return runs;",
-    replace: `const isOfRequest = (other) => this.requests.get(other) === requestId;
-      if ([...this.#running].some(isOfRequest)) return runs;`,
+    file: outcomes,
+    find: "if (this.#running.has(attempt)) return undefined;",
+    replace:
+      `const isOfRequest = (other) => other === attempt || this.requests?.get(other) === requestId;
+      if ([...this.#running].some(isOfRequest)) return undefined;`,
     more: [{
       file: transactions,
-      find: "this.#running.add(name);",
-      replace: `this.#running.add(name);
-        (this.requests ??= new Map()).set(name, plan.request.id.toHex());`,
+      find: "this.#outcomes.begin(name);",
+      replace: `this.#outcomes.begin(name);
+        (this.#outcomes.requests ??= new Map()).set(name, plan.request.id.toHex());`,
     }],
     shownBy: "lost nodes",
   },

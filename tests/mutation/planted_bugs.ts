@@ -26,6 +26,7 @@ import { linkReadsBugs } from "./link_reads_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
+import { roundBugs } from "./round_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 import { threadBugs } from "./thread_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
@@ -242,7 +243,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the answer to a request is not remembered",
     file: "sharding/shard/model/request_memory.ts",
-    find: "this.#store.write(treeKey, version, EntryKind.value, out.buffer, 0, out.length);",
+    find: "this.#store[write](treeKey, version, EntryKind.value, out.buffer, 0, out.length);",
     replace: "void treeKey;",
     tests: simulation,
   },
@@ -660,6 +661,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,
+  ...roundBugs,
   ...ruleBugs,
   ...queryBugs,
   ...plannerBugs,

@@ -179,6 +179,7 @@ export const reshardBugs: readonly PlantedBug[] = [
   },
   {
     ...twinOf("sharding/router/transactions"),
+    file: "sharding/router/outcomes.ts",
     name: "a source denies the attempts of its targets",
     find: "homeId > group.groupId",
     replace: "homeId < 0",

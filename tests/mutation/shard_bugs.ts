@@ -19,6 +19,7 @@ const transactions = {
   file: "sharding/router/transactions.ts",
   tests: ["tests/sharding/router/transactions_test.ts", "tests/sharding/router/router_test.ts"],
 };
+const outcomes = { ...transactions, file: "sharding/router/outcomes.ts" };
 const steps = {
   file: "sharding/shard/commands/across.ts",
   tests: ["tests/sharding/shard/commands/across_test.ts"],
@@ -168,19 +169,19 @@ export const shardBugs: readonly PlantedBug[] = [
     replace: "if (group.isLeader) return this.#offer(offer, deadlineMs);",
   },
   {
-    ...transactions,
+    ...outcomes,
     name: "nobody asks what became of a lock",
     find: "run: () => this.#lookAfterLocks(),",
     replace: "run: () => {},",
   },
   {
-    ...transactions,
+    ...outcomes,
     name: "a leader that is asked for the outcome forgets what it runs",
-    find: "if (this.#running.has(attempt)) return runs;",
+    find: "if (this.#running.has(attempt)) return undefined;",
     replace: "",
   },
   {
-    ...transactions,
+    ...outcomes,
     name: "a leader tells an outcome after it was replaced",
     find: "if (!group.isLeader || group.term !== term) {",
     replace: "if (term < 0) {",
@@ -265,7 +266,7 @@ export const shardBugs: readonly PlantedBug[] = [
     replace: "export const answerMsMax = 0;",
   },
   {
-    ...transactions,
+    ...outcomes,
     name: "a leader looks for a decision as of before it was confirmed",
     find: "// After a suspension that nobody has noticed,",
     replace: `const { store, newestVersion, tenure } = replica;
@@ -287,8 +288,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...steps,
     name: "the commit of a transaction shares its change record with earlier ones",
-    find: "      commit.cutRecord();\n      yield* commit.take(effects);",
-    replace: "      yield* commit.take(effects);",
+    find: "    commit.cutRecord();\n    yield* commit.take(effects);",
+    replace: "    yield* commit.take(effects);",
     tests: ["tests/sharding/router/router_test.ts"],
   },
   {

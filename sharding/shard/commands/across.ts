@@ -29,7 +29,7 @@ import {
   latin1Bytes,
   type Steps,
 } from "../../../storage/env/mod.ts";
-import type { AppliedResult } from "../model/command_result.ts";
+import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
 import { type Footprint, noKeys } from "./footprint.ts";
 import { encodeVersion, treeKeyOf } from "../model/key_codec.ts";
@@ -181,20 +181,33 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
       version,
       keyCountMax,
     });
-    if (result.outcome === "not_unique" && result.failure !== undefined) {
-      return { outcome: "unclaimed", notes: [], failure: result.failure };
-    }
-    if (result.outcome === "committed") {
-      if (effects.owners !== undefined) yield* commit.claim(effects.owners, version);
-      // The other shards have change records of this version. It must not lie inside one with other commits.
-      commit.cutRecord();
-      yield* commit.take(effects);
-      if (part.kind === "declare") commit.declare(part.declaration, version);
-      commit.cutRecord();
-    }
-    return { outcome: "decided", isOwn: true, result };
+    return yield* writeDecided({ result, effects, part }, commit);
   },
 };
+
+/** Writes the effects of the home part if the whole commits. Returns the answer to the coordinator. */
+export function* writeDecided(
+  { result, effects, part }: {
+    readonly result: CommandResult;
+    readonly effects: PartEffects;
+    readonly part: LoggedPart;
+  },
+  commit: Commit,
+): Steps<AppliedResult> {
+  const { version } = commit;
+  if (result.outcome === "not_unique" && result.failure !== undefined) {
+    return { outcome: "unclaimed", notes: [], failure: result.failure };
+  }
+  if (result.outcome === "committed") {
+    if (effects.owners !== undefined) yield* commit.claim(effects.owners, version);
+    // The other shards have change records of this version. It must not lie inside one with other commits.
+    commit.cutRecord();
+    yield* commit.take(effects);
+    if (part.kind === "declare") commit.declare(part.declaration, version);
+    commit.cutRecord();
+  }
+  return { outcome: "decided", isOwn: true, result };
+}
 
 export const settle: CommandKind<Settle> = {
   code: 11,
@@ -228,7 +241,7 @@ function footprintOf(part: LoggedPart | Uint8Array): Footprint {
 }
 
 /** Returns all keys of a part, with what it is to write once it commits. */
-function* lockedKeys(
+export function* lockedKeys(
   { reads, writes }: Footprint,
   { writes: effects, owners, intents, changes = [] }: PartEffects,
   commit: Commit,
@@ -259,7 +272,10 @@ function* lockedKeys(
 }
 
 /** Returns the versions at which some values expire. */
-function* expiriesOf(keys: Iterable<string>, { store, version, meter }: Commit): Steps<number[]> {
+export function* expiriesOf(
+  keys: Iterable<string>,
+  { store, version, meter }: Commit,
+): Steps<number[]> {
   const dues: number[] = [];
   for (const key of keys) {
     const found = store.get(treeKeyOf(key), version);

@@ -46,7 +46,20 @@ import { firstTenure, type Tenure } from "./tenure.ts";
 const lengthSizeBytes = 4;
 
 /** Kinds of commands that a shard applies after it has ceded: they change no key and no rule. */
-const kindsOfCeded: ReadonlySet<CommandName> = new Set(["advance", "settle", "reshard"]);
+const kindsOfCeded: ReadonlySet<CommandName> = new Set([
+  "advance",
+  "settle",
+  "settle_round",
+  "reshard",
+]);
+/** Steps of cross-shard transactions that look at the locks themselves. */
+const lockingKinds: ReadonlySet<CommandName> = new Set([
+  "prepare",
+  "settle",
+  "prepare_round",
+  "decide_member",
+  "settle_round",
+]);
 
 /** Commands applied since the start, by kind, and what became of them. A part with only claims counts as `claim`. */
 export interface ApplyCounts extends Record<CommandName, number> {
@@ -234,9 +247,13 @@ export class Applier {
   ): Steps<AppliedResult> {
     const { store, version, locks } = this.#commit;
     const { name } = command.attempt;
-    const result: AppliedResult = remembered === undefined
-      ? yield* stepsOf(applyCommand(command, this.#commit))
-      : { outcome: "decided", isOwn: false, result: remembered };
+    // A round may have decided the request in another shard. Its record arrives when the lock is settled.
+    const isInRound = locks.holdsRequest(request);
+    const result: AppliedResult = remembered !== undefined
+      ? { outcome: "decided", isOwn: false, result: remembered }
+      : isInRound
+      ? { outcome: "blocked" }
+      : yield* stepsOf(applyCommand(command, this.#commit));
     yield* locks.remove(name, { store, version });
     if (result.outcome === "decided" && result.isOwn) {
       this.#memory.remember(treeKey, request, { version, result: result.result, attempt: name });
@@ -246,8 +263,7 @@ export class Applier {
 
   #evaluate(command: DecodedCommand["command"]): AppliedResult | Steps<AppliedResult> {
     const { locks } = this.#commit;
-    const isStep = command.kind === "prepare" || command.kind === "settle";
-    if (locks.size > 0 && !isStep && locks.isBlocked(footprint(command))) {
+    if (locks.size > 0 && !lockingKinds.has(command.kind) && locks.isBlocked(footprint(command))) {
       return { outcome: "blocked" };
     }
     const work = applyCommand(command, this.#commit);
@@ -268,7 +284,7 @@ export class Applier {
 
 /** Returns the answer to a client's command that was on its way when the shard began to follow an archive. */
 function refusalOf({ kind }: DecodedCommand["command"]): AppliedResult {
-  if (kind === "prepare" || kind === "decide") return { outcome: "blocked" };
+  if (kind === "decide" || lockingKinds.has(kind)) return { outcome: "blocked" };
   const reason = "Cannot write: the cluster has just begun to follow an archive";
   return { outcome: "invalid", key: "", reason };
 }

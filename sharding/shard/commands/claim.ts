@@ -7,7 +7,7 @@
  * @module
  */
 import { type Steps } from "../../../storage/env/mod.ts";
-import type { AppliedResult } from "../model/command_result.ts";
+import type { AppliedResult, Unclaimed } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
 import { noKeys } from "./footprint.ts";
 import {
@@ -76,7 +76,7 @@ export function* takeClaims(
 }
 
 /** Returns the answer of a shard that has notes for the coordinator. That gives up before there are too many. */
-export function unclaimed(notes: readonly ClaimNote[]): AppliedResult {
+export function unclaimed(notes: readonly ClaimNote[]): Unclaimed {
   const some = notes.slice(0, lockCountMax + 1);
   const last = firstTooLarge(some);
   return { outcome: "unclaimed", notes: last === -1 ? some : some.slice(0, last + 1) };

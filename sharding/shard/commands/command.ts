@@ -37,6 +37,7 @@ import { type Reshard, reshard } from "./reshard.ts";
 import { resolve } from "./resolve.ts";
 import { retention } from "./retention.ts";
 import { revert } from "./revert.ts";
+import { decideMember, prepareRound, settleRound } from "./round.ts";
 import { transaction } from "./transaction.ts";
 import { advance } from "./upkeep.ts";
 import type { Commit } from "./commit.ts";
@@ -63,6 +64,9 @@ const kinds = {
   prepare,
   decide,
   settle,
+  prepare_round: prepareRound,
+  decide_member: decideMember,
+  settle_round: settleRound,
   import: importing,
   reshard,
   build,
@@ -84,6 +88,9 @@ export type StepCommand = Asked<{
   readonly prepare: typeof prepare;
   readonly decide: typeof decide;
   readonly settle: typeof settle;
+  readonly prepare_round: typeof prepareRound;
+  readonly decide_member: typeof decideMember;
+  readonly settle_round: typeof settleRound;
 }>;
 
 /** A command of the worker that follows an archive. */
@@ -141,14 +148,20 @@ export function footprint(command: AnyCommand): Footprint {
 export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
   // A delete leaves the lost writes of its key.
   if (command.kind === "resolve") return command.take === "shown";
+  if (command.kind === "prepare_round") {
+    return command.members.every(({ part }) => deletesOnly(partOf(part)));
+  }
   const body = "part" in command ? partOf(command.part) : command;
   if (body.kind === "transaction") {
     // Deno KV deletes by transactions only. A part may have nothing but the checks of such a transaction.
-    return body.mutations.every(({ op }) => op === "delete") &&
-      (body.mutations.length > 0 || body !== command);
+    return deletesOnly(body) && (body.mutations.length > 0 || body !== command);
   }
   // A range is there to be deleted.
   return kindOf(command).freesRoom === true || touched.range !== undefined;
+}
+
+function deletesOnly(command: AnyCommand): boolean {
+  return command.kind === "transaction" && command.mutations.every(({ op }) => op === "delete");
 }
 
 /** Applies a command, or returns the steps that do. */

@@ -12,8 +12,9 @@
  *           | [declaration, to the end]
  * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
  * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name,
- *           5 a change by a link; + 128 with an intent | [intent] | 1, 3: value envelope
+ *           5 a change by a link, 6 the record of a request; + 128 with an intent | [intent] | 1, 3: value envelope
  *           | 4: the claim's new value, or nothing if it goes | 5: the change (`conflicts/change.ts`)
+ *           | 6: the request (`round.ts`)
  * ```
  *
  * All of it is replicated state: in the tree, and once more in memory without the values.
@@ -30,6 +31,7 @@ import {
   ByteReader,
   ByteWriter,
   invariant,
+  latin1Decode,
   MalformedBytesError,
   StepMeter,
   type Steps,
@@ -42,11 +44,19 @@ import { type KeyRange, withoutStamp } from "../model/key_codec.ts";
 import { decodeIntent, encodeIntent } from "../conflicts/change.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
-import { identitySizeBytes } from "../model/request_memory.ts";
+import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
 import { lockCountMax } from "../model/lock_limit.ts";
 
 /** Kinds of holds on a key. On disk: never renumber. */
-export const LockKind = { read: 0, set: 1, delete: 2, setForTime: 3, claim: 4, link: 5 } as const;
+export const LockKind = {
+  read: 0,
+  set: 1,
+  delete: 2,
+  setForTime: 3,
+  claim: 4,
+  link: 5,
+  request: 6,
+} as const;
 /** One of {@linkcode LockKind}. */
 export type LockKind = typeof LockKind[keyof typeof LockKind];
 
@@ -90,6 +100,11 @@ const intentFlag = 0x80;
 const spaceEnd = String.fromCharCode(lockSpace.charCodeAt(0) + 1);
 const noBytes = new Uint8Array(0);
 
+/** Returns the key that a member of a round locks until the record of its request is written. */
+export function requestLockOf({ id }: Pick<RequestIdentity, "id">): string {
+  return `\xff\xff${latin1Decode(id, 0, id.length)}`;
+}
+
 /** The locks of one replica. */
 export class Locks {
   #attempts = new Map<string, Held>();
@@ -119,6 +134,16 @@ export class Locks {
   /** Returns whether an attempt holds something. */
   has(name: string): boolean {
     return this.#attempts.has(name);
+  }
+
+  /** Returns whether a member of a round holds a request. */
+  holdsRequest(request: Pick<RequestIdentity, "id">): boolean {
+    return this.#holders.size > 0 && this.#holders.has(requestLockOf(request));
+  }
+
+  /** Returns the names of the attempts that belong to a round, in their order. */
+  membersOf(round: string): string[] {
+    return [...this.#attempts.keys()].filter((name) => name.startsWith(round));
   }
 
   get attempts(): readonly LockingAttempt[] {
@@ -209,10 +234,10 @@ export class Locks {
     this.tell();
   }
 
-  /** Returns whether a command has to wait for an attempt, other than the named one. */
+  /** Returns whether a command has to wait for an attempt, other than the named one or those of the named round. */
   isBlocked({ reads, writes, range }: Footprint, name = ""): boolean {
     if (this.#attempts.size === 0) return false;
-    const isOther = (held: Held) => held.name !== name;
+    const isOther = (held: Held) => isForeign(held, name);
     for (const key of writes) {
       if (this.#holders.get(key)?.some(isOther) || this.#isStamped(key, name)) return true;
     }
@@ -336,7 +361,9 @@ export class Locks {
 
   #isWritten(key: string, name: string): boolean {
     const holders = this.#holders.get(key);
-    return holders?.some((held) => held.name !== name && held.keys.get(key) !== LockKind.read) ===
+    return holders?.some((held) =>
+          isForeign(held, name) && held.keys.get(key) !== LockKind.read
+        ) ===
         true || this.#isStamped(key, name) || this.#declarerOf(key, name) !== undefined;
   }
 
@@ -362,7 +389,8 @@ export class Locks {
    */
   #isStamped(key: string, name: string): boolean {
     const start = withoutStamp(key);
-    return start !== key && this.#holders.get(start)?.some((held) => held.name !== name) === true;
+    return start !== key &&
+      this.#holders.get(start)?.some((held) => isForeign(held, name)) === true;
   }
 
   #hold(held: Held, key: string, kind: LockKind): void {
@@ -377,6 +405,11 @@ export class Locks {
   tell(): void {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
+}
+
+/** The name of a round begins the names of its members. */
+function isForeign(held: Held, name: string): boolean {
+  return name === "" || !held.name.startsWith(name);
 }
 
 function checkedKind(code: number): LockKind {

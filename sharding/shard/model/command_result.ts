@@ -20,6 +20,8 @@
  *  13 not_unique:        varint length, key | varint length, field | [declaration, to the end]
  *  14 unclaimed:         notes (index/claim_plan.ts) | [declaration, to the end]
  *  15 refused:           u8 reason | varint length, key | varint length, home | varint length, its address
+ *  16 prepared_round:    answers, to the end: u64 version | varint length, indexes needed | varint length, result
+ *  17 deferred:          nothing
  * ```
  *
  * A mismatch is never remembered and has no bytes. On disk since format 1: never renumber.
@@ -28,7 +30,7 @@
  */
 import {
   ByteReader,
-  type ByteWriter,
+  ByteWriter,
   invariant,
   MalformedBytesError,
   UnknownFormatError,
@@ -111,7 +113,30 @@ export type AppliedResult =
     readonly failure?: Declaration;
   }
   /** The whole is decided. `isOwn` is false if another attempt of the request has decided it. */
-  | { readonly outcome: "decided"; readonly isOwn: boolean; readonly result: CommandResult };
+  | {
+    readonly outcome: "decided";
+    readonly isOwn: boolean;
+    readonly result: CommandResult;
+    /** That of the decision, for a member of a round. Not encoded: a coordinator decides on its own node. */
+    readonly version?: number;
+  }
+  /** The members of a round are evaluated, and their keys are locked (`commands/round.ts`). In their order. */
+  | { readonly outcome: "prepared_round"; readonly answers: readonly MemberAnswer[] }
+  /** Nothing was done: the member has to be evaluated again, in the next round. */
+  | { readonly outcome: "deferred" };
+
+/** The result of a command whose plan of claims is wrong. */
+export type Unclaimed = Extract<AppliedResult, { readonly outcome: "unclaimed" }>;
+
+/** The answer of a shard to the part of one member of a round. */
+export interface MemberAnswer {
+  /** The version at which it was evaluated. */
+  readonly version: number;
+  /** Indexes of the earlier members whose writes it has read. */
+  readonly needs: readonly number[];
+  /** `prepared`, `unclaimed` or `deferred`; `blocked` if its request has a record already. */
+  readonly result: AppliedResult;
+}
 
 const outcomeCodes = {
   committed: 1,
@@ -129,6 +154,8 @@ const outcomeCodes = {
   not_unique: 13,
   unclaimed: 14,
   refused: 15,
+  prepared_round: 16,
+  deferred: 17,
 } as const;
 
 const refusalReasons = [
@@ -148,6 +175,10 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
   out.u8(outcomeCodes[result.outcome]);
   switch (result.outcome) {
     case "blocked":
+    case "deferred":
+      break;
+    case "prepared_round":
+      for (const answer of result.answers) encodeMemberAnswer(out, answer);
       break;
     case "prepared":
       out.u64(result.validUntil === Infinity ? 0 : result.validUntil);
@@ -221,6 +252,26 @@ export function decodeResult(reader: ByteReader): AppliedResult {
   return result;
 }
 
+/** Appends the answer to a member of a round. */
+export function encodeMemberAnswer(
+  out: ByteWriter,
+  { version, needs, result }: MemberAnswer,
+): void {
+  out.u64(version);
+  out.varint(needs.length);
+  for (const index of needs) out.u8(index);
+  const bytes = new ByteWriter(64);
+  encodeResult(bytes, result);
+  out.bytesPrefixed(bytes.view());
+}
+
+/** Reads the answer to a member of a round. @throws {MalformedBytesError} */
+export function decodeMemberAnswer(reader: ByteReader): MemberAnswer {
+  const version = reader.u64();
+  const needs = [...reader.bytesPrefixed()];
+  return { version, needs, result: decodeResult(new ByteReader(reader.bytesPrefixed())) };
+}
+
 /** Reads the result of a client's command. @throws {MalformedBytesError} */
 export function decodeClientResult(bytes: Uint8Array): CommandResult {
   return asClientResult(decodeResult(new ByteReader(bytes)));
@@ -229,7 +280,8 @@ export function decodeClientResult(bytes: Uint8Array): CommandResult {
 /** Returns a result that is one of a client's command. @throws {MalformedBytesError} if it is none. */
 export function asClientResult(result: AppliedResult): CommandResult {
   const { outcome } = result;
-  const isStep = outcome === "prepared" || outcome === "decided";
+  const isStep = outcome === "prepared" || outcome === "decided" ||
+    outcome === "prepared_round" || outcome === "deferred";
   if (isStep || outcome === "blocked" || outcome === "unclaimed") {
     throw new MalformedBytesError(`A client is never answered "${outcome}"`);
   }
@@ -241,6 +293,13 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
   switch (outcome) {
     case outcomeCodes.blocked:
       return { outcome: "blocked" };
+    case outcomeCodes.deferred:
+      return { outcome: "deferred" };
+    case outcomeCodes.prepared_round: {
+      const answers: MemberAnswer[] = [];
+      while (reader.remaining > 0) answers.push(decodeMemberAnswer(reader));
+      return { outcome: "prepared_round", answers };
+    }
     case outcomeCodes.prepared: {
       const validUntil = reader.u64() || Infinity;
       return { outcome: "prepared", validUntil, result: asClientResult(decodeOutcome(reader)) };

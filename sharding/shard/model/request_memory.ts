@@ -81,11 +81,7 @@ export class RequestMemory {
    * @param treeKey The request's `requestTreeKey`.
    */
   recall(treeKey: string, request: RequestIdentity, version: number): CommandResult | undefined {
-    const found = this.#store.get(treeKey, version);
-    if (found === undefined || version - found.version > requestMemoryMicros) return undefined;
-    const { fingerprint, result } = decodeRecord(found.bytes);
-    const isSame = fingerprint.every((byte, index) => byte === request.fingerprint[index]);
-    return isSame ? decodeClientResult(result) : { outcome: "request_mismatch" };
+    return recall(this.#store, { treeKey, request }, version);
   }
 
   /** Remembers the answer of a new request. @param answer.attempt Name of the attempt that has decided it. */
@@ -96,9 +92,11 @@ export class RequestMemory {
       readonly version: number;
       readonly result: CommandResult;
       readonly attempt?: string;
+      /** Set if another shard has decided it, at a version below that of the current entry. */
+      readonly isLate?: boolean;
     },
   ): void {
-    const { version, result, attempt } = answer;
+    const { version, result, attempt, isLate } = answer;
     invariant(
       result.outcome !== "committed" || result.version === version,
       () => `A new answer has its command's version: ${version}`,
@@ -109,7 +107,44 @@ export class RequestMemory {
     out.bytes(request.fingerprint);
     if (attempt !== undefined) out.latin1(attempt);
     encodeResult(out, result);
-    this.#store.write(treeKey, version, EntryKind.value, out.buffer, 0, out.length);
+    const write = isLate === true ? "writeLate" : "write";
+    this.#store[write](treeKey, version, EntryKind.value, out.buffer, 0, out.length);
+  }
+}
+
+/** As `RequestMemory.recall`, for a reader. */
+export function recall(
+  store: Pick<ReadStore, "get">,
+  { treeKey, request }: { readonly treeKey: string; readonly request: RequestIdentity },
+  version: number,
+): CommandResult | undefined {
+  const found = store.get(treeKey, version);
+  if (found === undefined || version - found.version > requestMemoryMicros) return undefined;
+  const { fingerprint, result } = decodeRecord(found.bytes);
+  const isSame = fingerprint.every((byte, index) => byte === request.fingerprint[index]);
+  return isSame ? decodeClientResult(result) : { outcome: "request_mismatch" };
+}
+
+/** The recorded decision of an attempt. */
+export interface Decision {
+  readonly attempt: string;
+  readonly version: number;
+  readonly result: CommandResult;
+}
+
+/** Yields the decisions under a tree key, newest first. A result is valid until the next step. */
+export function* decisionsOf(
+  store: Pick<ReadStore, "versions">,
+  treeKey: string,
+  from: number,
+): Generator<Decision, void, undefined> {
+  for (const entry of store.versions(treeKey, from)) {
+    if (entry.kind !== EntryKind.value) continue;
+    const { attempt, result } = decodeRecord(
+      entry.source.subarray(entry.valueStart, entry.valueEnd),
+    );
+    if (attempt === undefined) continue;
+    yield { attempt, version: entry.version, result: decodeClientResult(result) };
   }
 }
 

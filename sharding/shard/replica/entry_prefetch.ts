@@ -32,6 +32,7 @@ import {
 } from "../commands/footprint.ts";
 import { treeKeysOfImport } from "../commands/import.ts";
 import type { Locks } from "../commands/locks.ts";
+import { recordKeysOf } from "../commands/round.ts";
 import { mayClaim } from "../indexes/claims.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import { requestTreeKey } from "../model/request_memory.ts";
@@ -169,6 +170,17 @@ export class ReplicaPrefetch implements EntryPrefetch {
       }
       case "settle":
         yield* this.#loadLocked(command.name, { isCommitted: command.version > 0 });
+        break;
+      case "settle_round": {
+        const names = replica.locks.membersOf(command.round);
+        this.#isIncomplete ||= names.length === 0 && !this.#isNext;
+        for (const name of names) yield* this.#loadLocked(name, { isCommitted: true });
+        break;
+      }
+      case "prepare_round":
+      case "decide_member":
+        for (const treeKey of recordKeysOf(command)) yield* this.#loadKey(treeKey);
+        yield* probeKeys(touched, { replica, task });
         break;
       case "reshard":
         break;

@@ -310,10 +310,9 @@ export class Leader {
       throw met(error) ? repairing(error) : error;
     }
     const encode = (out: ByteWriter) => out.bytes(bytes);
-    const isStep = command.kind === "prepare" || command.kind === "settle" ||
-      command.kind === "reshard";
-    const isImpatient = command.kind === "prepare" && !command.isPatient;
-    const isUrgent = command.kind === "settle";
+    const isUrgent = command.kind === "settle" || command.kind === "settle_round";
+    const isStep = "isPatient" in command || isUrgent || command.kind === "reshard";
+    const isImpatient = "isPatient" in command && !command.isPatient;
     const offer = {
       encode,
       touched,

@@ -57,6 +57,8 @@ class World {
         clock: fixture.clock,
         random: new SeededRandom(at + 1),
         logger: silentLogger,
+        // `rounds_test.ts` has the other case.
+        whyUnconfirmed: (feature) => feature === "rounds" ? "a member is older" : undefined,
       });
       transactions.use(
         map,

@@ -41,6 +41,7 @@ import {
   setPrefix,
 } from "./cluster_clients.ts";
 import { CatalogClients } from "./catalog_clients.ts";
+import { ContendedClients } from "./contended_clients.ts";
 import { judgeCluster, noClusterCounts } from "./cluster_judge.ts";
 import { finishUpgrade, mendCluster, strikeCluster } from "./cluster_nemesis.ts";
 import { runClusterWatcher } from "./cluster_watchers.ts";
@@ -194,6 +195,8 @@ async function simulateBusy(
     clients.push(...ids.map((id) => runListClient(stage, id)));
     watching.push(runClusterWatcher(stage, { name: "w3", prefix: listPrefix }));
   }
+  const contending = hasOneShard(kind) ? undefined : new ContendedClients(stage);
+  if (contending !== undefined) clients.push(contending.run());
   const declaring = kind.isDeclaring === true ? new CatalogClients(stage) : undefined;
   if (declaring !== undefined) clients.push(declaring.run());
   const mended = new AbortController();
@@ -231,6 +234,7 @@ async function simulateBusy(
   for (const [place, each] of asked.entries()) {
     await scheduler.until(judgeHttp(place + 1, each, judge));
   }
+  if (contending !== undefined) await scheduler.until(contending.judge(), mendedMsMax);
   if (declaring !== undefined) {
     // If every third proposal is refused, few steps of a unique build get through all their shards.
     const calming = scheduler.after(builtMsMax / 2, () => rareWays[Symbol.dispose]());

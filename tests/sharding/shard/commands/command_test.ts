@@ -199,6 +199,56 @@ const golden: readonly Golden[] = [
     hex: "010b303132333435363738396162636465660201000000000000",
   },
   {
+    name: "prepare_round",
+    command: {
+      kind: "prepare_round",
+      round: "0123456789abcde",
+      anchor: "ab",
+      isPatient: true,
+      members: [{
+        index: 2,
+        request: { id: attempt.requestId, fingerprint: new Uint8Array(16), firstKey: "c" },
+        writer: "w",
+        part,
+      }],
+    },
+    hex:
+      "0185303132333435363738396162636465026162010201cccccccccccccccccccccccccccccccc00000000000000000000000000000000016301770804e8030000000000",
+  },
+  {
+    name: "decide_member",
+    command: {
+      kind: "decide_member",
+      round: "0123456789abcde",
+      anchor: "ab",
+      index: 2,
+      request: undefined,
+      others: [{
+        version: 258,
+        needs: [1],
+        result: {
+          outcome: "prepared",
+          validUntil: Infinity,
+          result: { outcome: "check_failed", failedChecks: [0] },
+        },
+        places: { checks: [3], reads: [], numbers: [] },
+      }],
+      places: { checks: [], reads: [0], numbers: [] },
+      part,
+    },
+    hex:
+      "0186303132333435363738396162636465026162020001020100000000000001010c0a0000000000000000030100010300000001000004e8030000000000",
+  },
+  {
+    name: "settle_round",
+    command: {
+      kind: "settle_round",
+      round: "0123456789abcde",
+      decisions: [{ index: 2, version: 258, isCommitted: false, result: Uint8Array.of(3, 1, 0) }],
+    },
+    hex: "01873031323334353637383961626364650202010000000000000003030100",
+  },
+  {
     name: "import",
     command: {
       kind: "import",

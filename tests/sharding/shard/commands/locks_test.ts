@@ -120,7 +120,7 @@ Deno.test("Locks.reload() refuses locks of a kind that a later version has", () 
   const store = new ModelStore();
   const one: Touched = { reads: ["a"], writes: [], range: undefined };
   finishSteps(new Locks().add(attemptOf("one", 1, one), lockedOf(one), { store, version: 1 }));
-  for (const [treeKey, [{ bytes }]] of store.written) if (treeKey.endsWith("a")) bytes[0] = 6;
+  for (const [treeKey, [{ bytes }]] of store.written) if (treeKey.endsWith("a")) bytes[0] = 7;
   throws(() => new Locks().reload(store), { code: "unsupported_format" });
 });
 

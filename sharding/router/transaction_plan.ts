@@ -1,0 +1,159 @@
+/**
+ * The plan of a cross-shard command: its parts by shard, and the shard that decides it.
+ *
+ * @module
+ */
+import { ByteReader } from "../../storage/env/mod.ts";
+import type { RequestIdentity } from "../shard/api/database.ts";
+import {
+  decodeCommand,
+  type DecodedCommand,
+  decodeHead,
+  footprint,
+} from "../shard/commands/command.ts";
+import { firstKey, type Footprint } from "../shard/commands/footprint.ts";
+import {
+  claimingPart,
+  type CommandPart,
+  cutTransaction,
+  declarationPart,
+  emptyPart,
+  keyedPart,
+  linkParts,
+  rangeDeletionPart,
+} from "../shard/commands/part.ts";
+import {
+  claimantsSizeBytesMax,
+  type ClaimNote,
+  firstTooLarge,
+  lockedKeyOf,
+} from "../shard/model/claim_plan.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import { resharding } from "../shard/model/failures.ts";
+import { lockCountMax } from "../shard/model/lock_limit.ts";
+import type { ShardMap } from "../shard/model/shard_map.ts";
+import { valueWriter } from "../shard/model/value.ts";
+import type { Leader } from "../shard/replica/leader.ts";
+import type { Replica } from "../shard/replica/replica.ts";
+import type { GroupView } from "../shard/rpc/group_calls.ts";
+
+/** A shard, as transactions use it. */
+export interface TransactionShard {
+  readonly leader: Pick<Leader, "runStep" | "decide">;
+  readonly replica: Pick<
+    Replica,
+    "locks" | "store" | "newestVersion" | "catalog" | "tenure" | "readPolicy"
+  >;
+  readonly group: GroupView & {
+    readonly term: number;
+    confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void>;
+    whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
+  };
+}
+
+/** A shard that need not be on this node. */
+export interface SpannedShard {
+  readonly leader: Pick<Leader, "runStep">;
+  /** Its group, as far as this node has heard of it. */
+  readonly group: GroupView;
+  /** Its replica on this node. */
+  readonly local?: TransactionShard;
+}
+
+/** All shards at one time. Elsewhere, the number of a shard is its place here. */
+export interface ShardLayout {
+  readonly map: ShardMap;
+  readonly shards: readonly SpannedShard[];
+}
+
+/** A command, cut by shard. */
+export interface Plan extends ShardLayout {
+  readonly command: DecodedCommand["command"];
+  readonly home: number;
+  /** The replica of the home on this node. */
+  readonly here: TransactionShard;
+  readonly parts: ReadonlyMap<number, CommandPart>;
+  readonly touched: Footprint;
+  readonly request: RequestIdentity;
+  readonly firstKey: string;
+  readonly writer: string;
+  readonly hasClaims?: true;
+}
+
+/** Cuts a command by shard. Its home, which must have a replica here, is the shard of its first key by default. */
+export function planOf(
+  command: Uint8Array,
+  { map, shards }: ShardLayout,
+  options: {
+    /** Returns the identity of a command that has none. */
+    identify(): RequestIdentity;
+    readonly home?: number;
+    readonly outlastsExpiry?: boolean;
+  },
+): Plan {
+  const inAllShards = (part: CommandPart) => new Map(shards.map((_, shard) => [shard, part]));
+  const reader = new ByteReader(command);
+  // Its keys may have been in one shard when it came, before a split.
+  const { request = options.identify(), kind: { code }, hasCondition, ...head } = decodeHead(
+    reader,
+  );
+  const whole = decodeCommand(command, 0, command.length).command;
+  const writer = whole.kind === "put"
+    ? valueWriter(whole.value, 0, whole.value.length)
+    : head.writer;
+  const touched = footprint(whole);
+  const first = firstKey(touched);
+  const keyCount = touched.reads.length + touched.writes.length;
+  checkKeyCount(Math.max(keyCount, touched.range?.keyCountMax ?? 0));
+  const home = options.home ?? map.shardOf(first);
+  const body = () => reader.bytes(reader.remaining);
+  const parts = touched.range !== undefined
+    ? inAllShards(
+      (touched.isDeclaration ? declarationPart : rangeDeletionPart)(body(), options),
+    )
+    : whole.kind === "transaction"
+    ? cutTransaction(reader, (key) => map.shardOf(key))
+    : whole.kind === "link"
+    ? linkParts(reader, (key) => map.shardOf(key))
+    : new Map().set(
+      map.shardOf(first),
+      whole.kind === "claim" ? emptyPart : keyedPart(body(), { code, hasCondition }),
+    );
+  const here = shards[home].local;
+  if (here === undefined) throw resharding();
+  return {
+    map,
+    shards,
+    command: whole,
+    home,
+    here,
+    parts,
+    touched,
+    request,
+    firstKey: first,
+    writer,
+  };
+}
+
+/** Returns a plan whose parts have checks of claims. */
+export function withClaims(plan: Plan, checks: readonly ClaimNote[]): Plan {
+  if (checks.length === 0) return plan;
+  const { reads, writes } = plan.touched;
+  checkKeyCount(new Set([...reads, ...writes, ...checks.map(lockedKeyOf)]).size);
+  if (firstTooLarge(checks) !== -1) {
+    const message = "Cannot run: the keys are too long for so many new values of unique " +
+      `indexes. Their claims take more than ${claimantsSizeBytesMax} bytes`;
+    throw new ShardError("request_too_large", message);
+  }
+  const parts = new Map(plan.parts);
+  for (const [shard, some] of Map.groupBy(checks, (one) => plan.map.shardOf(lockedKeyOf(one)))) {
+    parts.set(shard, claimingPart(parts.get(shard) ?? emptyPart, some));
+  }
+  return { ...plan, parts, hasClaims: true };
+}
+
+function checkKeyCount(count: number): void {
+  if (count <= lockCountMax) return;
+  const message = `Cannot run: a cross-shard transaction is limited to ${lockCountMax} keys`;
+  throw new ShardError("request_too_large", message);
+}

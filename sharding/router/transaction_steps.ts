@@ -1,0 +1,82 @@
+/**
+ * The steps of cross-shard transactions, as coordinators send them to the leaders of shards.
+ *
+ * @module
+ */
+import { type ByteWriter, latin1Decode, type Random } from "../../storage/env/mod.ts";
+import type { RequestIdentity } from "../shard/api/database.ts";
+import {
+  type CommandName,
+  encodeCommand,
+  footprint,
+  freesRoom,
+  type StepCommand,
+} from "../shard/commands/command.ts";
+import type { Declare } from "../shard/commands/declare.ts";
+import { probeInSlices } from "../shard/commands/footprint.ts";
+import type { AppliedResult } from "../shard/model/command_result.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import { isUncertain } from "../shard/model/failures.ts";
+import { identitySizeBytes } from "../shard/model/request_memory.ts";
+import type { Offer } from "../shard/replica/leader.ts";
+import type { SpannedShard } from "./transaction_plan.ts";
+
+/** Steps that release locks. */
+const urgentKinds: ReadonlySet<CommandName> = new Set([
+  "decide",
+  "settle",
+  "decide_member",
+  "settle_round",
+]);
+
+/** Returns a name for an attempt that is never used twice. It begins with the id of its home's group. */
+export function drawName(random: Random, homeId: number): string {
+  const bytes = random.bytes(identitySizeBytes);
+  new DataView(bytes.buffer, bytes.byteOffset).setUint32(0, homeId);
+  return latin1Decode(bytes, 0, bytes.length);
+}
+
+/** Returns a step as its shard's leader takes it. */
+export function offerOf(
+  command: StepCommand | Declare,
+  context: { readonly request?: RequestIdentity; readonly writer?: string },
+  options: Partial<Pick<Offer, "isImpatient" | "isRemembered" | "isStep">> = {},
+): Offer {
+  const touched = footprint(command);
+  const { request, writer } = context;
+  return {
+    encode: (out: ByteWriter) =>
+      encodeCommand(out, command, { request, writer, valueSizeBytesMax: 0 }),
+    touched,
+    probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
+    isRemembered: false,
+    freesRoom: freesRoom(command, touched),
+    isStep: true,
+    isUrgent: urgentKinds.has(command.kind),
+    ...options,
+  };
+}
+
+/** Runs what comes before a decision. */
+export async function runBefore(
+  { leader }: SpannedShard,
+  offer: Offer,
+  deadlineMs: number,
+): Promise<AppliedResult> {
+  try {
+    return await leader.runStep(offer, { deadlineMs });
+  } catch (error) {
+    // Prepared or not, it will not be committed.
+    if (!isUncertain(error)) throw error;
+    const message = "Cannot commit: a shard has not responded in time";
+    throw new ShardError("deadline_exceeded", message, { cause: error });
+  }
+}
+
+/** Returns the failure of a transaction that met locks. */
+export function contention(): ShardError {
+  return new ShardError(
+    "contended",
+    "Cannot commit: other transactions have locked one of the keys",
+  );
+}

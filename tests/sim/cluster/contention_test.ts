@@ -1,0 +1,252 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Command, CommandResult, RequestIdentity } from "../../../server/node/mod.ts";
+import { type BuggifyPoint, simulation } from "../../../storage/env/buggify.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { fewOf } from "../../support/share.ts";
+import { noClusterNotes, text } from "./cluster_clients.ts";
+import { ContendedClients } from "./contended_clients.ts";
+import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
+import { drawRunKind } from "./run_kind.ts";
+
+type Transaction = Extract<Command, { kind: "transaction" }>;
+type Mutation = Transaction["mutations"][number];
+
+const clientCount = 18;
+const perClientCount = 6;
+const add = (key: string, operand = 1): Mutation => ({ op: "add", key, operand });
+const transaction = (mutations: Mutation[], checks: Transaction["checks"] = []): Transaction => ({
+  kind: "transaction",
+  checks,
+  mutations,
+  reads: [],
+});
+
+/** Six shards, with a round trip of 10 ms between the nodes. */
+class Shop extends PlainCluster {
+  #keyCount = 0;
+
+  static async open(layout: Partial<PlainLayout> = {}): Promise<Shop> {
+    const shop = new Shop(1, { roles: ["data", "data", "data"], shardCount: 6, ...layout });
+    // Random pauses of the simulated processes would drown the round trips.
+    for (const { clock } of shop.members) {
+      if (clock !== undefined) clock.yield = () => clock.sleep(0);
+    }
+    Object.assign(shop.network.weather, { delayMs: 5, spreadMs: 0 });
+    await shop.settle();
+    return shop;
+  }
+
+  /** Returns a new key, in a given shard or in any. */
+  key(shard?: number): string {
+    for (;;) {
+      const key = `key/${this.#keyCount++}`;
+      if (shard === undefined || this.#node(0).cluster.shardMap.shardOf(key) === shard) return key;
+    }
+  }
+
+  insert(): Mutation {
+    return { op: "set", key: this.key(), value: text("order") };
+  }
+
+  run(client: number, command: Command, request?: RequestIdentity): Promise<CommandResult> {
+    return this.#node(client).database.run(command, {
+      ...this.#member(client).deadline(10_000),
+      request,
+    });
+  }
+
+  async read(client: number, key: string) {
+    const { value } = await this.#node(client).database.get(
+      key,
+      this.#member(client).deadline(10_000),
+    );
+    return {
+      number: Number(new TextDecoder().decode(value?.bytes)),
+      version: value?.version ?? null,
+    };
+  }
+
+  /** Returns the simulated time that closed-loop clients take. */
+  async time(
+    operation: (client: number) => Promise<unknown>,
+    count = clientCount,
+    each = perClientCount,
+  ) {
+    const startMs = this.scheduler.nowMs;
+    await this.scheduler.until(Promise.all(Array.from({ length: count }, async (_, client) => {
+      for (let done = 0; done < each; done++) await operation(client + done);
+    })));
+    return this.scheduler.nowMs - startMs;
+  }
+
+  timeCommits(draw: (client: number) => Command): Promise<number> {
+    return this.time(async (client) =>
+      equal((await this.run(client, draw(client))).outcome, "committed")
+    );
+  }
+
+  /** Returns the throughput of transactions on shared keys, relative to the same on keys of their own. */
+  async ratio(shards: number[], draw: (keys: string[], client: number) => Command) {
+    const fresh = () => shards.map((shard) => this.key(shard));
+    const freeMs = await this.timeCommits((client) => draw(fresh(), client));
+    const keys = fresh();
+    // The nodes find out which keys are hot.
+    await this.timeCommits((client) => draw(keys, client));
+    return { keys, ratio: freeMs / await this.timeCommits((client) => draw(keys, client)) };
+  }
+
+  countOf(kind: "prepare" | "prepare_round" | "decide_member"): number {
+    return this.members.reduce(
+      (sum, { node }) => sum + (node?.statistics().commands?.[kind] ?? 0),
+      0,
+    );
+  }
+
+  #member(client: number) {
+    return this.members[client % this.members.length];
+  }
+
+  #node(client: number) {
+    const { node } = this.#member(client);
+    ok(node !== undefined);
+    return node;
+  }
+}
+
+const cases: [name: string, run: () => Promise<void>][] = [];
+const sampled = (...one: typeof cases[number]) => cases.push(one);
+
+const counterCases = [
+  { name: "one counter", shards: [3], least: 0.7 },
+  { name: "two counters", shards: [4, 1], least: 0.4 },
+  { name: "four counters", shards: [5, 0, 2, 3], least: 0.4 },
+  { name: "two counters in placed shards", shards: [4, 1], least: 0.4, replicaCount: 1 },
+];
+
+for (const { name, shards, least, replicaCount } of counterCases) {
+  sampled(`Transactions that add to ${name} keep most of their throughput`, async () => {
+    using shop = await Shop.open({ replicaCount });
+    const { keys, ratio } = await shop.ratio(
+      shards,
+      (keys) => transaction([shop.insert(), ...keys.map((key) => add(key))]),
+    );
+    ok(ratio >= least, `${ratio}`);
+    for (const key of keys) {
+      equal(
+        (await shop.scheduler.until(shop.read(0, key))).number,
+        2 * clientCount * perClientCount,
+      );
+    }
+  });
+}
+
+Deno.test("Transfers among four accounts share their rounds", async () => {
+  using shop = await Shop.open();
+  const random = new SeededRandom(1);
+  const { keys, ratio } = await shop.ratio([0, 2, 3, 5], (keys) => {
+    const from = random.below(4);
+    return transaction([add(keys[from], -1), add(keys[(from + 1 + random.below(3)) % 4])]);
+  });
+  ok(ratio >= 0.3, `${ratio}`);
+  const balances = await shop.scheduler.until(Promise.all(keys.map((key) => shop.read(0, key))));
+  equal(balances.reduce((sum, { number }) => sum + number, 0), 0);
+});
+
+sampled("Transactions that only check a shared key do not wait for each other", async () => {
+  using shop = await Shop.open();
+  const { ratio } = await shop.ratio(
+    [3],
+    ([key]) => transaction([shop.insert(), shop.insert()], [{ key, version: null }]),
+  );
+  ok(ratio >= 0.9, `${ratio}`);
+});
+
+sampled("A hot key takes new values of a unique index without queueing", async () => {
+  using shop = await Shop.open();
+  const declaration = {
+    action: "create_index",
+    prefix: "key/",
+    fields: "email",
+    isUnique: true,
+  } as const;
+  await shop.scheduler.until(shop.run(0, { kind: "declare", declaration }));
+  await shop.scheduler.run(3_000);
+  const { ratio } = await shop.ratio([2, 4], ([user, total]) => {
+    const value = {
+      ...text(JSON.stringify({ email: shop.key() })),
+      contentType: "application/json",
+    };
+    return transaction([add(total), { op: "set", key: user, value }]);
+  });
+  ok(ratio >= 0.3, `${ratio}`);
+});
+
+sampled("More buyers of one product do not mean fewer sales", async () => {
+  using shop = await Shop.open();
+  const [product, revenue] = [shop.key(4), shop.key(1)];
+  const salesOf = async (buyerCount: number) => {
+    const endMs = shop.scheduler.nowMs + 1_500;
+    let saleCount = 0;
+    const buy = async (client: number) => {
+      while (shop.scheduler.nowMs < endMs) {
+        const { version } = await shop.read(client, product);
+        const mutations = [shop.insert(), add(product, -1), add(revenue)];
+        const { outcome } = await shop.run(
+          client,
+          transaction(mutations, [{ key: product, version }]),
+        );
+        if (outcome === "committed") saleCount++;
+      }
+    };
+    await shop.time(buy, buyerCount, 1);
+    return saleCount;
+  };
+  const [few, many] = [await salesOf(3), await salesOf(30)];
+  ok(many >= 0.8 * few, `${few} sales by 3 buyers, ${many} by 30`);
+  equal((await shop.scheduler.until(shop.read(0, revenue))).number, few + many);
+});
+
+Deno.test("A transaction whose check has failed prepares nothing, and a retry of its winner succeeds", async () => {
+  using shop = await Shop.open();
+  const [product, revenue] = [shop.key(4), shop.key(1)];
+  await shop.timeCommits(() => transaction([shop.insert(), add(revenue)]));
+  const buy = (number: number) => {
+    const command = transaction([add(product), add(revenue)], [{ key: product, version: null }]);
+    const request = { id: new Uint8Array(16).fill(number), fingerprint: new Uint8Array(16) };
+    return shop.scheduler.until(shop.run(number, command, request));
+  };
+  const first = await buy(1);
+  equal(first.outcome, "committed");
+  await shop.scheduler.run(200);
+  const preparedCount = shop.countOf("prepare") + shop.countOf("prepare_round");
+  deepEqual(await buy(2), { outcome: "check_failed", failedChecks: [0] });
+  deepEqual(await buy(1), first);
+  equal(shop.countOf("prepare") + shop.countOf("prepare_round"), preparedCount);
+});
+
+const historyCases: { name: string; protocolVersion: number; rareWay?: BuggifyPoint }[] = [
+  { name: "under protocol 14", protocolVersion: 14 },
+  { name: "under protocol 15", protocolVersion: 15 },
+  { name: "although settles are lost", protocolVersion: 15, rareWay: "round_settle_lost" },
+];
+
+for (const { name, protocolVersion, rareWay } of historyCases) {
+  Deno.test(`Contended transactions are serializable ${name}`, async () => {
+    using shop = await Shop.open({ protocolVersion });
+    using restoring = new DisposableStack();
+    restoring.defer(() => delete simulation.takesRareWay);
+    simulation.takesRareWay = (point) => point === rareWay && random.below(4) === 0;
+    const random = new SeededRandom(protocolVersion);
+    const { scheduler, members } = shop;
+    const notes = noClusterNotes();
+    const stage = { scheduler, random, notes, kind: drawRunKind(random), members: () => members };
+    const clients = new ContendedClients({ ...stage, retentionMs: 120_000, isOver: false });
+    await shop.time(() => clients.burst(6), 3, protocolVersion === 14 ? 1 : 5);
+    await scheduler.until(clients.judge());
+    deepEqual(notes.wrongs, []);
+    equal(shop.countOf("decide_member") > 0, protocolVersion === 15);
+  });
+}
+
+// Each starts a cluster, so the default suite runs only one.
+for (const [name, run] of fewOf(1, cases)) Deno.test(name, run);
