@@ -140,7 +140,7 @@ for (const { name, shards, least, replicaCount } of counterCases) {
   });
 }
 
-Deno.test("Transfers among four accounts share their rounds", async () => {
+sampled("Transfers among four accounts share their rounds", async () => {
   using shop = await Shop.open();
   const random = new SeededRandom(1);
   const { keys, ratio } = await shop.ratio([0, 2, 3, 5], (keys) => {
@@ -206,23 +206,26 @@ sampled("More buyers of one product do not mean fewer sales", async () => {
   equal((await shop.scheduler.until(shop.read(0, revenue))).number, few + many);
 });
 
-Deno.test("A transaction whose check has failed prepares nothing, and a retry of its winner succeeds", async () => {
-  using shop = await Shop.open();
-  const [product, revenue] = [shop.key(4), shop.key(1)];
-  await shop.timeCommits(() => transaction([shop.insert(), add(revenue)]));
-  const buy = (number: number) => {
-    const command = transaction([add(product), add(revenue)], [{ key: product, version: null }]);
-    const request = { id: new Uint8Array(16).fill(number), fingerprint: new Uint8Array(16) };
-    return shop.scheduler.until(shop.run(number, command, request));
-  };
-  const first = await buy(1);
-  equal(first.outcome, "committed");
-  await shop.scheduler.run(200);
-  const preparedCount = shop.countOf("prepare") + shop.countOf("prepare_round");
-  deepEqual(await buy(2), { outcome: "check_failed", failedChecks: [0] });
-  deepEqual(await buy(1), first);
-  equal(shop.countOf("prepare") + shop.countOf("prepare_round"), preparedCount);
-});
+sampled(
+  "A transaction whose check has failed prepares nothing, and a retry of its winner succeeds",
+  async () => {
+    using shop = await Shop.open();
+    const [product, revenue] = [shop.key(4), shop.key(1)];
+    await shop.timeCommits(() => transaction([shop.insert(), add(revenue)]));
+    const buy = (number: number) => {
+      const command = transaction([add(product), add(revenue)], [{ key: product, version: null }]);
+      const request = { id: new Uint8Array(16).fill(number), fingerprint: new Uint8Array(16) };
+      return shop.scheduler.until(shop.run(number, command, request));
+    };
+    const first = await buy(1);
+    equal(first.outcome, "committed");
+    await shop.scheduler.run(200);
+    const preparedCount = shop.countOf("prepare") + shop.countOf("prepare_round");
+    deepEqual(await buy(2), { outcome: "check_failed", failedChecks: [0] });
+    deepEqual(await buy(1), first);
+    equal(shop.countOf("prepare") + shop.countOf("prepare_round"), preparedCount);
+  },
+);
 
 const historyCases: { name: string; protocolVersion: number; rareWay?: BuggifyPoint }[] = [
   { name: "under protocol 14", protocolVersion: 14 },
@@ -231,7 +234,7 @@ const historyCases: { name: string; protocolVersion: number; rareWay?: BuggifyPo
 ];
 
 for (const { name, protocolVersion, rareWay } of historyCases) {
-  Deno.test(`Contended transactions are serializable ${name}`, async () => {
+  sampled(`Contended transactions are serializable ${name}`, async () => {
     using shop = await Shop.open({ protocolVersion });
     using restoring = new DisposableStack();
     restoring.defer(() => delete simulation.takesRareWay);
@@ -248,5 +251,5 @@ for (const { name, protocolVersion, rareWay } of historyCases) {
   });
 }
 
-// Each starts a cluster, so the default suite runs only one.
-for (const [name, run] of fewOf(1, cases)) Deno.test(name, run);
+// Each starts a cluster, so the default suite runs only a few.
+for (const [name, run] of fewOf(2, cases)) Deno.test(name, run);

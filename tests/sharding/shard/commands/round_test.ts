@@ -241,7 +241,7 @@ Deno.test("A time to live counts from the commit of its member, and is not passe
   equal(shards.read("b")?.expiresAt, version + ttlMicros);
   deepEqual(shards.prepare(keeping, keeping, keeping), ["prepared", "prepared", "prepared"]);
   shards.clock.micros += ttlMicros;
-  equal(shards.decide(2).outcome, "deferred");
+  equal(shards.decide(0).outcome, "deferred");
 });
 
 Deno.test("Only the first member of a round may return large values", () => {

@@ -114,7 +114,7 @@ export const aimedFaults = {
     await pause(stage, 20);
     for (const member of members) member.start();
     using _late = stage.traffic.delay(({ name, form }) =>
-      name === "outcome" && form === "call" ? 1_000 : 0
+      name.endsWith("outcome") && form === "call" ? 1_000 : 0
     );
     for (let count = 0; count < 4; count++) {
       await pause(stage, 400);

@@ -8,6 +8,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { protocolSince } from "../../../../consensus/peers/protocol.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { threadNames } from "../../../sharding/cluster/threaded_cluster.ts";
 import { PowerLossError, Scheduler } from "../../scheduler.ts";
@@ -95,6 +96,8 @@ function begin(
     shardCount: 4 + random.below(2),
     replicaCount: kind.hasThreads ? 3 : undefined,
     isUpgraded: true,
+    // Without rounds, contended transactions wait for locks one by one.
+    protocolVersion: seed % 2 === 0 ? protocolSince.rounds - 1 : undefined,
     note,
     onFatal: ({ name }, error) =>
       notes.wrongs.push(`${name} ends itself: ${error instanceof Error ? error.stack : error}`),

@@ -36,7 +36,13 @@ type Way = Pick<Passing, "source" | "target">;
 type Subject = Pick<Passing, "name" | "groupId">;
 
 /** Calls whose bodies begin with the id of a group. */
-const groupCalls: ReadonlySet<string> = new Set(["run", "read_index", "versions", "outcome"]);
+const groupCalls: ReadonlySet<string> = new Set([
+  "run",
+  "read_index",
+  "versions",
+  "outcome",
+  "round_outcome",
+]);
 const noSubject: Subject = { name: "", groupId: 0 };
 
 /** Reads all frames of a network. */
@@ -138,5 +144,7 @@ function subjectOf(name: string, reader: ByteReader): Subject {
   const groupId = reader.varint();
   if (name !== "run") return { name, groupId };
   const bytes = reader.bytes(reader.remaining);
-  return { name: decodeCommand(bytes, 0, bytes.length).command.kind, groupId };
+  // Faults are aimed at the steps of a round as at those of a single attempt.
+  const { kind } = decodeCommand(bytes, 0, bytes.length).command;
+  return { name: kind.replace(/_round$/, ""), groupId };
 }
