@@ -179,7 +179,7 @@ export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> =
     // A second copy of this command finds the locks of the first.
     if (locks.membersOf(round).length > 0) return blocked;
     if (locks.isBlocked(prepareRound.footprint(command))) return blocked;
-    const overlay = new RoundOverlay(store);
+    const overlay = new RoundOverlay(store, commit.links);
     const trial = new Commit(overlay, new ChangeRecordBuilder(() => {}), locks);
     trial.horizons = commit.horizons;
     trial.abandoned = commit.abandoned;

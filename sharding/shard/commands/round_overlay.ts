@@ -7,8 +7,10 @@
  * @module
  */
 import { claimSpace } from "../../../storage/mod.ts";
+import { type Links, mayHaveRecord } from "../conflicts/settings.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { ReadStore, ReplicaStore, StoreRange, StoreValue } from "../model/replica_store.ts";
+import { neverExpires } from "./kind.ts";
 import { type LockedKey, LockKind } from "./locks.ts";
 
 interface PendingWrite extends LockedKey {
@@ -22,11 +24,13 @@ export class RoundOverlay implements ReplicaStore {
   /** Set if the evaluation of the current member must not be used. */
   isDeferred = false;
   readonly #store: ReadStore;
+  readonly #links: Links | undefined;
   /** By tree key. */
   readonly #writes = new Map<string, PendingWrite>();
 
-  constructor(store: ReadStore) {
+  constructor(store: ReadStore, links: Links | undefined) {
     this.#store = store;
+    this.#links = links;
   }
 
   beginMember(): void {
@@ -55,8 +59,7 @@ export class RoundOverlay implements ReplicaStore {
   get(key: string, version: number): StoreValue | undefined {
     const write = this.#writes.get(key);
     if (write === undefined) return this.#store.get(key, version);
-    // A claim depends on its own version.
-    if (write.kind === LockKind.claim) return void (this.isDeferred = true);
+    if (!this.#isPredictable(write)) return void (this.isDeferred = true);
     this.needs.add(write.member);
     return write.envelope && { version: -1 - write.member, bytes: write.envelope };
   }
@@ -88,4 +91,15 @@ export class RoundOverlay implements ReplicaStore {
   writeLate(): void {}
 
   heedDrops(): void {}
+
+  /** Returns whether the tree will have exactly this value once the write is settled. */
+  #isPredictable({ key, kind, envelope, intent }: LockedKey): boolean {
+    // A claim depends on its own version.
+    if (kind === LockKind.claim) return false;
+    const links = this.#links;
+    if (links === undefined || !mayHaveRecord(links, key)) return true;
+    // A linked key shows the merge of its writes. Only for exact additions is that known here.
+    return links.isExact === true && intent?.kind === "sum" && envelope !== undefined &&
+      neverExpires(envelope);
+  }
 }

@@ -1,0 +1,91 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Command } from "../../../sharding/shard/api/database.ts";
+import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
+import { contentTypeU64 } from "../../../sharding/shard/model/kv_number.ts";
+import { transaction } from "../../support/sharding/entry_building.ts";
+import { text } from "../resharding/resharded_cluster.ts";
+import { setLinks, settingsOf } from "../shard/conflicts/fixture.ts";
+import {
+  commit,
+  eventsThrough,
+  placedCluster,
+  unplacedCluster,
+  watchAt,
+} from "./placed_cluster.ts";
+
+type Cluster = Awaited<ReturnType<typeof unplacedCluster>>;
+
+const count = 12;
+const numbers = Array.from({ length: count }, (_, at) => at + 1);
+const add = (key: string): Mutation => ({ op: "add", key, operand: 1 });
+
+/** Returns a key in each of the two shards. */
+function hotKeys(cluster: Cluster): string[] {
+  const { shardMap } = cluster.member().node.cluster;
+  const keys = numbers.map((number) => `k${number}`);
+  return [0, 1].map((shard) => keys.find((key) => shardMap.shardOf(key) === shard) ?? "");
+}
+
+/** Commits transactions at once, with their keys in both orders. Returns the results by version. */
+async function race(cluster: Cluster, mutations: Mutation[]) {
+  const members = [...cluster.members.values()];
+  const running = numbers.map((number) => {
+    const { node, soon } = members[number % members.length];
+    const command: Command = transaction({
+      mutations: number % 2 === 0 ? mutations : mutations.toReversed(),
+    });
+    return node.database.run(command, soon);
+  });
+  const results = await cluster.world.scheduler.until(Promise.all(running));
+  const decidedCounts = members.map(({ node }) => node.statistics().commands?.decide_member ?? 0);
+  ok(Math.max(...decidedCounts) > 1, "No transactions have shared a round");
+  return results.map((result) => {
+    ok(result.outcome === "committed");
+    return result;
+  }).sort((left, right) => left.version - right.version);
+}
+
+async function bytesOf(cluster: Cluster, key: string, at?: number): Promise<Uint8Array> {
+  const { node, soon, scheduler } = cluster.member();
+  const { value } = await scheduler.until(node.database.get(key, { ...soon, at }));
+  ok(value !== undefined);
+  return value.bytes;
+}
+
+for (const open of [unplacedCluster, placedCluster]) {
+  Deno.test(`Watches and past reads see each member of a round at its own version: ${open.name}`, async () => {
+    await using cluster = await open();
+    const keys = hotKeys(cluster);
+    const watch = await watchAt(cluster, "a");
+    const results = await race(cluster, keys.map(add));
+    deepEqual(results.map((result) => result.numbers), numbers.map((number) => [number, number]));
+    const events = await eventsThrough(cluster, watch, results[count - 1].version);
+    watch.close();
+    deepEqual(
+      events.map(({ version }) => version),
+      results.flatMap(({ version }) => [version, version]),
+    );
+    for (const key of keys) {
+      deepEqual(await bytesOf(cluster, key, results[6].version), text("7").bytes);
+    }
+  });
+}
+
+Deno.test("Deno KV's sums share a round", async () => {
+  await using cluster = await unplacedCluster();
+  const keys = hotKeys(cluster);
+  const value = { bytes: Uint8Array.of(1, 0, 0, 0, 0, 0, 0, 0), contentType: contentTypeU64 };
+  await race(cluster, keys.map((key) => ({ op: "kv_sum", key, value })));
+  for (const key of keys) equal((await bytesOf(cluster, key))[0], count);
+});
+
+for (const isExact of [true, false]) {
+  Deno.test(`Rounds add to linked counters, ${isExact ? "with" : "without"} exact sums`, async () => {
+    await using cluster = await unplacedCluster();
+    await commit(cluster, setLinks({ ...settingsOf(1), isExact }));
+    const keys = hotKeys(cluster);
+    const results = await race(cluster, keys.map(add));
+    deepEqual(results.map((result) => result.numbers), numbers.map((number) => [number, number]));
+    for (const key of keys) deepEqual(await bytesOf(cluster, key), text(String(count)).bytes);
+  });
+}
