@@ -320,6 +320,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       whyCertificateInvalid: (nodeId) => transport?.whyCertificateInvalid(nodeId),
       check: (onProgress) => node.check(onProgress),
       checkIndexes: () => node.checkIndexes(),
+      lockWaits: () => node.lockWaits(),
       indexFigures: (versions) => node.indexFigures(versions),
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       checkVacuum: () => node.checkVacuum(),

@@ -40,7 +40,17 @@ export function submit(
   const { quotas } = exchange;
   const refusalOf = isInDoubt ? undefined : isMove ? quotas.refusalOfMove : quotas.refusalOf;
   const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });
-  return rights.isAll ? running : running.then((result) => shownResult(rights, result));
+  const isChecked = "checks" in command
+    ? command.checks.length > 0
+    : "condition" in command && command.condition !== undefined;
+  if (rights.isAll && !isChecked) return running;
+  return running.then((result) => {
+    if (result.outcome === "condition_failed") exchange.failedChecks(footprint(command).reads);
+    if (result.outcome === "check_failed" && "checks" in command) {
+      exchange.failedChecks(result.failedChecks.map((at) => command.checks[at].key));
+    }
+    return shownResult(rights, result);
+  });
 }
 
 /** Lets a command pass: that of `submit`, or one operation of a batch. @throws {RequestError} `forbidden` */

@@ -68,6 +68,8 @@ export interface NodeView {
   readonly checkIndexes: Node["checkIndexes"];
   /** Returns sizes and last uses of indexes in the shards of the node. */
   readonly indexFigures: Node["indexFigures"];
+  /** Returns the keys for whose locks writes have recently waited on this node. */
+  readonly lockWaits: Node["lockWaits"];
   /** Returns the bytes of prefixes in the shards that the node leads. */
   readonly prefixBytes: Node["prefixBytes"];
   /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */

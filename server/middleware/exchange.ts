@@ -204,6 +204,11 @@ export class Exchange {
     this.#noteVersion(version, key);
   }
 
+  /** Records the keys on which a check or a condition has failed. */
+  failedChecks(keys: readonly string[]): void {
+    this.#host.hotKeys.failedChecks.record(keys, this.startedAtMs);
+  }
+
   #noteVersion(version: number, subject: string | KeyRange | Command): void {
     this.response.advanceSession(version);
     if (typeof subject === "string" || "kind" in subject) {

@@ -191,3 +191,4 @@ export {
   unnamedLinks,
 } from "../../sharding/shard/conflicts/settings.ts";
 export { isFilesReport } from "./files/file_guard.ts";
+export { KeyEvents, mergedRates, type Rates } from "../../sharding/shard/statistics/key_events.ts";

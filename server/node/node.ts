@@ -37,6 +37,7 @@ import { FileGuard } from "./files/file_guard.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import { machineCount } from "../../sharding/cluster/state/machines.ts";
 import { checkNodeIndexes } from "./index_check.ts";
+import type { Rates } from "../../sharding/shard/statistics/key_events.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
 import type { TimeScale } from "./offset_recorder.ts";
@@ -251,6 +252,11 @@ export class Node {
   /** Returns the figures of the indexes of some versions, in each shard of this node. */
   indexFigures(versions: readonly number[]): Promise<readonly ReplicaIndexFigures[]> {
     return indexFigures(this.#parts.shards, { versions, clock: this.#config.clock });
+  }
+
+  /** Returns the keys for which writes have recently waited, in the shards that this node leads. */
+  lockWaits(): Rates {
+    return this.#parts.router.transactions.lockWaits.rates(this.#config.clock.monotonicMs());
   }
 
   /** Returns the bytes that prefixes take in each shard that this node leads. */

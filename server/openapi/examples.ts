@@ -568,6 +568,7 @@ export const examples: Readonly<Record<string, Example>> = {
     response: {
       keys: [{ key: "city/vienna", shard: 1, perSecond: 12.5 }],
       prefixes: [{ prefix: "city/", perSecond: 40 }],
+      contended: [{ key: "visits", shard: 1, failedChecksPerSecond: 8.2, lockWaitsPerSecond: 0 }],
     },
   },
   getOverview: {

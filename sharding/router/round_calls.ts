@@ -21,6 +21,7 @@ import { ShardError } from "../shard/model/errors.ts";
 import { isRetryable, resharding, toShardError } from "../shard/model/failures.ts";
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { CallKind } from "../shard/rpc/group_calls.ts";
+import type { KeyEvents } from "../shard/statistics/key_events.ts";
 import { HotKeys } from "./hot_keys.ts";
 import type { OutcomesConfig } from "./outcomes.ts";
 import { type JoinAnswer, RoundQueue } from "./round_queue.ts";
@@ -90,8 +91,10 @@ const joinKind: CallKind<JoinQuestion, JoinAnswer> = {
 export class RoundCalls {
   readonly #config: RoundConfig & Pick<OutcomesConfig, "calls">;
   readonly #hot: HotKeys;
+  readonly #lockWaits: KeyEvents;
 
-  constructor(config: RoundConfig & Pick<OutcomesConfig, "calls">) {
+  constructor(config: RoundConfig & Pick<OutcomesConfig, "calls">, lockWaits: KeyEvents) {
+    this.#lockWaits = lockWaits;
     this.#config = config;
     this.#hot = new HotKeys(config.clock);
   }
@@ -107,7 +110,9 @@ export class RoundCalls {
         if (layout.map.shardOf(anchor) !== home) throw resharding();
         const plan = withClaims(planOf(command, layout, { home, identify: () => request }), checks);
         queue ??= new RoundQueue(this.#config);
-        return await queue.join(plan, { anchor, isChecked, deadlineMs });
+        const answer = await queue.join(plan, { anchor, isChecked, deadlineMs });
+        this.#lockWaits.record(answer.hotKeys, this.#config.clock.monotonicMs());
+        return answer;
       });
     }
   }

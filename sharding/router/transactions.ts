@@ -49,6 +49,7 @@ import {
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import type { AcrossShards } from "../shard/replica/leader.ts";
+import { KeyEvents } from "../shard/statistics/key_events.ts";
 import { type CheckReader, hasFailedCheck, readFailedChecks, recordOf } from "./failed_checks.ts";
 import { never, Outcomes, type OutcomesConfig } from "./outcomes.ts";
 import { RoundCalls } from "./round_calls.ts";
@@ -114,6 +115,8 @@ const smallNoteCountMax = 2_048;
 
 /** Runs transactions over several shards. */
 export class Transactions implements AcrossShards {
+  /** Commands that have found keys locked or wanted by others, in the shards that this node leads. */
+  readonly lockWaits = new KeyEvents();
   readonly #config: TransactionsConfig;
   #layout: ShardLayout;
   readonly #outcomes: Outcomes;
@@ -126,7 +129,7 @@ export class Transactions implements AcrossShards {
     this.#layout = { map: config.map, shards: [] };
     const layout = () => this.#layout;
     this.#outcomes = new Outcomes(config, layout);
-    this.#rounds = new RoundCalls({ ...config, layout, outcomes: this.#outcomes });
+    this.#rounds = new RoundCalls({ ...config, layout, outcomes: this.#outcomes }, this.lockWaits);
   }
 
   get counts(): TransactionCounts {

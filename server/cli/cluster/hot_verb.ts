@@ -1,5 +1,5 @@
 /**
- * `ankylo hot`: the keys and prefixes that clients ask for most.
+ * `ankylo hot`: the keys and prefixes that clients ask for most, and the keys that they compete for.
  *
  * @module
  */
@@ -18,20 +18,26 @@ interface HotOptions extends ServerVerbOptions {
   readonly limit: number;
 }
 
+interface ShownKey {
+  readonly key?: string;
+  readonly keyBase64?: string;
+  readonly shard: number;
+}
+
 interface HotAnswer {
-  readonly keys: readonly {
-    readonly key?: string;
-    readonly keyBase64?: string;
-    readonly shard: number;
-    readonly perSecond: number;
-  }[];
+  readonly keys: readonly (ShownKey & { readonly perSecond: number })[];
+  /** Releases before 0.2.0 do not send it. */
+  readonly contended?: readonly (ShownKey & {
+    readonly failedChecksPerSecond: number;
+    readonly lockWaitsPerSecond: number;
+  })[];
   readonly prefixes: readonly (Prefixed & { readonly perSecond: number })[];
 }
 
 export function addHot(program: Command, io: CliIo): void {
   const command = program
     .command("hot")
-    .description("show the most frequently accessed keys and prefixes")
+    .description("show the most frequently accessed keys and prefixes, and contended keys")
     .option("--limit <n>", "maximum number of keys and of prefixes", wholeNumber(1, 100), 10);
   withServer(command, ["hot", "hot --limit 50"]);
   command.action((options: HotOptions) => runHot(io, options));
@@ -40,16 +46,14 @@ export function addHot(program: Command, io: CliIo): void {
 async function runHot(io: CliIo, options: HotOptions): Promise<void> {
   const answer = await clientOf(io, options).json(`/v1/hot?limit=${options.limit}`);
   if (options.output === "json") return await printJson(io, answer);
-  const { keys, prefixes } = answer as unknown as HotAnswer;
-  if (keys.length + prefixes.length === 0) return await io.write("no hot keys or prefixes\n");
+  const { keys, prefixes, contended = [] } = answer as unknown as HotAnswer;
+  if (keys.length + prefixes.length + contended.length === 0) {
+    return await io.write("no hot keys or prefixes\n");
+  }
   await printTable(
     io,
     ["key", "shard", "requests/s"],
-    keys.map(({ key, keyBase64, shard, perSecond }) => [
-      key ?? `base64 ${keyBase64}`,
-      String(shard),
-      grouped(perSecond),
-    ]),
+    keys.map((key) => [...keyCells(key), grouped(key.perSecond)]),
   );
   await printTable(
     io,
@@ -59,4 +63,19 @@ async function runHot(io: CliIo, options: HotOptions): Promise<void> {
       grouped(perSecond),
     ]),
   );
+  if (contended.length === 0) return;
+  await printTable(
+    io,
+    ["contended key", "shard", "failed checks/s", "lock waits/s"],
+    contended.map((key) => [
+      ...keyCells(key),
+      ...[key.failedChecksPerSecond, key.lockWaitsPerSecond].map((rate) =>
+        rate > 0 && rate < 10 ? String(rate) : grouped(rate)
+      ),
+    ]),
+  );
+}
+
+function keyCells({ key, keyBase64, shard }: ShownKey): string[] {
+  return [key ?? `base64 ${keyBase64}`, String(shard)];
 }

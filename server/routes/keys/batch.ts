@@ -304,6 +304,7 @@ function writeResult(
     return problemBody("outcome_unknown", message);
   }
   if (result.result.outcome !== "committed") {
+    if (result.result.outcome === "condition_failed") exchange.failedChecks([key]);
     return problemOf(refusalOf(shownResult(exchange.caller.rights, result.result), { key }))
       .problem;
   }

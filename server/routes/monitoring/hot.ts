@@ -1,5 +1,6 @@
 /**
- * `/v1/hot`: the shards, prefixes and keys that clients ask for most, on all nodes.
+ * `/v1/hot`: the shards, prefixes and keys that clients ask for most, and the keys that they
+ * compete for, on all nodes.
  *
  * @module
  */
@@ -7,7 +8,8 @@ import { NodeQuestion } from "../../forwarding/node_question.ts";
 import { type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import type { RequestServer } from "../../middleware/serve.ts";
-import { type HotNames, mergedRates, type Rates } from "../../telemetry/hot_keys.ts";
+import { mergedRates, type Rates } from "../../node/mod.ts";
+import type { HotNames } from "../../telemetry/hot_keys.ts";
 import { integerText } from "../../wire/fields.ts";
 import { keyDetails, prefixDetails } from "../../wire/keys.ts";
 import {
@@ -18,6 +20,9 @@ import {
   prefixProperties,
 } from "../../wire/schemas.ts";
 
+/** Releases before 0.2.0 report no lock waits. */
+type NodeNames = HotNames & { readonly lockWaits?: Rates };
+
 const askMsMax = 500;
 const countDefault = 10;
 
@@ -26,13 +31,18 @@ const perSecond = described("number", "Estimated requests per second over the la
 /** Routes of what is asked for most. */
 export function hotRoutes(server: RequestServer): readonly Route[] {
   const { context, hotKeys } = server;
-  const { cluster, clock } = context;
-  const question = new NodeQuestion<null, HotNames>(context, {
+  const { cluster, clock, node } = context;
+  const question = new NodeQuestion<null, NodeNames>(context, {
     kind: "hot",
     async answer() {
       const all = [hotKeys.top(clock.monotonicMs()), ...await server.fronts?.hot() ?? []];
-      const merged = (name: keyof HotNames) => mergedRates(all.map((names) => names[name]));
-      return { keys: merged("keys"), prefixes: merged("prefixes") };
+      const merged = (name: keyof HotNames) => mergedRates(all.map((names) => names[name] ?? []));
+      return {
+        keys: merged("keys"),
+        prefixes: merged("prefixes"),
+        failedChecks: merged("failedChecks"),
+        lockWaits: node.lockWaits(),
+      };
     },
   });
 
@@ -43,12 +53,21 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
     traits: traits.localRead,
     access: "token",
     tag: "Monitoring",
-    summary: "List the most requested keys and prefixes",
+    summary: "List the most requested keys and prefixes, and contended keys",
     responseHeaders: ["Ankylo-Cut"],
     query: { limit: integerText(1, 100) },
     answer: objectSchema("Hot", {
       keys: listSchema(objectSchema("HotKey", { ...keyProperties, shard: "integer", perSecond })),
       prefixes: listSchema(objectSchema("HotPrefix", { ...prefixProperties, perSecond })),
+      contended: listSchema(objectSchema("ContendedKey", {
+        ...keyProperties,
+        shard: "integer",
+        failedChecksPerSecond: described("number", "Writes whose check of this key failed"),
+        lockWaitsPerSecond: described(
+          "number",
+          "Writes that found this key locked or queued for it",
+        ),
+      })),
     }),
     async handle(exchange, { limit = countDefault }) {
       const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
@@ -57,18 +76,29 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
       exchange.response.isCut = !rights.covers("read", {});
       // A right that has a prefix as a key has all keys under it.
       const readable = (rates: Rates) => rates.filter(([name]) => rights.has("read", name));
-      const shown = <Shown>(rates: readonly Rates[], show: (name: string) => Shown) =>
-        mergedRates(rates.map(readable)).slice(0, limit).map(([name, perSecond]) => ({
-          ...show(name),
-          perSecond: Math.round(perSecond * 10) / 10,
-        }));
+      const ratesOf = (name: keyof NodeNames) =>
+        mergedRates(all.map((names) => readable(names[name] ?? [])));
+      const located = (key: string) => ({
+        ...keyDetails(key),
+        shard: cluster.shardMap.idOf(cluster.shardMap.shardOf(key)),
+      });
+      const shown = <Shown>(rates: Rates, show: (name: string) => Shown) =>
+        rates.slice(0, limit).map(([name, rate]) => ({ ...show(name), perSecond: rounded(rate) }));
+      const conflicts = [ratesOf("failedChecks"), ratesOf("lockWaits")];
+      const [failedChecks, lockWaits] = conflicts.map((rates) => new Map(rates));
       return exchange.answerObject({
-        keys: shown(all.map(({ keys }) => keys), (key) => ({
-          ...keyDetails(key),
-          shard: cluster.shardMap.idOf(cluster.shardMap.shardOf(key)),
+        keys: shown(ratesOf("keys"), located),
+        prefixes: shown(ratesOf("prefixes"), prefixDetails),
+        contended: mergedRates(conflicts).slice(0, limit).map(([key]) => ({
+          ...located(key),
+          failedChecksPerSecond: rounded(failedChecks.get(key)),
+          lockWaitsPerSecond: rounded(lockWaits.get(key)),
         })),
-        prefixes: shown(all.map(({ prefixes }) => prefixes), prefixDetails),
       });
     },
   })];
+}
+
+function rounded(perSecond = 0): number {
+  return Math.round(perSecond * 10) / 10;
 }

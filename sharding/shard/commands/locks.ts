@@ -251,6 +251,14 @@ export class Locks {
     return false;
   }
 
+  /** Returns the keys of a command on which it conflicts with a lock. */
+  lockedAmong({ reads, writes }: Footprint): string[] {
+    return [
+      ...writes.filter((key) => this.#holders.has(key)),
+      ...reads.filter((key) => this.#isWritten(key, "")),
+    ];
+  }
+
   /** Returns whether an attempt may write a key. */
   isWritten(key: string): boolean {
     // Any may be locked if the tree could not be read.

@@ -48,6 +48,7 @@ import { type Foreseen, Foresight } from "./foresight.ts";
 import { entryShareOf } from "../commands/load.ts";
 import type { KeyRange } from "../model/key_codec.ts";
 import { LeaderReads } from "./leader_reads.ts";
+import type { KeyEvents } from "../statistics/key_events.ts";
 import { checkTerm, type DataGroup, hasCeded, whenUnlocked } from "./leadership.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
@@ -138,6 +139,8 @@ export interface AcrossShards {
     command: Uint8Array,
     options: { readonly deadlineMs: number; readonly notes?: readonly ClaimNote[] },
   ): Promise<CommandResult>;
+  /** Receives the keys that commands find locked. */
+  readonly lockWaits?: Pick<KeyEvents, "record">;
 }
 
 /** Answer to a request whose identity came with another command. Results begin with another byte. */
@@ -405,6 +408,9 @@ export class Leader {
     const queue = this.#queue;
     let place: QueuePlace | undefined;
     const isFree = () => queue.isFree(touched, place) && !locks.isBlocked(touched);
+    if (locks.isBlocked(touched)) {
+      across?.lockWaits?.record(locks.lockedAmong(touched), this.#config.clock.monotonicMs());
+    }
     try {
       for (;;) {
         if (isImpatient === true && !isFree()) return blocked;

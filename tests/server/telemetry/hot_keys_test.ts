@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { HotKeys, mergedRates } from "../../../server/telemetry/hot_keys.ts";
+import { mergedRates } from "../../../server/node/mod.ts";
+import { HotKeys } from "../../../server/telemetry/hot_keys.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 
 function seeded(): HotKeys {
@@ -27,7 +28,7 @@ Deno.test("HotKeys forgets what was half a minute ago", () => {
   const hot = seeded();
   for (let at = 0; at < 1_000; at++) hot.saw("a/b", at);
   equal(hot.top(1_000).keys.length, 1);
-  deepEqual(hot.top(31_000), { keys: [], prefixes: [] });
+  deepEqual(hot.top(31_000), { keys: [], prefixes: [], failedChecks: [] });
 });
 
 Deno.test("HotKeys notes the keys of a transaction, each once, and has a bound", () => {

@@ -52,6 +52,7 @@ export function openDoor(
       statistics: () => node.statistics(),
       check: (onProgress) => node.check(onProgress),
       checkIndexes: () => node.checkIndexes(),
+      lockWaits: () => node.lockWaits(),
       indexFigures: (versions) => node.indexFigures(versions),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),

@@ -115,6 +115,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     check: nothing,
     checkIndexes: () =>
       Promise.resolve({ shardCount: 1, keyCount: 0, entryCount: 0, faultCount: 0, faults: [] }),
+    lockWaits: () => [],
     indexFigures: () => Promise.resolve([]),
     prefixBytes: () => Promise.resolve([]),
     checkVacuum() {},

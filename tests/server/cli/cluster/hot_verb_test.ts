@@ -25,3 +25,15 @@ Deno.test("hot says that nothing is asked for often", async () => {
     equal((await run(["hot"])).stdout, "no hot keys or prefixes\n");
   });
 });
+
+Deno.test("hot shows contended keys", async () => {
+  const contended = [{
+    key: "stock",
+    shard: 2,
+    failedChecksPerSecond: 0.4,
+    lockWaitsPerSecond: 1_500,
+  }];
+  await withStub(() => Response.json({ keys: [], prefixes: [], contended }), async (run) => {
+    match((await run(["hot"])).stdout, /stock +│ 2 +│ 0\.4 +│ 1,500 /);
+  });
+});

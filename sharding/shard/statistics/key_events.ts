@@ -1,0 +1,61 @@
+/**
+ * The latest events that concern keys, such as requests or lock waits, in a ring of bounded size.
+ * They are counted only on request.
+ *
+ * @module
+ */
+
+/** Names with the events per second that concern them, highest first. */
+export type Rates = readonly (readonly [name: string, perSecond: number])[];
+
+type Keys = readonly string[];
+
+const eventCountMax = 1_024;
+/** Keys kept of one event: at most 16 MiB in all, if keys are as long as they can be. */
+const keyCountMax = 8;
+const windowMs = 30_000;
+const spanMsMin = 100;
+/** A name that occurs less often may be there by chance. */
+const countMin = 3;
+const nameCountMax = 100;
+
+/** Records events and reports their rates over the last 30 seconds. */
+export class KeyEvents {
+  readonly #events: { readonly atMs: number; readonly keys: Keys }[] = [];
+  #next = 0;
+
+  record(keys: Keys, atMs: number): void {
+    if (keys.length === 0) return;
+    this.#events[this.#next] = { atMs, keys: [...new Set(keys)].slice(0, keyCountMax) };
+    this.#next = (this.#next + 1) % eventCountMax;
+  }
+
+  /** Returns the keys of each recent event. */
+  recent(nowMs: number): readonly Keys[] {
+    return this.#events.filter(({ atMs }) => nowMs - atMs < windowMs).map(({ keys }) => keys);
+  }
+
+  /** @param namesOf Returns the names under which an event counts; by default its keys. */
+  rates(nowMs: number, namesOf = (keys: Keys): Iterable<string> => keys): Rates {
+    const recent = this.recent(nowMs);
+    const spanMs = recent.length === eventCountMax
+      ? Math.max(spanMsMin, nowMs - this.#events[this.#next].atMs)
+      : windowMs;
+    const counts = sums(
+      recent.flatMap((keys) => [...namesOf(keys)].map((name) => [name, 1] as const)),
+    );
+    return counts.filter(([, count]) => count >= countMin)
+      .map(([name, count]) => [name, count * 1_000 / spanMs]);
+  }
+}
+
+/** Adds up the rates of several threads or nodes. */
+export function mergedRates(all: readonly Rates[]): Rates {
+  return sums(all.flat());
+}
+
+function sums(terms: Rates): Rates {
+  const byName = new Map<string, number>();
+  for (const [name, term] of terms) byName.set(name, (byName.get(name) ?? 0) + term);
+  return [...byName].sort(([, left], [, right]) => right - left).slice(0, nameCountMax);
+}
