@@ -36,8 +36,9 @@ const bugs: readonly PlantedBug[] = [
   {
     name: "a batched read index needs no lease",
     file: "sharding/shard/replica/leader_reads.ts",
-    find: "replica.isFollowing || !group.holdsLease()) return undefined;",
-    replace: "replica.isFollowing) return undefined;",
+    find:
+      "if (!group.holdsLease() && group.isConfirmedBy?.(endorsement) !== true) return undefined;",
+    replace: "",
     tests: ["tests/sharding/shard/replica/leader_reads_test.ts"],
   },
   {
