@@ -352,16 +352,31 @@ export class GroupProposals<Result> {
     const uncommittedCount = this.#uncommittedCount();
     if (!this.#mayStart(uncommittedCount)) return false;
     if (first?.state === "ready") {
-      // A new header overtakes all later ones. Replacing those one by one would cost a round trip each.
       if (first.header.select()) this.#start(this.#queue[0]);
-      else headers.clear();
+      else this.#renewHeaders();
       return true;
     }
     const batch = this.#queue.at(headers.count);
     if (batch === undefined || !this.#isDue(batch, uncommittedCount)) return false;
-    if (!this.#mayClose(batch)) return false;
+    const { length } = this.#queue;
+    // If the machine has refused batches, the upkeep that remains may need a new header.
+    if (!this.#mayClose(batch)) return this.#queue.length < length;
     this.#close(batch);
     return true;
+  }
+
+  /**
+   * Requests all headers again, because a new one overtakes all later ones. The batches stay closed: if they
+   * waited for admission again, so would the upkeep and the readers behind them.
+   */
+  #renewHeaders(): void {
+    const closed = this.#queue.slice(0, this.#headers.count);
+    this.#headers.clear();
+    for (const { count } of closed) {
+      const header = this.#group.machine.prepareHeader?.(count);
+      invariant(header !== undefined, "A machine prepares all of its headers or none");
+      this.#headers.push(header);
+    }
   }
 
   #uncommittedCount(): number {

@@ -84,6 +84,12 @@ export const shardBugs: readonly PlantedBug[] = [
   },
   {
     ...proposals,
+    name: "a batch that needs a new header waits for admission again",
+    find: "else this.#renewHeaders();",
+    replace: "else headers.clear();",
+  },
+  {
+    ...proposals,
     name: "a batch grows after it has requested its header",
     find: "this.#headers.count === this.#queue.length;",
     replace: "this.#headers.count === 1 && this.#queue.length === 1;",

@@ -374,6 +374,51 @@ Deno.test("a header that cannot follow the previous one is requested again, toge
   for (const promise of proposed) await rejects(promise);
 });
 
+Deno.test("a batch that needs a new header is not admitted again, so upkeep and readers behind it go on", async () => {
+  for (const isUsable of [true, false]) {
+    const opened = open();
+    const asked = preparing(opened);
+    const proposed = await proposeEach(opened, ["a", "b"]);
+    const options = { deadlineMs: Infinity, isUpkeep: true };
+    proposed.push(opened.proposals.propose((out) => out.latin1("u"), options));
+    await settle();
+    // The machine now takes nothing more until the upkeep is applied.
+    Object.assign(opened.machine, { admission: () => new Promise(() => {}) });
+    asked[1].isUsable = isUsable;
+    for (let turn = 0; turn < 2; turn++) {
+      for (const { resolve } of asked) resolve();
+      await settle();
+    }
+    const texts = lastTexts(opened);
+    end(opened);
+    for (const promise of proposed) await rejects(promise);
+    deepEqual(texts, ["a", "b", "u"], `usable: ${isUsable}`);
+  }
+});
+
+Deno.test("upkeep goes on at once when the machine refuses the batches behind it", async () => {
+  for (const texts of [[], ["a"]]) {
+    const opened = open();
+    const asked = preparing(opened);
+    const options = { deadlineMs: Infinity, isUpkeep: true };
+    const upkeep = opened.proposals.propose((out) => out.latin1("u"), options);
+    const refusals = (await proposeEach(opened, texts))
+      .map((promise) => rejects(promise, { code: "disk_full" }));
+    Object.assign(opened.machine, {
+      admission: () => {
+        throw new StorageError("disk_full", "no space");
+      },
+    });
+    await Promise.all([...refusals, rejects(opened.propose("b"), { code: "disk_full" })]);
+    for (const { resolve } of asked) resolve();
+    await settle();
+    const offered = lastTexts(opened);
+    end(opened);
+    await rejects(upkeep);
+    deepEqual(offered, ["u"], `${texts.length} prepared batches behind it`);
+  }
+});
+
 Deno.test("whenCaughtUp() waits for every batch that has requested its header", async () => {
   const opened = open();
   const asked = preparing(opened);
