@@ -80,6 +80,11 @@ export class GroupHost {
     channel.onRaft((_source, groupId, message) => this.#route(groupId, message));
   }
 
+  /** True if commits on this node take as long as between distant members. */
+  get isDistant(): boolean {
+    return this.#scheduler.isDistant;
+  }
+
   /**
    * Opens a group over what the log holds of it. If this member is its only voter, it leads when this
    * resolves.

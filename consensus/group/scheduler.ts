@@ -88,6 +88,11 @@ export class WriteScheduler {
     return this.#minimumMs;
   }
 
+  /** True if even the fastest recent commit was slow, as between distant members. */
+  get isDistant(): boolean {
+    return this.#minimumMs > nearCommitMsMax;
+  }
+
   /** Runs a group once the pending events have been handled, so that their proposals share an entry. */
   proposed(group: ScheduledGroup): void {
     this.#proposing.add(group);

@@ -156,6 +156,7 @@ function openRouter(config: NodeConfig, given: Given): Router {
     clock,
     random: config.random.fork("router"),
     whyUnconfirmed: (feature) => whyUnconfirmed({ ...given, machine, metaGroup }, feature),
+    isDistant: () => groups.host.isDistant,
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });

@@ -42,11 +42,13 @@ interface Queued extends Member {
   readonly isChecked: boolean;
 }
 
-/** Limits of one member, and of a round. */
-const memberLimits = { sizeBytes: 262_144, keyCount: 1_024, partCount: 64 };
+/** Limits of one member. */
+export const memberLimits = { sizeBytes: 262_144, keyCount: 1_024, partCount: 64 };
 const roundLimits = { sizeBytes: 1_048_576, keyCount: 4_096 };
 /** Beyond it, transactions wait and make larger rounds. */
 const runningCountMax = 16;
+/** A slower round no longer counts: it may wait for a shard that the others do not need. */
+const runningMsMax = 250;
 const waitingSizeBytesMax = 64 * 1_048_576;
 
 /** Returns whether a command is of a kind and a size for rounds. */
@@ -65,7 +67,8 @@ export class RoundQueue {
   #waiting: Queued[] = [];
   #arrivedCount = 0;
   #sizeBytes = 0;
-  #runningCount = 0;
+  /** Rounds that have started recently, and are not decided. */
+  readonly #running = new Set<Round>();
   #isScheduled = false;
   /** Keys of all transactions without an answer. */
   readonly #wanted = new KeyCounts();
@@ -136,7 +139,7 @@ export class RoundQueue {
     this.#isScheduled = true;
     this.#config.clock.defer(() => {
       this.#isScheduled = false;
-      if (this.#runningCount < runningCountMax) this.#start(this.#takeFree());
+      if (this.#running.size < runningCountMax) this.#start(this.#takeFree());
     });
   }
 
@@ -182,10 +185,15 @@ export class RoundQueue {
     const round = new Round(this.#config, members);
     const uses = Map.groupBy(members.flatMap((member) => member.uses), ({ shard }) => shard);
     for (const shard of round.lockedShards) this.#locked.add(uses.get(shard) ?? [], 1);
-    this.#runningCount++;
+    this.#running.add(round);
+    const timer = this.#config.clock.setTimer(runningMsMax, () => {
+      this.#running.delete(round);
+      this.#schedule();
+    });
     round.run({
       decided: () => {
-        this.#runningCount--;
+        timer.cancel();
+        this.#running.delete(round);
         const again = members.filter(({ state }) => state === "waiting");
         if (again.length > 0) {
           this.#waiting = [...again, ...this.#waiting].sort((a, b) => a.number - b.number);

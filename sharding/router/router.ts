@@ -37,7 +37,7 @@ import { Transactions, type TransactionsConfig } from "./transactions.ts";
 
 /** Dependencies of a {@linkcode Router}. */
 export interface RouterConfig
-  extends PlacedShardsConfig, Pick<TransactionsConfig, "whyUnconfirmed"> {
+  extends PlacedShardsConfig, Pick<TransactionsConfig, "whyUnconfirmed" | "isDistant"> {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
   readonly replicas: readonly Replica[];
@@ -60,7 +60,12 @@ export class Router {
   };
   /** Sends commands to their leaders. */
   readonly leader: Pick<Leader, "run"> = {
-    run: (offer, options) => this.#opened.leader.run(offer, options),
+    run: (offer, options) => {
+      // Only a command with an identity can span shards.
+      if (!offer.isRemembered) return this.#opened.leader.run(offer, options);
+      const forward = () => this.#opened.leader.run(offer, options);
+      return this.transactions.receive(offer, { deadlineMs: options.deadlineMs, forward });
+    },
   };
   /** The shards on all nodes, once they are placed. */
   readonly placed: PlacedShards;

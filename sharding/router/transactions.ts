@@ -48,9 +48,10 @@ import {
 } from "../shard/model/failures.ts";
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
-import type { AcrossShards } from "../shard/replica/leader.ts";
+import type { AcrossShards, Offer } from "../shard/replica/leader.ts";
 import { KeyEvents } from "../shard/statistics/key_events.ts";
 import { type CheckReader, hasFailedCheck, readFailedChecks, recordOf } from "./failed_checks.ts";
+import { NearbyHome } from "./nearby_home.ts";
 import { never, Outcomes, type OutcomesConfig } from "./outcomes.ts";
 import { RoundCalls } from "./round_calls.ts";
 import { mayJoinRound } from "./round_queue.ts";
@@ -69,6 +70,8 @@ export interface TransactionsConfig extends OutcomesConfig {
   readonly random: Random;
   /** Says which member is not known to support a feature; undefined if all are. */
   whyUnconfirmed?(feature: Feature): string | undefined;
+  /** Returns whether the other nodes are so far away that a saved round trip is worth some work. */
+  isDistant?(): boolean;
 }
 
 /** Counts of transactions over several shards that this node has coordinated. They only rise. */
@@ -121,6 +124,7 @@ export class Transactions implements AcrossShards {
   #layout: ShardLayout;
   readonly #outcomes: Outcomes;
   readonly #rounds: RoundCalls;
+  readonly #nearby: NearbyHome;
   #reader: CheckReader | undefined;
   #counts = { committedCount: 0, givenUpCount: 0 };
 
@@ -130,6 +134,8 @@ export class Transactions implements AcrossShards {
     const layout = () => this.#layout;
     this.#outcomes = new Outcomes(config, layout);
     this.#rounds = new RoundCalls({ ...config, layout, outcomes: this.#outcomes }, this.lockWaits);
+    const onCommit = () => this.#counts.committedCount++;
+    this.#nearby = new NearbyHome({ clock: config.clock, rounds: this.#rounds, onCommit });
   }
 
   get counts(): TransactionCounts {
@@ -171,6 +177,18 @@ export class Transactions implements AcrossShards {
     if (keys.length < 2) return false;
     const shard = map.shardOf(keys[0]);
     return keys.some((key) => map.shardOf(key) !== shard);
+  }
+
+  /** Runs a command that a client has sent to this node. @param forward Sends it to the leader of its first key. */
+  receive(
+    offer: Offer,
+    { deadlineMs, forward }: { readonly deadlineMs: number; forward(): Promise<CommandResult> },
+  ): Promise<CommandResult> {
+    const { isDistant, whyUnconfirmed } = this.#config;
+    const mayStay = this.spans(offer.touched) && (isDistant?.() || buggify("home_nearby")) &&
+      whyUnconfirmed?.("rounds") === undefined;
+    if (!mayStay) return forward();
+    return this.#nearby.run(offer, { layout: this.#layout, deadlineMs, forward });
   }
 
   async run(

@@ -79,6 +79,8 @@ export const buggifyPoints = [
   "leaders_hashed",
   /** A transaction joins a round although it has met no lock. */
   "round_joined",
+  /** A node that receives a transaction coordinates it, although the others are near. */
+  "home_nearby",
   /** The coordinator of a round does not settle it in a shard. */
   "round_settle_lost",
 ] as const;

@@ -118,4 +118,12 @@ export const roundBugs: readonly PlantedBug[] = [
     replace: 'kind: "settle_round", round: name, decisions: [] }',
     filter: "settles are lost",
   },
+  {
+    ...contention,
+    file: "sharding/router/round_queue.ts",
+    name: "rounds that wait for a lost shard keep others from starting",
+    find: "const runningMsMax = 250;",
+    replace: "const runningMsMax = 25_000;",
+    filter: "A lost shard",
+  },
 ];

@@ -113,6 +113,11 @@ class Shop extends PlainCluster {
   }
 }
 
+function takingRareWay(isTaken: (point: BuggifyPoint) => boolean): Disposable {
+  simulation.takesRareWay = isTaken;
+  return { [Symbol.dispose]: () => delete simulation.takesRareWay };
+}
+
 const cases: [name: string, run: () => Promise<void>][] = [];
 const sampled = (...one: typeof cases[number]) => cases.push(one);
 
@@ -227,18 +232,72 @@ sampled(
   },
 );
 
+sampled(
+  "A distant node decides a transaction in its own shard instead of forwarding it",
+  async () => {
+    using shop = await Shop.open();
+    shop.network.weather.delayMs = 20;
+    // The nodes measure their commits in windows of ten seconds.
+    for (let count = 0; count < 5; count++) {
+      await shop.write(shop.members[0], 1_000);
+      await shop.scheduler.run(5_000);
+    }
+    const meanMs =
+      await shop.timeCommits(() => transaction([1, 2, 3, 4].map(() => shop.insert()))) /
+      perClientCount;
+    ok(shop.countOf("decide_member") > 0);
+    ok(meanMs / 40 <= 5.5, `${meanMs / 40} round trips`);
+    const { ratio } = await shop.ratio(
+      [3],
+      ([key]) => transaction([add(key), shop.insert(), shop.insert()]),
+    );
+    ok(ratio >= 0.7, `${ratio}`);
+  },
+);
+
+sampled(
+  "A lost shard does not stop the transactions on a hot key that do not need it",
+  async () => {
+    using shop = await Shop.open({ replicaCount: 1 });
+    const { scheduler, members } = shop;
+    const keys = [0, 1, 2, 3, 4, 5].map((shard) => shop.key(shard));
+    await shop.timeCommits(() => transaction([shop.insert(), shop.insert()]));
+    members[2].kill();
+    const served: number[] = [];
+    await scheduler.until(
+      Promise.all(
+        keys.map((key, shard) => shop.read(0, key).then(() => served.push(shard), () => {})),
+      ),
+    );
+    const lost = keys.findIndex((_, shard) => !served.includes(shard));
+    ok(lost >= 0 && served.length >= 2);
+    const order = (...shards: number[]) =>
+      shop.run(
+        0,
+        transaction(
+          [served[1], ...shards].map((shard) => add(shop.key(shard))).concat(add(keys[served[0]])),
+        ),
+      );
+    await shop.time(() => order(), 6, 4);
+    for (let count = 0; count < 20; count++) {
+      order(lost).catch(() => {});
+      await scheduler.run(30);
+    }
+    equal((await scheduler.until(order(), 1_000)).outcome, "committed");
+  },
+);
+
 const historyCases: { name: string; protocolVersion: number; rareWay?: BuggifyPoint }[] = [
   { name: "under protocol 14", protocolVersion: 14 },
   { name: "under protocol 15", protocolVersion: 15 },
   { name: "although settles are lost", protocolVersion: 15, rareWay: "round_settle_lost" },
+  { name: "although the receiving nodes decide some", protocolVersion: 15, rareWay: "home_nearby" },
 ];
 
 for (const { name, protocolVersion, rareWay } of historyCases) {
   sampled(`Contended transactions are serializable ${name}`, async () => {
     using shop = await Shop.open({ protocolVersion });
-    using restoring = new DisposableStack();
-    restoring.defer(() => delete simulation.takesRareWay);
-    simulation.takesRareWay = (point) => point === rareWay && random.below(4) === 0;
+    using _ = takingRareWay((point) => point === rareWay && random.below(4) === 0);
     const random = new SeededRandom(protocolVersion);
     const { scheduler, members } = shop;
     const notes = noClusterNotes();
