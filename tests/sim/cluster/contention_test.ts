@@ -27,6 +27,7 @@ class Shop extends PlainCluster {
 
   static async open(layout: Partial<PlainLayout> = {}): Promise<Shop> {
     const shop = new Shop(1, { roles: ["data", "data", "data"], shardCount: 6, ...layout });
+    shop.network.remembersProtocols = true;
     // Random pauses of the simulated processes would drown the round trips.
     for (const { clock } of shop.members) {
       if (clock !== undefined) clock.yield = () => clock.sleep(0);

@@ -64,6 +64,8 @@ export class SimNetwork {
   readonly #cutSinceMs = new Map<string, number>();
   /** Sees all frames, if set. */
   tap: Tap | undefined;
+  /** Set if a node remembers the protocol version of a lost peer, as the TCP transport does. */
+  remembersProtocols = false;
   sentCount = 0;
   lostCount = 0;
 
@@ -171,6 +173,7 @@ export class SimTransport implements Transport {
   identity: TransportIdentity = { nodeId: 0, clusterId: "" };
   #peers = new Map<NodeId, string>();
   readonly #connected = new Map<NodeId, SimTransport>();
+  readonly #lastProtocols = new Map<NodeId, number>();
   #isClosed = false;
 
   constructor(network: SimNetwork, address: string, process: SimProcess) {
@@ -191,10 +194,8 @@ export class SimTransport implements Transport {
   }
 
   protocolOf(target: NodeId): number {
-    const peer = this.#connected.get(target);
-    return peer === undefined
-      ? protocolVersionMin
-      : Math.min(this.protocolVersion, peer.protocolVersion);
+    const version = this.#connected.get(target)?.protocolVersion ?? this.#lastProtocols.get(target);
+    return version === undefined ? protocolVersionMin : Math.min(this.protocolVersion, version);
   }
 
   setPeers(peers: readonly PeerAddress[]): void {
@@ -296,6 +297,7 @@ export class SimTransport implements Transport {
     const { nodeId } = other.identity;
     if (this.#connected.has(nodeId)) this.#forget(nodeId);
     this.#connected.set(nodeId, other);
+    if (this.#network.remembersProtocols) this.#lastProtocols.set(nodeId, other.protocolVersion);
     this.#gate(() => this.#handler?.peerUp(nodeId));
   }
 

@@ -81,6 +81,8 @@ function begin(
   const network = new SimNetwork(scheduler, random.fork("network"));
   const traffic = new Traffic();
   network.tap = traffic.tap;
+  // So rounds continue while a node is down.
+  network.remembersProtocols = true;
   const notes = noClusterNotes();
   const names = ["n1", "n2", "n3", ...kind.hasThreads && random.below(3) === 0 ? ["n4"] : []];
   const founders = names.map((name) => ({ name, address: `${name}:4513` }));
