@@ -240,8 +240,12 @@ Deno.test("A time to live counts from the commit of its member, and is not passe
   shards.settle();
   equal(shards.read("b")?.expiresAt, version + ttlMicros);
   deepEqual(shards.prepare(keeping, keeping, keeping), ["prepared", "prepared", "prepared"]);
+  shards.settle();
+  // Requests 0 and 1 have their records, and the third member must depend on neither.
+  const other = { mutations: [add("a"), add("c")] };
+  shards.prepare(other, other, keeping);
   shards.clock.micros += ttlMicros;
-  equal(shards.decide(0).outcome, "deferred");
+  equal(shards.decide(2).outcome, "deferred");
 });
 
 Deno.test("Only the first member of a round may return large values", () => {
