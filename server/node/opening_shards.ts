@@ -249,6 +249,9 @@ function openControl(
     mayHaveDeclaredRules: (): boolean =>
       control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
       knownOlderMember({ ...given, machine }, "reconciliation") === undefined,
+    mayHaveRounds: (): boolean =>
+      (control.shardMap.count > 1 || machine.state.shards !== undefined) &&
+      knownOlderMember({ ...given, machine }, "rounds") === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

@@ -97,6 +97,8 @@ export interface ClusterParts {
   hasLinks?(): boolean;
   /** Tells whether the logs may hold a `set_retention` declaration. */
   mayHaveDeclaredRules?(): boolean;
+  /** Returns whether the logs may hold rounds of transactions. They begin unasked once all members support them. */
+  mayHaveRounds?(): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }

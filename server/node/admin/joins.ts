@@ -76,6 +76,11 @@ const requirements: readonly Requirement[] = [
     ({ machine }) => machine.state.members.some(isThread),
     "which does not support data threads",
   ],
+  [
+    "rounds",
+    (parts) => parts.mayHaveRounds?.(),
+    "which cannot apply the cross-shard transactions of this cluster",
+  ],
 ];
 
 /** Answers requests to join. @param removal Says why this node is no longer a member, if so. */

@@ -26,6 +26,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["configurationImport", /import/, (parts) => withState(parts, { standby: { imported: {} } })],
   ["exactJson", /exact numbers/, () => ({ usesExactJson: yes })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
+  ["rounds", /cross-shard transactions/, () => ({ mayHaveRounds: yes })],
 ];
 
 for (const [feature, message, use] of uses) {
