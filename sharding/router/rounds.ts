@@ -8,7 +8,7 @@
  * | ------------------------------------------------- | -------------------------------------------------- |
  * | has read the write of one that did not commit     | the next round                                     |
  * | meets a foreign lock in a shard                   | the next round, which waits for locks in that one  |
- * | needs a shard that fails, or does not let it wait | an attempt of its own                              |
+ * | needs a shard that fails, or stays locked         | an attempt of its own                              |
  *
  * A round first prepares the shards in which it waits, in the order of their numbers, and then all others at once
  * without waiting. So it cannot deadlock. The invariants of `transactions.ts` hold for it as for an attempt.
@@ -73,7 +73,7 @@ export interface RoundObserver {
   released(shard: number): void;
 }
 
-/** Time for which members wait for a shard that only others need. */
+/** Time for which members wait for foreign locks, or for a shard that only others need. */
 const sharedPrepareMsMax = 2_000;
 const noBytes = new Uint8Array(0);
 
@@ -146,7 +146,8 @@ export class Round {
     if (members.length === 0) return;
     const isPatient = this.#patientShards.has(shard);
     const command = { kind: "prepare_round", ...this.#name, isPatient, members } as const;
-    const deadlineMs = isPatient || members.length === this.#members.length
+    // A lock may be stuck, and concern only one member.
+    const deadlineMs = !isPatient && members.length === this.#members.length
       ? this.#deadlineMs
       : Math.min(this.#deadlineMs, this.#config.clock.monotonicMs() + sharedPrepareMsMax);
     this.#asked.add(shard);

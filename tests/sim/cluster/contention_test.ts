@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { Command, CommandResult, RequestIdentity } from "../../../server/node/mod.ts";
 import { type BuggifyPoint, simulation } from "../../../storage/env/buggify.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
@@ -287,6 +287,28 @@ sampled(
     equal((await scheduler.until(order(), 1_000)).outcome, "committed");
   },
 );
+
+for (const protocolVersion of [14, 15]) {
+  const name =
+    `Waiting for a stuck lock fails no other transaction, under protocol ${protocolVersion}`;
+  sampled(name, async () => {
+    using shop = await Shop.open({ replicaCount: 1, protocolVersion });
+    const { scheduler, members } = shop;
+    const [stuck, hot] = [shop.key(2), shop.key(4)];
+    // Its coordinator dies while it holds a key, and no other node has that shard.
+    shop.run(2, transaction([add(shop.key(0)), add(stuck)])).catch(() => {});
+    while (members[1].node?.statistics().shards?.lockedKeyCount === 0) await scheduler.run(1);
+    members[2].kill();
+    await scheduler.run(5_000);
+    const buy = async (key: string) =>
+      (await shop.run(0, transaction([add(shop.key(5)), add(key), add(hot)]))).outcome;
+    const sell = async () => equal(await buy(shop.key(2)), "committed");
+    await shop.time(sell, 6, 2);
+    const waiting = rejects(buy(stuck), { code: "contended" });
+    await shop.time(sell, 6, 4);
+    await scheduler.until(waiting);
+  });
+}
 
 const historyCases: { name: string; protocolVersion: number; rareWay?: BuggifyPoint }[] = [
   { name: "under protocol 14", protocolVersion: 14 },
