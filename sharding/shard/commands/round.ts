@@ -139,7 +139,7 @@ export const memberCountMax = 256;
 export const roundLength = identitySizeBytes - 1;
 
 // Results travel together, and effects share a memtable. Only the first member is exempt. Replicas must agree on these.
-const readsSizeBytesMax = 16_384;
+const resultSizeBytesMax = 16_384;
 const effectsSizeBytesMax = 4_194_304;
 
 const blocked = { outcome: "blocked" } as const;
@@ -474,8 +474,15 @@ function withVersions(
 }
 
 function isTooLarge(index: number, result: CommandResult): boolean {
-  return index > 0 && result.outcome === "committed" &&
-    result.reads.reduce((sum, read) => sum + (read?.bytes.length ?? 0), 0) > readsSizeBytesMax;
+  if (index === 0 || result.outcome !== "committed") return false;
+  let sizeBytes = 0;
+  for (const read of result.reads) {
+    if (read !== undefined) sizeBytes += read.bytes.length + read.contentType.length;
+  }
+  for (const number of result.numbers ?? []) {
+    if (typeof number === "string") sizeBytes += number.length;
+  }
+  return sizeBytes > resultSizeBytesMax;
 }
 
 /** A member that is not prepared still reserves its keys: in the home shard, its decision evaluates it again. */

@@ -257,3 +257,34 @@ Deno.test("Only the first member of a round may return large values", () => {
   const member = { mutations: [add("b")], reads: ["large"] };
   deepEqual(shards.prepare(member, member), ["prepared", "deferred"]);
 });
+
+Deno.test("Content types and numbers count towards the size of a member's result", () => {
+  const shards = new Shards();
+  const value = { bytes: new Uint8Array(0), contentType: "x".repeat(255) };
+  const digits = `0.${"1".repeat(1_000)}`;
+  const exact = (key: string) => add(key, { isExact: true });
+  shards.prepare({
+    mutations: [
+      { op: "set", key: "a-empty", value },
+      add("a-long", { operand: Number(digits), digits, isExact: true }),
+    ],
+  });
+  shards.commit(0);
+  shards.settle();
+  const reading = (count: number) => ({
+    mutations: [add("b")],
+    reads: Array(count).fill("a-empty"),
+  });
+  const adding = (count: number) => ({
+    mutations: [add("c"), ...Array(count).fill(exact("a-long"))],
+  });
+  // The results of 256 such members would not fit into a settle, and the round would keep its locks.
+  for (const member of [reading, adding]) {
+    shards.prepare(member(500), member(2), member(500));
+    deepEqual(
+      [0, 1, 2].map((index) => shards.decide(index).outcome),
+      ["committed", "committed", "deferred"],
+    );
+    shards.settle();
+  }
+});
