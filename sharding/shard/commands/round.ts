@@ -447,10 +447,10 @@ function committedBefore(
   { store, version }: Commit,
 ): Map<number, number> | undefined {
   const committed = new Map<number, number>();
-  // Without answers, it is an ordinary command of this shard.
-  if (command.others.length === 0) return committed;
   const oldest = Math.min(...command.others.flatMap(({ needs }) => needs));
   for (const decision of decisionsOf(store, decisionKeyOf(command), version)) {
+    // Some replicas may have compacted it.
+    if (version - decision.version > requestMemoryMicros) break;
     const index = indexOf(decision);
     if (index >= command.index) return undefined;
     if (decision.result.outcome === "committed") committed.set(index, decision.version);

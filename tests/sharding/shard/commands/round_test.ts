@@ -64,7 +64,8 @@ class Shards {
   }
 
   decide(index: number): AppliedResult {
-    const others = [{ ...this.#answers[index], places: this.#partOf(index, 1).places }];
+    const { part, places } = this.#partOf(index, 1);
+    const others = part === emptyPart.bytes ? [] : [{ ...this.#answers[index], places }];
     const command = { ...this.name, ...this.#partOf(index, 0), index, others };
     const answer = this.step(0, { kind: "decide_member", ...command });
     if (answer.outcome !== "decided" || answer.version === undefined) return answer;
@@ -167,6 +168,18 @@ Deno.test("A member is not decided after a later one", () => {
   });
   shards.commit(1);
   equal(shards.decide(0).outcome, "deferred");
+});
+
+Deno.test("A member with keys only at home does not hide a later decision from an earlier member", () => {
+  const shards = new Shards();
+  shards.prepare(
+    { mutations: [add("a")] },
+    { mutations: [add("a1")], checks: [{ key: "b", version: null }] },
+    { mutations: [add("b")] },
+  );
+  shards.commit(2);
+  shards.decide(0);
+  equal(shards.decide(1).outcome, "deferred");
 });
 
 Deno.test("A request whose first key is not at home is locked, then recorded, and never runs twice", () => {
