@@ -482,10 +482,13 @@ export class Leader {
     const result = group.propose(encode, { deadlineMs, share, isUrgent });
     if (across !== undefined) this.reads.noteWrites(touched, result);
     if (freesRoom !== true) return result;
+    const { term } = group;
     return result.catch(async (error) => {
       if (!(error instanceof ConsensusError) || error.code !== "disk_full") throw error;
       // The log keeps some room for it. The tree must have some as well.
       await replica.admission({ freesRoom: true });
+      // A leader in between may have told other shards that this decision never commits.
+      checkTerm(group, term);
       const again = group.propose(encode, { deadlineMs, isUpkeep: true });
       if (across !== undefined) this.reads.noteWrites(touched, again);
       return await again;

@@ -497,6 +497,24 @@ Deno.test("Leader.decide() proposes nothing in a later term", async () => {
   deepEqual(member.applied, ["a"]);
 });
 
+Deno.test("Leader.decide() proposes nothing in a later term after it has waited for a full disk", async () => {
+  await using given = await openAmongOthers();
+  const { leader, member, fixture } = given;
+  const offer = offerOf({ kind: "delete", key: "a" }, { freesRoom: true });
+  const decide = (termAfter: number) => {
+    member.before = fails("disk_full");
+    member.driven.replica.admission = () => {
+      member.before = () => {};
+      member.term = termAfter;
+      return Promise.resolve();
+    };
+    return leader.decide(offer, { term: 1, ...fixture.deadline() });
+  };
+  await decide(1);
+  await rejects(decide(3), { code: "not_leader" });
+  deepEqual(member.applied, ["delete"]);
+});
+
 Deno.test("Leader pauses before it offers a command again that was blocked by nobody's locks", async () => {
   await using given = await open({ spans: () => false, run: () => Promise.reject(mendable) });
   const { members: [first], put } = given;
