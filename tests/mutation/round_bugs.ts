@@ -33,6 +33,20 @@ export const roundBugs: readonly PlantedBug[] = [
   },
   {
     ...commands,
+    name: "a member's numbers do not count towards the size of its result",
+    find: "sizeBytes += number.length;",
+    replace: "sizeBytes += 0;",
+  },
+  {
+    ...contention,
+    file: "sharding/router/rounds.ts",
+    name: "a round waits for a stuck lock until its deadline",
+    find: "!isPatient && members.length",
+    replace: "isPatient || members.length",
+    filter: "stuck lock",
+  },
+  {
+    ...commands,
     name: "a member does not see the writes of earlier ones",
     find: "overlay.add(index, keys);",
     replace: "",
