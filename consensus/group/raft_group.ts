@@ -28,7 +28,7 @@ import type { ByteWriter, DurationStatistics } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { protocolSince } from "../peers/protocol.ts";
+import { versionSupports } from "../peers/protocol.ts";
 import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { EntryLoad, FollowerStatus, Ready } from "../raft/ready.ts";
@@ -351,7 +351,7 @@ export class RaftGroup<Result> implements Ticked {
     const { leaderId, endorsement } = this.#group.node;
     if (leaderId === undefined || this.#isStopped) return undefined;
     const protocol = this.#shared.peers?.channel.protocolOf(leaderId) ?? 0;
-    return protocol >= protocolSince.endorsements ? endorsement : undefined;
+    return versionSupports(protocol, "endorsements") ? endorsement : undefined;
   }
 
   /** Does what `confirmRead` does, but trusts no lease: for answers that must hold whatever clocks do. */
