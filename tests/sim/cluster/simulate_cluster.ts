@@ -302,6 +302,7 @@ function begin(
   if (kind.isDeclaring === true) trace.note("run", "has indexes and drops");
   if (kind.replicaCount !== undefined) trace.note("run", `places ${kind.replicaCount} replicas`);
   const network = new SimNetwork(scheduler, random.fork("network"));
+  network.remembersProtocols = true;
   const notes = noClusterNotes();
   notes.isTimeKept = random.below(3) > 0;
   const rates = notes.isTimeKept ? usualRates : wildRates;
