@@ -94,6 +94,7 @@ export class TestStore implements ObjectStore {
 export interface ArchivedOptions {
   readonly retentionMs?: number;
   readonly shardCount?: number;
+  readonly protocolVersion?: number;
   readonly backlogBytesMax?: number;
   readonly memtableSizeBytesMax?: number;
   readonly segmentSizeBytes?: number;

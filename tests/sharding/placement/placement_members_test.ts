@@ -107,7 +107,7 @@ Deno.test("A node without shards that reaches nobody is no replica without lag",
 });
 
 Deno.test("A program that knows no placement cannot join once shards are placed", async () => {
-  await using cluster = await unplacedCluster();
+  await using cluster = await unplacedCluster({ protocolVersion: 14 });
   const { node: { peers }, scheduler } = cluster.member();
   const askAsOlder = (name: string, digit: string) => {
     const nonce = digit.repeat(32);

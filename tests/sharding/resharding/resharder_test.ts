@@ -188,7 +188,7 @@ Deno.test("An order to cancel the moves leaves a split alone", async () => {
 });
 
 Deno.test("A program that does not know all steps of a split cannot join after one", async () => {
-  await using cluster = await ArchivedCluster.open(names);
+  await using cluster = await ArchivedCluster.open(names, { protocolVersion: 14 });
   await reshard(cluster, split);
   const { node: { peers }, scheduler, soon } = cluster.member();
   const nonce = "d".repeat(32);

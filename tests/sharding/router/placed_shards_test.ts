@@ -130,7 +130,7 @@ Deno.test("Nodes tell each other of their shards without the drops", async () =>
 });
 
 Deno.test("A node without shards lets no older program join once something was dropped, or linked", async () => {
-  await using cluster = await placedCluster();
+  await using cluster = await placedCluster({ protocolVersion: 14 });
   const { node: { peers }, scheduler, soon } = cluster.member("b");
   const askOlder = (name: string, since: number = protocolSince.catalog) => {
     const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "" };

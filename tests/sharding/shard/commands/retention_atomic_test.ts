@@ -42,7 +42,7 @@ Deno.test("A node lists a change of a retention rule as soon as it has acknowled
 });
 
 Deno.test("A release that cannot read a declared retention rule may not join", async () => {
-  await using cluster = await placedCluster();
+  await using cluster = await placedCluster({ protocolVersion: 14 });
   const { node: { peers }, scheduler, soon } = cluster.member("b");
   const join = (protocolVersion: number) => {
     const who = { name: "d", role: "data", zone: "", peerAddress: "d", apiUrl: "" };

@@ -185,7 +185,7 @@ Deno.test("stale steps of an index upgrade are rejected, and a drop removes the 
 
 Deno.test("an older node cannot join after exact arithmetic or an exact index", async () => {
   for (const isIndex of [false, true]) {
-    await using cluster = await placedCluster();
+    await using cluster = await placedCluster({ protocolVersion: 14 });
     if (isIndex) await commit(cluster, { kind: "declare", declaration: unique });
     else await new ExactClient(cluster).calculate("add", "n", "1");
     await cluster.run(500);
