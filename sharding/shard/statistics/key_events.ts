@@ -26,7 +26,8 @@ export class KeyEvents {
 
   record(keys: Keys, atMs: number): void {
     if (keys.length === 0) return;
-    this.#events[this.#next] = { atMs, keys: [...new Set(keys)].slice(0, keyCountMax) };
+    const kept = keys.length === 1 ? keys : [...new Set(keys)].slice(0, keyCountMax);
+    this.#events[this.#next] = { atMs, keys: kept };
     this.#next = (this.#next + 1) % eventCountMax;
   }
 
