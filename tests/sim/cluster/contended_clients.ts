@@ -16,6 +16,7 @@ const accounts = [0, 1, 2].map((number) => `${prefix}account/${number}`);
 const guard = `${prefix}guard`;
 const requestMs = 3_000;
 const attemptCountMax = 3;
+const pauseStepMs = 10_000;
 const burstSizeMax = 8;
 const decoder = new TextDecoder();
 
@@ -34,7 +35,13 @@ export class ContendedClients {
   async run(): Promise<void> {
     const { random, kind } = this.#stage;
     while (!this.#stage.isOver) {
-      await sleep(this.#stage, random.below(8 * kind.thinkMsMax));
+      let pauseMs = random.below(8 * kind.thinkMsMax);
+      // A pause of minutes would outlast the time in which clients must end.
+      for (; pauseMs > pauseStepMs; pauseMs -= pauseStepMs) {
+        await sleep(this.#stage, pauseStepMs);
+        if (this.#stage.isOver) return;
+      }
+      await sleep(this.#stage, pauseMs);
       await this.burst(2 + random.below(burstSizeMax - 1));
     }
   }
