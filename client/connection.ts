@@ -233,7 +233,9 @@ export class Connection {
         if (isFinal(error) && !isBypassRefused) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
         // A write that the deadline cuts short would turn a definite failure into an unknown outcome.
-        const nextTryMs = isWrite && !doubt ? Math.min(1_000, 2 * (now() - triedAt)) : 0;
+        // Only contention predicts the next try: after other failures, another node may respond at once.
+        const isContended = isWrite && !doubt && error.problem?.code === "contended";
+        const nextTryMs = isContended ? Math.min(1_000, 2 * (now() - triedAt)) : 0;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         // Forwarding through another node would not relieve an overloaded leader.

@@ -34,11 +34,11 @@ export class RetryBudget {
     return 2 * Math.max(requestMsMin, this.#requestMs);
   }
 
-  /** Measures a request of the transaction. */
-  async measure<Result>(request: Promise<Result>): Promise<Result> {
-    const startedAt = now();
+  /** Measures a request of the transaction. It calls `restart` to leave out a try that has failed. */
+  async measure<Result>(request: (restart: () => void) => Promise<Result>): Promise<Result> {
+    let startedAt = now();
     try {
-      return await request;
+      return await request(() => startedAt = now());
     } finally {
       const tookMs = Math.min(requestMsMax, now() - startedAt);
       this.#requestMs = Math.max(tookMs, this.#requestMs * 0.75);

@@ -17,6 +17,7 @@ interface Changes extends Atomic {
   send(
     reads: readonly string[],
     options?: Timed,
+    failed?: () => void,
   ): Promise<{ readonly versionstamp: string; readonly reads: readonly (Shown | null)[] }>;
 }
 
@@ -45,7 +46,7 @@ export function changesOver(connection: Connection): Changes {
     max: (key, value) => change({ op: "max", key, value }),
     commit: (options) =>
       connection.during(async () => (await changes.send([], options)).versionstamp),
-    async send(reads, options = {}) {
+    async send(reads, options = {}, failed) {
       const parts = await Promise.all(mutations);
       return connection.send({
         path: "/v1/txn",
@@ -54,6 +55,7 @@ export function changesOver(connection: Connection): Changes {
         key: nameOf(firstWritten ?? checks[0]?.key ?? reads[0] ?? ""),
         isWrite: parts.length > 0,
         options,
+        failed,
       });
     },
   };
@@ -112,7 +114,7 @@ function attempt(
   const readNext = async () => {
     const keys = wanted;
     wanted = [];
-    const { reads } = await budget.measure(seen.send(keys, options));
+    const { reads } = await budget.measure((restart) => seen.send(keys, options, restart));
     keys.forEach((key, at) => {
       for (const one of [seen, changes]) one.check(key, reads[at]?.versionstamp ?? null);
     });
@@ -170,7 +172,7 @@ function attempt(
       if (!budget.canCommit) {
         throw new AnkyloError("unavailable", "Cannot commit: too little of the timeout is left");
       }
-      await budget.measure(changes.send([], options));
+      await budget.measure(() => changes.send([], options));
     },
   };
 }

@@ -105,3 +105,33 @@ Deno.test("five times the contenders for a key do not lower the commits", async 
   equal(await commitCount(20), 20);
   ok(await commitCount(100) >= 95);
 });
+
+/** Two nodes. `a` has lost its quorum, and says so when the request's time is over. `b` responds at once. */
+function partitionedCluster(): typeof globalThis.fetch {
+  const inner = memory();
+  return async (url, init) => {
+    const timeout = new Headers(init?.headers).get("ankylo-timeout");
+    if (!/\/v1\/(txn|kv|batch)/.test(String(url))) return new Response(null, { status: 404 });
+    if (!String(url).startsWith("http://a")) return inner(url, init);
+    await new Promise((resolve) => setTimeout(resolve, parseInt(timeout ?? "0")));
+    return Response.json({ code: "no_leader", retryable: true }, { status: 503 });
+  };
+}
+
+for (const timeout of ["1500ms", "5s"] as const) {
+  Deno.test(`a write fails over within a timeout of ${timeout}`, async () => {
+    using time = virtualTime();
+    const db = connect(["http://a", "http://b"], { fetch: partitionedCluster(), timeout });
+    await time.run(db.atomic().add("n").commit());
+    equal(await time.run(db.get("n")), 1);
+    await time.run(Promise.resolve(db[Symbol.asyncDispose]()));
+  });
+
+  Deno.test(`a transaction commits after a failover, within a timeout of ${timeout}`, async () => {
+    using time = virtualTime();
+    const db = connect(["http://a", "http://b"], { fetch: partitionedCluster(), timeout });
+    await time.run(db.transaction(increment));
+    equal(await time.run(db.get("n")), 1);
+    await time.run(Promise.resolve(db[Symbol.asyncDispose]()));
+  });
+}
