@@ -37,6 +37,7 @@ import { FileGuard } from "./files/file_guard.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import { machineCount } from "../../sharding/cluster/state/machines.ts";
 import { checkNodeIndexes } from "./index_check.ts";
+import { isClaimName } from "../../sharding/shard/indexes/claims.ts";
 import type { Rates } from "../../sharding/shard/statistics/key_events.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
@@ -256,7 +257,10 @@ export class Node {
 
   /** Returns the keys for which writes have recently waited, in the shards that this node leads. */
   lockWaits(): Rates {
-    return this.#parts.router.transactions.lockWaits.rates(this.#config.clock.monotonicMs());
+    return this.#parts.router.transactions.lockWaits.rates(
+      this.#config.clock.monotonicMs(),
+      (keys) => keys.filter((key) => !isClaimName(key)),
+    );
   }
 
   /** Returns the bytes that prefixes take in each shard that this node leads. */

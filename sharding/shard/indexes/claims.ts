@@ -140,6 +140,11 @@ function* named(held: Steps<Held>): Steps<Claims> {
   return claims;
 }
 
+/** Tells the name of a claim from the user keys among which it is locked. */
+export function isClaimName(key: string): boolean {
+  return /^\xff[\w-]{22}$/.test(key);
+}
+
 function nameOf(text: string): string {
   return `\xff${createHash("sha256").update(text).digest("base64url").slice(0, 22)}`;
 }
