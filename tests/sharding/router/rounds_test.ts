@@ -1,7 +1,12 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { restoreFolder } from "../../../server/backup/restored_folder.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
 import { contentTypeU64 } from "../../../sharding/shard/model/kv_number.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
+import { target, TestStore } from "../../server/backup/archive_fixture.ts";
+import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { transaction } from "../../support/sharding/entry_building.ts";
 import { text } from "../resharding/resharded_cluster.ts";
 import { setLinks, settingsOf } from "../shard/conflicts/fixture.ts";
@@ -9,6 +14,7 @@ import {
   commit,
   eventsThrough,
   placedCluster,
+  textOf,
   unplacedCluster,
   watchAt,
 } from "./placed_cluster.ts";
@@ -89,3 +95,40 @@ for (const isExact of [true, false]) {
     for (const key of keys) deepEqual(await bytesOf(cluster, key), text(String(count)).bytes);
   });
 }
+
+Deno.test("History, previous values and restores have each member of a round", async () => {
+  await using cluster = await unplacedCluster({ store: new TestStore() });
+  const archiver = await cluster.shipping();
+  await cluster.until(() => cluster.figures(archiver.name).isProtected);
+  const { node: { database }, soon, scheduler } = cluster.member();
+  const keys = hotKeys(cluster);
+  const live = await watchAt(cluster, "a", { withPrevious: true });
+  const from = live.version;
+  const versions = (await race(cluster, keys.map(add))).map(({ version }) => version);
+  for (const watch of [live, await watchAt(cluster, "b", { withPrevious: true, from })]) {
+    const events = await eventsThrough(cluster, watch, versions[count - 1]);
+    watch.close();
+    deepEqual(
+      events.map(({ previous, value }) => [textOf(previous) ?? "0", textOf(value)].map(Number)),
+      numbers.flatMap((number) => keys.map(() => [number - 1, number])),
+    );
+  }
+  for (const key of keys) {
+    const history = await scheduler.until(database.history(key, { ...soon, limit: 100 }));
+    deepEqual(
+      history.versions.map(({ version, value }) => [version, Number(textOf(value))]).reverse(),
+      versions.map((version, at) => [version, at + 1]),
+    );
+  }
+  await scheduler.until(archiver.node.archives.archived(target, archiver.soon));
+  for (const [at, to] of versions.entries()) {
+    const disk = new MemoryDisk();
+    await restoreFolder({
+      ...{ store: cluster.store, folder: `${cluster.state().past}/`, to, disk, dataDirectory },
+      ...{ clock: new SystemClock(), random: new SeededRandom(7), logger: silentLogger },
+      nodeName: "node1",
+    });
+    await using node = await TestNode.openOn(disk, {});
+    for (const key of keys) equal(await node.text(key), String(at + 1));
+  }
+});
