@@ -43,16 +43,19 @@ export async function runClients(
   { clientCount, durationMs }: { readonly clientCount: number; readonly durationMs: number },
 ): Promise<LoadFigures> {
   const timesMs: number[] = [];
-  const startMs = performance.now();
+  const endMs = performance.now() + durationMs;
+  let timelyCount = 0;
   await Promise.all(Array.from({ length: clientCount }, async (_, turn) => {
-    for (let sentMs; (sentMs = performance.now()) < startMs + durationMs;) {
+    for (let sentMs; (sentMs = performance.now()) < endMs;) {
       await operation(nodes[turn++ % nodes.length]);
       timesMs.push(performance.now() - sentMs);
+      if (performance.now() < endMs) timelyCount++;
     }
   }));
   return {
     count: timesMs.length,
-    perSecond: timesMs.length * 1_000 / (performance.now() - startMs),
+    // Afterwards, the last contenders sleep through their backoff.
+    perSecond: timelyCount * 1_000 / durationMs,
     meanMs: timesMs.reduce((sum, timeMs) => sum + timeMs, 0) / timesMs.length,
     p99Ms: percentile(Float64Array.from(timesMs).sort(), 0.99),
   };
