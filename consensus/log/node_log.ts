@@ -461,8 +461,11 @@ export class NodeLog {
     }
     try {
       const syncing = syncOrFail(current.file.path, () => current.file.sync());
-      guard?.verifyName(current.file.path);
-      await syncing;
+      try {
+        guard?.verifyName(current.file.path);
+      } finally {
+        await syncing;
+      }
     } catch (error) {
       this.#fail(error);
       return outcomeUnknown(error);
