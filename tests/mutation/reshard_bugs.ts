@@ -86,9 +86,8 @@ export const reshardBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...worker,
+    ...copy,
     name: "a target lacks the last round",
-    file: copy.file,
     find: "await this.#round(Infinity);",
     replace: "",
   },

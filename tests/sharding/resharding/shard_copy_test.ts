@@ -3,7 +3,9 @@ import type { DrillReport } from "../../../server/backup/drill.ts";
 import { restoreFolder } from "../../../server/backup/restored_folder.ts";
 import { joinedHorizons } from "../../../sharding/resharding/shard_copy.ts";
 import type { Watch } from "../../../sharding/shard/api/database.ts";
-import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
+import { decodeCommand } from "../../../sharding/shard/commands/command.ts";
+import { Leader } from "../../../sharding/shard/replica/leader.ts";
+import { ByteWriter, SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { Engine, noHorizons } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { countRule, timeRule } from "../../storage/mvcc/rule_fixture.ts";
@@ -49,6 +51,35 @@ Deno.test("A split and a merge keep every version of every key, also over a rest
   deepEqual(servingAt(cluster, "c"), [4]);
   for (const [place, at] of versions.entries()) {
     deepEqual(await textsAt(cluster, "b", at), all(String(place)));
+  }
+});
+
+// Guarantee: AVL-3
+Deno.test("A split and a merge copy a write that commits just before a source cedes", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const { node } = cluster.member();
+  let pending: Promise<unknown> | undefined;
+  let value = "";
+  const { runStep } = Leader.prototype;
+  Leader.prototype.runStep = async function (offer, options) {
+    const out = new ByteWriter(64);
+    if (offer.isStep) offer.encode(out);
+    const { command } = offer.isStep ? decodeCommand(out.view(), 0, out.length) : {};
+    if (command?.kind === "reshard" && command.step === "cede") {
+      // Both sources of a merge wait for the same writes.
+      pending ??= Promise.all(keys.map((key) => node.database.run(putText(key, value), options)));
+      await pending;
+    }
+    return runStep.call(this, offer, options);
+  };
+  try {
+    for (const job of [split, merge]) {
+      [pending, value] = [undefined, job.kind];
+      await reshard(cluster, job);
+      deepEqual(await textsAt(cluster), all(job.kind));
+    }
+  } finally {
+    Leader.prototype.runStep = runStep;
   }
 });
 
