@@ -83,6 +83,7 @@ export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export { footprint } from "../../sharding/shard/commands/command.ts";
+export { filterOf } from "../../sharding/shard/commands/value_check.ts";
 export { commandOfOperation } from "../../sharding/shard/database_batch.ts";
 export type * from "../../sharding/shard/api/database.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";

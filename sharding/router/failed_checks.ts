@@ -10,7 +10,7 @@
 import { StorageError } from "../../storage/mod.ts";
 import type { Database } from "../shard/api/database.ts";
 import type { PartAnswer } from "../shard/commands/part.ts";
-import type { Check } from "../shard/commands/transaction.ts";
+import type { Check } from "../shard/commands/check.ts";
 import type { CommandResult } from "../shard/model/command_result.ts";
 import { treeKeyOf } from "../shard/model/key_codec.ts";
 import { recall, requestTreeKey } from "../shard/model/request_memory.ts";
@@ -45,7 +45,9 @@ export async function readFailedChecks(
   const checks = command.checks.map((_, place) => place);
   // A key never returns to an old version, so these need no confirmation.
   const isCertain = checks.length <= checkCountMax &&
-    command.checks.every((check) => check.version !== null && isOvertaken(check, plan));
+    command.checks.every((check) =>
+      "version" in check && check.version !== null && isOvertaken(check, plan)
+    );
   const result: CommandResult | undefined = isCertain
     ? { outcome: "check_failed", failedChecks: checks }
     : await reader?.run({ ...command, mutations: [], reads: [] }, { deadlineMs });
@@ -59,7 +61,10 @@ function checksOf({ command }: Plan): readonly Check[] {
     : [];
 }
 
-function isOvertaken({ key, version }: Check, { map, shards }: Plan): boolean {
+function isOvertaken(check: Check, { map, shards }: Plan): boolean {
+  // Conditions may hold again after the next write, and a round evaluates them without extra locks.
+  if (!("version" in check)) return false;
+  const { key, version } = check;
   const replica = shards[map.shardOf(key)].local?.replica;
   if (replica === undefined || replica.readPolicy?.isSlow === true) return false;
   try {

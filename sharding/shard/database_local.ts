@@ -62,6 +62,7 @@ import { StepQueue } from "./query/run.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { WriterTexts } from "./model/value.ts";
+import { featureOfChecks } from "./commands/check.ts";
 import { catalogRead } from "./reads/catalog.ts";
 import { prefetchKeys, waitForDisk } from "./reads/cold_reads.ts";
 import {
@@ -676,7 +677,8 @@ function featureOf(command: Command): Feature | undefined {
     if (isExactDeclaration(command.declaration)) return "exactJson";
     return command.declaration.action === "set_links" ? "links" : "catalog";
   }
-  return command.kind === "transaction" ? featureFor(command.mutations) : undefined;
+  if (command.kind !== "transaction") return undefined;
+  return featureOfChecks(command.checks) ?? featureFor(command.mutations);
 }
 
 /** Place of a command among those on its key. */

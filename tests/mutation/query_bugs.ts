@@ -41,10 +41,10 @@ export const queryBugs: readonly PlantedBug[] = [
   },
   {
     name: "a query overlooks a name that is written with an escape",
-    file: "sharding/shard/query/filter.ts",
+    file: "sharding/shard/documents/filter.ts",
     find: 'return bytes.includes("\\\\");',
     replace: "return false;",
-    tests: ["tests/sharding/shard/query/filter_test.ts", ...random],
+    tests: ["tests/sharding/shard/documents/filter_test.ts", ...random],
   },
   {
     name: "a query finds fields that all objects inherit",

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Check, type Command, hasNumber, type Mutation } from "../../node/mod.ts";
+import { type Command, hasNumber, type Mutation } from "../../node/mod.ts";
 import { mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
@@ -44,19 +44,13 @@ import {
   objectSchema,
   versionstamp,
 } from "../../wire/schemas.ts";
-import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
+import { versionstampText } from "../../wire/times.ts";
+import { checkFields, readCheck } from "./checks.ts";
 import { identityInSteps, runCommand } from "./commands.ts";
 import { numberText, responseNumber } from "../../wire/numbers.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 
-const checkedVersion: Field<number | null> = {
-  rule: "a versionstamp, or null for a key without a value",
-  schema: { type: ["string", "null"] },
-  parse: (given) =>
-    typeof given === "string" ? parseConditionVersion(given) : given === null ? null : undefined,
-};
-const checkFields = { ...keyFields, versionstamp: required(checkedVersion) };
 const mutationFields = {
   op: required(word("set", "delete", "add", "min", "max", "append", "touch")),
   ...keyFields,
@@ -193,11 +187,6 @@ function* readTransaction(
 /** Returns the key beside which a transaction is remembered; empty if it has none. */
 function firstKey({ mutations, checks, reads }: Transaction): string {
   return mutations[0]?.key ?? checks[0]?.key ?? reads[0] ?? "";
-}
-
-function readCheck(given: unknown, where: string): Check {
-  const fields = readFields(checkFields, given, where);
-  return { key: readKey(fields, where), version: fields.versionstamp };
 }
 
 function readRead(given: unknown, where: string): string {

@@ -35,7 +35,7 @@ export type {
   StoredValue,
 };
 export type { Mutation };
-export type { Check } from "../commands/transaction.ts";
+export type { Check } from "../commands/check.ts";
 
 /** Client operations on keys. Every call may reject with a `ShardError`. */
 export interface Database {

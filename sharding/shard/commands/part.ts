@@ -24,6 +24,7 @@ import {
   stepsOf,
 } from "../../../storage/env/mod.ts";
 import { type CommandResult, decodeClientResult, encodeResult } from "../model/command_result.ts";
+import { decodeCheck } from "./check.ts";
 import type { Commit } from "./commit.ts";
 import { type Footprint, hasKeys } from "./footprint.ts";
 import {
@@ -141,11 +142,7 @@ export function cutTransaction(
       else if (op !== undefined && hasNumber({ op })) cut.places.numbers.push(numberCount++);
     }
   };
-  cutEach(() => {
-    const key = decodeUserKey(reader);
-    if (reader.u8() === 1) reader.u64();
-    return { key };
-  }, "checks");
+  cutEach(() => decodeCheck(reader), "checks");
   cutEach(() => decodeMutation(reader), "mutations");
   cutEach(() => ({ key: decodeUserKey(reader) }), "reads");
   reader.expectEnd();

@@ -3,7 +3,7 @@
  *
  * ```
  * u32 longest value that a mutation may leave behind
- * varint count of checks:    key | u8 0 absent, 1 version | 1: u64 version
+ * varint count of checks:    see check.ts
  * varint count of mutations: see mutation.ts
  * varint count of reads:     key
  * ```
@@ -16,22 +16,12 @@
  *
  * @module
  */
-import {
-  finishSteps,
-  StepMeter,
-  type Steps,
-  UnknownFormatError,
-} from "../../../storage/env/mod.ts";
+import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
+import { type Check, checkRefusal, decodeCheck, encodeCheck, unmetChecks } from "./check.ts";
 import type { Commit } from "./commit.ts";
 import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "./load.ts";
-import {
-  decodeUserKey,
-  encodeUserKey,
-  encodeVersion,
-  stampedKey,
-  treeKeyOf,
-} from "../model/key_codec.ts";
+import { decodeUserKey, encodeUserKey, stampedKey, treeKeyOf } from "../model/key_codec.ts";
 import { accumulate, countOf } from "../conflicts/count.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore } from "../model/replica_store.ts";
@@ -60,12 +50,6 @@ export const rememberedReadsSizeBytesMax = 16_777_216;
  */
 export const effectsSizeBytesMax = 67_108_864;
 
-/** One check of a transaction: `version` is the newest, or the key is absent if it is null. */
-export interface Check {
-  readonly key: string;
-  readonly version: number | null;
-}
-
 /** Checks and reads see the state before the mutations, which apply in order: all or nothing. */
 export interface Transaction<Value = NewValue> {
   readonly kind: "transaction";
@@ -84,7 +68,11 @@ export const transaction:
   & Evaluating<LoggedTransaction, Steps<Effects>> = {
     code: 4,
 
-    refusal({ mutations }, valueSizeBytesMax) {
+    refusal({ checks, mutations }, valueSizeBytesMax) {
+      for (const check of checks) {
+        const refusal = checkRefusal(check);
+        if (refusal !== undefined) return refusal;
+      }
       for (const mutation of mutations) {
         const refusal = mutationRefusal(mutation, valueSizeBytesMax);
         if (refusal !== undefined) return refusal;
@@ -95,11 +83,7 @@ export const transaction:
     encode(out, { checks, mutations, reads }, { valueSizeBytesMax, writer }) {
       out.u32(valueSizeBytesMax);
       out.varint(checks.length);
-      for (const { key, version } of checks) {
-        encodeUserKey(out, key);
-        out.u8(version === null ? 0 : 1);
-        if (version !== null) encodeVersion(out, version);
-      }
+      for (const check of checks) encodeCheck(out, check);
       out.varint(mutations.length);
       if (mutations.length > 2) out.expect(estimatedSizeOf(mutations, writer));
       for (const mutation of mutations) encodeMutation(out, mutation, writer);
@@ -110,16 +94,7 @@ export const transaction:
     decode(reader) {
       const valueSizeBytesMax = reader.u32();
       const checks: Check[] = [];
-      for (let count = reader.varint(); count > 0; count--) {
-        const key = decodeUserKey(reader);
-        const form = reader.u8();
-        if (form > 1) {
-          throw new UnknownFormatError(
-            `A check has form ${form}, which requires a newer release`,
-          );
-        }
-        checks.push({ key, version: form === 0 ? null : reader.u64() });
-      }
+      for (let count = reader.varint(); count > 0; count--) checks.push(decodeCheck(reader));
       const mutations: Mutation<Uint8Array>[] = [];
       for (let count = reader.varint(); count > 0; count--) mutations.push(decodeMutation(reader));
       const reads: string[] = [];
@@ -187,11 +162,6 @@ export const transaction:
 
 const noWrites: Effects["writes"] = new Map();
 
-/** As `evaluateReadsInSteps`, without a pause. */
-export function evaluateReads(...given: Parameters<typeof evaluateReadsInSteps>): CommandResult {
-  return finishSteps(evaluateReadsInSteps(...given));
-}
-
 /**
  * Evaluates checks and reads on the state as seen at `version`.
  *
@@ -206,15 +176,9 @@ export function* evaluateReadsInSteps(
   },
 ): Steps<CommandResult> {
   const { store, version, sizeBytesMax } = options;
-  const failedChecks: number[] = [];
+  const unmet = checks.length === 0 ? undefined : yield* unmetChecks(checks, options);
+  if (unmet !== undefined) return unmet;
   const meter = new StepMeter();
-  for (const [index, check] of checks.entries()) {
-    const found = store.get(treeKeyOf(check.key), version);
-    const current = found?.version ?? null;
-    if (current !== check.version) failedChecks.push(index);
-    if (meter.isDue(found?.bytes.length)) yield;
-  }
-  if (failedChecks.length > 0) return { outcome: "check_failed", failedChecks };
   const values: (StoredValue | undefined)[] = [];
   let sizeBytes = 0;
   for (const key of reads) {

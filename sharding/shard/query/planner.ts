@@ -24,7 +24,7 @@ import {
 } from "../model/key_codec.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
-import { Filter } from "./filter.ts";
+import { Filter } from "../documents/filter.ts";
 import type { FieldCondition } from "../documents/language.ts";
 import {
   indexPath,

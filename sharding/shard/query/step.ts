@@ -48,7 +48,7 @@ import {
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
-import { Filter } from "./filter.ts";
+import { Filter } from "../documents/filter.ts";
 import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "../documents/language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";

@@ -6,7 +6,8 @@
 import { runSteps } from "../../../storage/env/mod.ts";
 import { tryRead } from "../../../storage/mod.ts";
 import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
-import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
+import { examinedSizeBytesMax } from "../commands/check.ts";
+import { evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import type { StoreValue } from "../model/replica_store.ts";
 import { decodeValue } from "../model/value.ts";
@@ -106,14 +107,19 @@ export const transactionRead: ShardRead<
   },
   async gather({ command, at }, placed, context) {
     const sizeBytesMax = readsSizeBytesMax;
-    const keys = command.checks.map(({ key }) => key);
-    const [checked, read] = await Promise.all([
-      gatherValues({ at, sizeBytesMax, keys, keysOnly: true }, placed, context),
+    const keysOf = (hasConditions: boolean) =>
+      command.checks.filter((check) => "where" in check === hasConditions).map(({ key }) => key);
+    const [checked, examined, read] = await Promise.all([
+      gatherValues({ at, sizeBytesMax, keys: keysOf(false), keysOnly: true }, placed, context),
+      gatherValues({ at, sizeBytesMax: examinedSizeBytesMax, keys: keysOf(true) }, placed, context),
       gatherValues({ at, sizeBytesMax, keys: command.reads }, placed, context),
     ]);
-    const get = (treeKey: string) =>
-      read.get(userKeyOf(treeKey)) ?? checked.get(userKeyOf(treeKey));
-    return evaluateReads(command, { store: { get }, version: at, sizeBytesMax });
+    const get = (treeKey: string) => {
+      const key = userKeyOf(treeKey);
+      return read.get(key) ?? examined.get(key) ?? checked.get(key);
+    };
+    const source = { store: { get }, version: at, sizeBytesMax };
+    return await runSteps(evaluateReadsInSteps(command, source), context.clock);
   },
 };
 

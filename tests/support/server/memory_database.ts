@@ -425,8 +425,8 @@ export class MemoryDatabase implements Database {
   ): CommandResult {
     const failedChecks: number[] = [];
     for (const [index, check] of command.checks.entries()) {
-      const current = this.#now(check.key)?.version ?? null;
-      if (current !== check.version) failedChecks.push(index);
+      if (!("version" in check)) throw new TypeError("Only a real node evaluates this check");
+      if ((this.#now(check.key)?.version ?? null) !== check.version) failedChecks.push(index);
     }
     if (failedChecks.length > 0) return { outcome: "check_failed", failedChecks };
     const reads = command.reads.map((key) => this.#now(key));

@@ -158,7 +158,9 @@ export class CommandModel {
 
   #transact(command: Extract<Command, { kind: "transaction" }>, version: number): CommandResult {
     const failedChecks = command.checks.flatMap((check, index) =>
-      (this.at(check.key, version)?.version ?? null) === check.version ? [] : [index]
+      "version" in check && (this.at(check.key, version)?.version ?? null) === check.version
+        ? []
+        : [index]
     );
     if (failedChecks.length > 0) return { outcome: "check_failed", failedChecks };
     const reads = command.reads.map((key) => this.at(key, version));

@@ -457,7 +457,7 @@ const refused = [
   { name: "a delete with bytes behind it", bytes: [1, 2, 2, 0x6b, 0x61, 0] },
   { name: "a range that begins in another space", bytes: [1, 3, 1, 0x63, 1, 0x6c, 1, 0, 0, 0] },
   { name: "a range that ends in another space", bytes: [1, 3, 1, 0x6b, 1, 0x72, 1, 0, 0, 0] },
-  { name: "a check of an unknown form", bytes: [1, 4, 0, 0, 0, 0, 1, 2, 0x6b, 0x61, 2, 0, 0] },
+  { name: "a check of an unknown form", bytes: [1, 4, 0, 0, 0, 0, 1, 2, 0x6b, 0x61, 99, 0, 0] },
   { name: "an unknown operation", bytes: [1, 4, 0, 0, 0, 0, 0, 1, 7, 2, 0x6b, 0x61, 0] },
   { name: "an unknown flag", bytes: [1, 4, 0, 0, 0, 0, 0, 1, 0x22, 2, 0x6b, 0x61, 0] },
   {

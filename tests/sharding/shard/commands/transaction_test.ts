@@ -1,7 +1,8 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { finishSteps } from "../../../../storage/env/mod.ts";
 import {
   effectsSizeBytesMax,
-  evaluateReads,
+  evaluateReadsInSteps,
 } from "../../../../sharding/shard/commands/transaction.ts";
 import type { Command, CommandResult, Mutation } from "../../../../sharding/shard/api/database.ts";
 import { AppliedStore, putLiving } from "../../../support/sharding/applied_store.ts";
@@ -155,11 +156,12 @@ Deno.test("A transaction lets appends and numbers keep their end through one tra
   equal(store.dump("e").length, 3);
 });
 
-Deno.test("evaluateReads() refuses reads that come to too much", () => {
+Deno.test("evaluateReadsInSteps() refuses reads that come to too much", () => {
   const store = new ModelStore();
   run(store, 1, putText("a", "12345"));
   const part = { checks: [], reads: ["a", "a"] };
-  const at = (sizeBytesMax: number) => evaluateReads(part, { store, version: 1, sizeBytesMax });
+  const at = (sizeBytesMax: number) =>
+    finishSteps(evaluateReadsInSteps(part, { store, version: 1, sizeBytesMax }));
   equal(at(12).outcome, "committed");
   equal(at(11).outcome, "invalid");
 });

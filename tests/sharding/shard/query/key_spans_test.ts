@@ -1,6 +1,6 @@
 import { deepEqual, ok } from "node:assert/strict";
 import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
-import { Filter } from "../../../../sharding/shard/query/filter.ts";
+import { Filter } from "../../../../sharding/shard/documents/filter.ts";
 import { isInSpans, keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
 import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";

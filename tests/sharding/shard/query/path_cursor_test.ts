@@ -1,6 +1,6 @@
 import { deepEqual, ok } from "node:assert/strict";
 import { decodeFieldValue, partsOf } from "../../../../sharding/shard/indexes/entries.ts";
-import { Filter } from "../../../../sharding/shard/query/filter.ts";
+import { Filter } from "../../../../sharding/shard/documents/filter.ts";
 import { indexPath } from "../../../../sharding/shard/query/path.ts";
 import { PathCursor } from "../../../../sharding/shard/query/path_cursor.ts";
 import { compareRanks, rankOf } from "../../../../sharding/shard/query/ranking.ts";

@@ -21,8 +21,8 @@ import {
   typeOfValue,
   valuesInSteps,
   valuesOf,
-} from "../documents/fields.ts";
-import type { FieldCondition } from "../documents/language.ts";
+} from "./fields.ts";
+import type { FieldCondition } from "./language.ts";
 
 type Test = (value: FieldValue) => boolean;
 

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { Filter } from "../../../../sharding/shard/query/filter.ts";
+import { Filter } from "../../../../sharding/shard/documents/filter.ts";
 import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 
 Deno.test("Filter.mayTakeJson() rejects by the bytes only what cannot match", () => {

@@ -1,0 +1,123 @@
+/**
+ * The checks of a transaction: what must be true of the state before its mutations.
+ *
+ * ```
+ * check:  key | u8 form
+ *   0 the key is absent
+ *   1 it has a version:      u64 version
+ *   2 it meets conditions:   varint count | each: varint length, UTF-8 text (`documents/language.ts`)
+ * ```
+ *
+ * On disk since format 1: never renumber. Forms from 2 on need peer protocol 15.
+ *
+ * @module
+ */
+import type { Feature } from "../../../consensus/mod.ts";
+import {
+  type ByteReader,
+  type ByteWriter,
+  StepMeter,
+  type Steps,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+import { QuerySyntaxError } from "../documents/language.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import { decodeUserKey, encodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
+import type { ReadStore } from "../model/replica_store.ts";
+import { filterOf, meetsConditions } from "./value_check.ts";
+
+/** Holds if `version` is the newest of the key or, for null, if the key is absent. */
+export interface VersionCheck {
+  readonly key: string;
+  readonly version: number | null;
+}
+
+/** Holds if a query with these conditions would return the key. */
+export interface ValueCheck {
+  readonly key: string;
+  /** UTF-8, one character a byte. */
+  readonly where: readonly string[];
+}
+
+/** One check of a transaction. */
+export type Check = VersionCheck | ValueCheck;
+
+/** Most bytes that the conditions of a transaction may examine. Each counts the whole value. */
+export const examinedSizeBytesMax = 67_108_864;
+
+const forms = { absent: 0, version: 1, where: 2 } as const;
+
+/** Returns the protocol feature that all members need for some checks, if any. */
+export function featureOfChecks(checks: readonly Check[]): Feature | undefined {
+  return checks.some((check) => "where" in check) ? "valueChecks" : undefined;
+}
+
+/** Returns the result of a command with a check that no replica would accept; undefined for all others. */
+export function checkRefusal(check: Check): CommandResult | undefined {
+  try {
+    if ("where" in check) filterOf(check.where);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof QuerySyntaxError)) throw error;
+    return { outcome: "invalid", key: check.key, reason: `Cannot check: ${error.message}` };
+  }
+}
+
+/** Appends a check. */
+export function encodeCheck(out: ByteWriter, check: Check): void {
+  encodeUserKey(out, check.key);
+  if ("where" in check) {
+    out.u8(forms.where);
+    out.varint(check.where.length);
+    for (const condition of check.where) out.latin1Prefixed(condition);
+  } else if (check.version === null) {
+    out.u8(forms.absent);
+  } else {
+    out.u8(forms.version);
+    encodeVersion(out, check.version);
+  }
+}
+
+/** Reads a check. @throws {MalformedBytesError} @throws {UnknownFormatError} */
+export function decodeCheck(reader: ByteReader): Check {
+  const key = decodeUserKey(reader);
+  const form = reader.u8();
+  switch (form) {
+    case forms.absent:
+      return { key, version: null };
+    case forms.version:
+      return { key, version: reader.u64() };
+    case forms.where: {
+      const where: string[] = [];
+      for (let count = reader.varint(); count > 0; count--) where.push(reader.latin1Prefixed());
+      return { key, where };
+    }
+    default:
+      throw new UnknownFormatError(`A check has form ${form}, which requires a newer release`);
+  }
+}
+
+/** Evaluates checks on the state at a version. Returns the result of their transaction, unless all hold. */
+export function* unmetChecks(
+  checks: readonly Check[],
+  { store, version }: { readonly store: Pick<ReadStore, "get">; readonly version: number },
+): Steps<CommandResult | undefined> {
+  const failedChecks: number[] = [];
+  const meter = new StepMeter();
+  let examinedBytes = 0;
+  for (const [index, check] of checks.entries()) {
+    const found = store.get(treeKeyOf(check.key), version);
+    let sizeBytes = found?.bytes.length ?? 0;
+    if ("where" in check) {
+      sizeBytes *= Math.max(1, check.where.length);
+      examinedBytes += sizeBytes;
+      if (examinedBytes > examinedSizeBytesMax) {
+        const reason = `Cannot check: the conditions examine over ${examinedSizeBytesMax} bytes`;
+        return { outcome: "invalid", key: check.key, reason };
+      }
+      if (!(found && (yield* meetsConditions(check, found.bytes)))) failedChecks.push(index);
+    } else if ((found?.version ?? null) !== check.version) failedChecks.push(index);
+    if (meter.isDue(sizeBytes)) yield;
+  }
+  return failedChecks.length > 0 ? { outcome: "check_failed", failedChecks } : undefined;
+}

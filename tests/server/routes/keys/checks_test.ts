@@ -1,0 +1,103 @@
+import { deepEqual, equal } from "node:assert/strict";
+import type { Hono } from "npm:hono@4.13.19";
+import { withApp } from "../../../support/server/real_node.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
+
+async function send(app: Hono, path: string, init: RequestInit = {}) {
+  const response = await app.request(`http://localhost/v1/${path}`, init);
+  return { status: response.status, body: JSON.parse(await response.text() || "null") };
+}
+
+function transact(app: Hono, body: unknown, headers: Record<string, string> = {}) {
+  headers = { ...headers, "content-type": "application/json" };
+  return send(app, "txn", { method: "POST", headers, body: JSON.stringify(body) });
+}
+
+function put(app: Hono, key: string, [type, body]: readonly [string, string]) {
+  return send(app, `kv/${key}`, { method: "PUT", headers: { "content-type": type }, body });
+}
+
+const json = "application/json";
+const values: (readonly [string, string])[] = [
+  [json, '{"n":1,"tags":["a","é"],"in":{"x":true}}'],
+  [json, '{"n":"1","__proto__":5}'],
+  [json, '{"n":9007199254740993}'],
+  [json, '\ufeff{"\\u006e":2}'],
+  ["application/geo+json", '{"n":1.0}'],
+  [json, `{"n":[0,3],"pad":"${"x".repeat(40_000)}"}`],
+  [json, '{"n":null}'],
+  [json, '{"n":1'],
+  [json, "1"],
+  ["text/plain", '{"n":1}'],
+];
+const conditionLists = [
+  ...["n=1", "n>=1", "n!=1", "n", "!n", 'n="1"', "n:2,3", "n>9007199254740992"].map((one) => [one]),
+  ...["tags=é", "tags^=a", "in.x=true", "__proto__=5", "/2=0"].map((one) => [one]),
+  ["n>0", "n<1"],
+  [],
+];
+
+for (const shardCount of [1, 3]) {
+  Deno.test(`A check with conditions holds for the keys that a query returns: ${shardCount} shards`, () =>
+    withApp(new MemoryDisk(), async (app) => {
+      for (const [at, value] of values.entries()) await put(app, `d/${at}`, value);
+      const keys = [...values.keys(), "absent"].map((name) => `d/${name}`);
+      for (const where of conditionLists) {
+        const query = where.map((one) => `&where=${encodeURIComponent(one)}`).join("");
+        const { entries } = (await send(app, `kv?prefix=d/&keys_only${query}`)).body;
+        const found = new Set(entries.map(({ key }: { key: string }) => key));
+        const failed = keys.flatMap((key, at) => found.has(key) ? [] : [at]);
+        const checks = keys.map((key) => ({ key, where }));
+        for (const mutations of [[], [{ op: "set", key: "out", value: 1 }]]) {
+          const { status, body } = await transact(app, { checks, mutations });
+          deepEqual([status, body.failedChecks], [409, failed], where.join());
+        }
+      }
+      equal((await send(app, "kv/out")).status, 404);
+    }, shardCount));
+
+  Deno.test(`Of concurrent transactions whose write breaks their condition, one commits: ${shardCount} shards`, () =>
+    withApp(new MemoryDisk(), async (app) => {
+      await put(app, "seat", [json, '{"state":"free"}']);
+      const answers = await Promise.all(Array.from({ length: 16 }, (_, at) =>
+        transact(app, {
+          checks: [{ key: "seat", where: ["state=free"] }],
+          mutations: [
+            { op: "set", key: `ticket/${at}`, value: 1 },
+            { op: "set", key: "seat", value: { state: "taken" } },
+          ],
+        })));
+      deepEqual(answers.map(({ status }) => status).sort(), [200, ...Array(15).fill(409)]);
+      equal((await send(app, "kv?prefix=ticket/")).body.entries.length, 1);
+    }, shardCount));
+}
+
+Deno.test("A malformed check is refused, and the error names its field", () =>
+  withApp(new MemoryDisk(), async (app) => {
+    const cases: [check: object, field: string][] = [
+      [{ key: "a", where: "n=1" }, "where"],
+      [{ key: "a", where: [1] }, "where"],
+      [{ key: "a", where: ["n = 1"] }, "where"],
+      [{ key: "a", where: ["n=\ud800"] }, "where"],
+      [{ key: "a", where: Array(17).fill("n") }, "where"],
+      [{ key: "a", where: [`n=${"x".repeat(8_192)}`] }, "where"],
+      [{ key: "a", where: ["n"], versionstamp: null }, "where"],
+      [{ where: ["n"] }, "key"],
+      [{ key: "a" }, "versionstamp"],
+    ];
+    for (const [check, field] of cases) {
+      const { status, body } = await transact(app, { checks: [check] });
+      deepEqual([status, body.code, body.field], [400, "invalid_request", `checks[0].${field}`]);
+    }
+  }));
+
+Deno.test("The conditions of a transaction examine a bounded number of bytes", () =>
+  withApp(new MemoryDisk(), async (app) => {
+    await put(app, "large", ["application/octet-stream", "x".repeat(1_000_000)]);
+    const statusOf = async (length: number) =>
+      (await transact(app, {
+        checks: Array(length).fill({ key: "large", where: Array(16).fill("!n") }),
+        mutations: [{ op: "set", key: "out", value: 1 }],
+      })).status;
+    deepEqual([await statusOf(4), await statusOf(5)], [200, 400]);
+  }));
