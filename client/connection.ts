@@ -20,6 +20,7 @@ import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
 import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
+import { warn, warningsOf } from "./warnings.ts";
 
 /** Options with the time at which a call ends. */
 export type Timed = Call & { readonly endsAt?: number };
@@ -91,6 +92,8 @@ export class Connection {
   /** Beginning of the idempotency keys. */
   readonly #name = crypto.getRandomValues(new Uint32Array(4)).join("-");
   #writeCount = 0;
+  /** Codes of the warnings that were reported. */
+  readonly #warned = new Set<string>();
   /** The node that has sent each stream. */
   readonly #senders = new WeakMap<Response, string>();
   /** Undefined with a single URL: there is no other node to turn to. */
@@ -151,6 +154,16 @@ export class Connection {
     return this.#liveness?.watch(this.#senders.get(stream) ?? "", streamLimits, onSilent);
   }
 
+  #report(header: string): void {
+    const { onWarning = ({ code, message }) => warn(code ? `${code}: ${message}` : message) } =
+      this.#options;
+    for (const warning of warningsOf(header).filter(({ code }) => !this.#warned.has(code))) {
+      this.#warned.add(warning.code);
+      // An error in the callback must not cause a retry.
+      queueMicrotask(() => onWarning(warning));
+    }
+  }
+
   /** Sends a request to node after node, until one answers or the time is over. */
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
@@ -204,6 +217,8 @@ export class Connection {
         if (isStale) this.#senders.set(answer, url);
         // An error in it is the program's, and no reason for another try.
         if (options.onCut && answer.headers.has("ankylo-cut")) queueMicrotask(options.onCut);
+        const warnings = answer.headers.get("ankylo-warning");
+        if (warnings) this.#report(warnings);
         if (answer.ok) {
           return read ? await read(answer, doubt) : await this.json.read<Answer>(answer);
         }

@@ -32,6 +32,7 @@ import type {
   Range,
   StandardSchemaV1,
 } from "./types.ts";
+import { checkOnly, checkOptions } from "./warnings.ts";
 import { follow, mirrorOf } from "./watch.ts";
 import { entryOf, pathOf, refuseWhere } from "./wire.ts";
 
@@ -68,11 +69,15 @@ export type {
   StandardSchemaV1,
   Transaction,
   Value,
+  Warning,
 } from "./types.ts";
 export { type Commit, commitsOf } from "./watch.ts";
 
+const connectOptions = ["token", "timeout", "session", "bigint", "routing", "onWarning", "fetch"];
+
 /** Connects to the nodes at some URLs: to one of them, and to the next if it does not answer. */
 export function connect(urls: string | readonly string[], options: ConnectOptions = {}): Client {
+  checkOnly("connect", options, connectOptions);
   const connection = new Connection([urls].flat(), options);
   const queue = new CallQueue(connection);
   const db: Client = {
@@ -104,6 +109,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return deleted === true;
     },
     async add(key: Key, value: number | bigint = 1, options: AddOptions = {}) {
+      checkOptions("add", options, ["ttl", "window"]);
       const { ttl, window } = options;
       const { value: sum } = await queue.add({ op: "add", key, value, ttl, window }, options);
       // Two callers of a sequence could otherwise get the same number.

@@ -305,6 +305,12 @@ export interface Client extends AsyncDisposable {
   readonly session: string;
 }
 
+/** A likely mistake that the server has noticed. It does not change the result. */
+export interface Warning {
+  readonly code: string;
+  readonly message: string;
+}
+
 /** Options of {@linkcode connect}. */
 export interface ConnectOptions {
   /** Access token, or a function that returns the one for the next request. */
@@ -317,6 +323,8 @@ export interface ConnectOptions {
   readonly bigint?: boolean;
   /** Set to false to use only the given URLs, in order, instead of the leader of each key. */
   readonly routing?: boolean;
+  /** Receives the warnings of the first response with each code; `console.warn` by default. */
+  readonly onWarning?: (warning: Warning) => void;
   /** Sends the requests: `memory()` in tests. */
   readonly fetch?: typeof fetch;
 }

@@ -26,6 +26,7 @@ import type { freshnessQuery } from "../wire/parameters.ts";
 import { RequestHeaders } from "../wire/fast_request.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
+import { type WarningCode, Warnings } from "../wire/warnings.ts";
 import { type Message, parseMessage, parseSession, parseTimeout } from "./request_parsing.ts";
 import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
@@ -65,8 +66,8 @@ export class Exchange {
   readonly path: string;
   /** Query without the question mark, normalized so that `+` is a plus. */
   readonly query: string;
-  /** Text for the `Ankylo-Warning` header. */
-  warning: string | undefined;
+  /** Set by `warn`. */
+  warnings: Warnings | undefined;
   /** Time of arrival, on the monotonic clock. */
   readonly startedAtMs: number;
   /** End of the request's time, on the monotonic clock. */
@@ -122,7 +123,7 @@ export class Exchange {
       const isForwarded = this.header("ankylo-forwarded") !== null;
       const normalized = normalizeQuery(query, isForwarded ? "plus" : config.queryPlus);
       this.query = normalized.query;
-      this.warning = normalized.warning;
+      if (normalized.warning !== undefined) this.warn("ambiguous_plus", normalized.warning);
     }
   }
 
@@ -149,6 +150,11 @@ export class Exchange {
   /** Returns a header by its name in lower case; `null` if there is none. */
   header(name: string): string | null {
     return this.headers.get(name);
+  }
+
+  /** Adds an `Ankylo-Warning` to the response, even to an error. The text may quote the user. */
+  warn(code: WarningCode, text: string): void {
+    (this.warnings ??= new Warnings()).add(code, text);
   }
 
   /** Reads session and timeout. @throws {RequestError} `invalid_request`, `version_abandoned`. */

@@ -217,7 +217,7 @@ export class RequestServer implements ExchangeHost {
   #ended(route: Route, exchange: Exchange, response: Response): Response {
     const { clock, config, meter: thread } = this.context;
     if (thread !== undefined) thread.requestCount++;
-    if (exchange.warning !== undefined) response.headers.append("ankylo-warning", exchange.warning);
+    exchange.warnings?.appendTo(response.headers);
     const { status } = response;
     const nowMs = clock.monotonicMs();
     exchange.resources.release(status, nowMs);

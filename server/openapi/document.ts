@@ -23,6 +23,10 @@ export interface OpenApiDocument {
   readonly components: Readonly<Record<string, object>>;
 }
 
+const anyJson: JsonSchema = {
+  description: "Any JSON value; queries and indexes see the fields of an object",
+};
+
 /** Returns the document of some routes. */
 export function openApiDocument(routes: readonly Route[]): OpenApiDocument {
   const schemas: Record<string, object> = {};
@@ -109,7 +113,7 @@ function operationOf(route: Route): object {
     ...(body === undefined ? {} : {
       requestBody: {
         content: body === "bytes"
-          ? { "*/*": { example: example?.body } }
+          ? valueContent(route, example?.body)
           : contentOf(["json", "msgpack"], { schema: body, example: example?.body }),
       },
     }),
@@ -118,6 +122,18 @@ function operationOf(route: Route): object {
         [status, response],
       ) => [status, { ...response, headers: headersOf(route, Number(status)) }]),
     ),
+  };
+}
+
+/** Generators send the first type, so JSON comes first: queries and indexes see no other. */
+function valueContent({ access }: Route, example: unknown): object {
+  const binary = { "application/octet-stream": { schema: { type: "string", format: "binary" } } };
+  // Messages between clusters are no values.
+  if (access !== "token") return binary;
+  return {
+    "application/json": { schema: anyJson, example: { name: "Ada", born: 1815 } },
+    "text/plain": { schema: { type: "string" }, example },
+    ...binary,
   };
 }
 

@@ -90,7 +90,8 @@ export function parametersOf(
 /** Returns the headers that a response with this status may have. */
 export function responseHeadersOf(route: Route, status: number): readonly ResponseHeader[] {
   if (status === 202) return ["Location", ...commonResponseHeaders];
-  const warning = typeof route.query === "object" ? ["Ankylo-Warning"] as const : [];
+  const mayWarn = typeof route.query === "object" || route.workload !== undefined;
+  const warning = mayWarn ? ["Ankylo-Warning"] as const : [];
   if (status < 400) return [...route.responseHeaders ?? [], ...warning, ...commonResponseHeaders];
   if (status === 401) return ["X-Request-Id", "WWW-Authenticate"];
   return [429, 503, 507].includes(status) ? ["X-Request-Id", "Retry-After"] : ["X-Request-Id"];

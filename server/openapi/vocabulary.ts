@@ -36,8 +36,7 @@ export const responseHeaders = {
   "Ankylo-Conflicts": "1 if the key has unresolved replication conflicts",
   "Ankylo-Stored-Type": "The stored media type, if charset=utf-8 was added to Content-Type",
   "Ankylo-Cut": "true if the results were filtered by the token's permissions",
-  "Ankylo-Warning":
-    "Sent if a + in the query could have been a space, or an index awaits its upgrade",
+  "Ankylo-Warning": "A likely mistake, as CODE: TEXT; may be repeated",
   "Location": "Path at which to poll the job",
   "Retry-After": "Seconds to wait before retrying",
   "WWW-Authenticate": "Authentication scheme: Bearer",

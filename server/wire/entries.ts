@@ -149,6 +149,11 @@ export function parseType(text: string): string | undefined {
   return text;
 }
 
+/** Returns true for a wildcard such as `text/*`, which generated clients send although it names no type. */
+export function isMediaRange(text: string): boolean {
+  return text.includes("/*") && /^[^;/]+\/\*\s*(?:;|$)/.test(text);
+}
+
 /** Media type of a value. */
 export const contentType: Field<string> = textField(
   `a media type of at most ${contentTypeLengthMax} characters`,

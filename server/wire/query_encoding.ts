@@ -59,6 +59,6 @@ function evidentMeaning(value: string): "plus" | "space" | undefined {
 
 function warningFor(name: string): string {
   const place = /^\w{1,32}$/.test(name) ? name : "the query";
-  return `ambiguous_plus: + in ${place} was read as a plus, but form encoders use it for a space; ` +
+  return `+ in ${place} was read as a plus, but form encoders use it for a space; ` +
     "send %20 for a space or %2B for a plus, or set --query-plus";
 }

@@ -82,7 +82,7 @@ export class ServerCalls {
   readonly liveness: Liveness;
   /** Called for the first answer that leaves out keys which the token may not read. */
   onCut: (() => void) | undefined;
-  /** Called for the first response with an `Ankylo-Warning` header. */
+  /** Called for the warnings of the first response that has their code. */
   onWarning: ((text: string) => void) | undefined;
   readonly #connection: Connection;
   /** The URLs at which a server has answered. */
@@ -113,6 +113,7 @@ export class ServerCalls {
     const urls = this.urls.toSorted((left, right) => isSilent(left) - isSilent(right));
     this.#connection = new Connection(urls, {
       token,
+      onWarning: ({ code, message }) => this.onWarning?.(code ? `${code}: ${message}` : message),
       fetch: async (url, given) => {
         const init: RequestInit = { ...given as RequestInit, redirect: "manual" };
         const server = this.urls.find((known) => `${url}`.startsWith(`${known}/`)) ?? "";
@@ -137,11 +138,6 @@ export class ServerCalls {
         if (answer.ok && answer.headers.has("ankylo-cut")) {
           this.onCut?.();
           this.onCut = undefined;
-        }
-        const warning = answer.headers.get("ankylo-warning");
-        if (warning !== null) {
-          this.onWarning?.(oneLine(warning));
-          this.onWarning = undefined;
         }
         return answer;
       },

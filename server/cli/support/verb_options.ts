@@ -81,11 +81,17 @@ export function withServer(command: Command, examples?: readonly string[]): Comm
 }
 
 /**
- * Returns a client for the server in the options or the environment.
+ * Returns a client for the server in the options or the environment. It prints the server's warnings on stderr.
  *
  * @throws {CliError} `invalid_usage`.
  */
 export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
+  const client = silentClientOf(io, options);
+  client.onWarning = (text) => io.writeError(`warning: ${text}\n`);
+  return client;
+}
+
+function silentClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   const address = {
     url: options.url ?? (io.environment("ANKYLO_URL") || defaultUrl),
     token: options.token ?? io.environment("ANKYLO_TOKEN"),
@@ -105,7 +111,6 @@ export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
 export function rangeClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   const client = clientOf(io, options);
   client.onCut = () => io.writeError("results are filtered to the keys that the token can read\n");
-  client.onWarning = (text) => io.writeError(`warning: ${text}\n`);
   return client;
 }
 

@@ -61,6 +61,7 @@ import {
 import { freshnessQuery } from "../../wire/parameters.ts";
 import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
+import { warnOfJsonAsText } from "./text_warnings.ts";
 import { readArithmetic, readTouch } from "./transaction.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 
@@ -129,6 +130,7 @@ export const batchRoutes: readonly Route[] = [route({
       })),
       clock,
     );
+    await warnOfJsonAsText(exchange, operations);
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);

@@ -25,7 +25,7 @@ import {
 import { traits } from "../../middleware/route_traits.ts";
 import { modificationLimit } from "../../middleware/write_headers.ts";
 import { isDefaultType, servedType, storedTypeHeader } from "../../wire/charset.ts";
-import { contentType as typeField, parseType } from "../../wire/entries.ts";
+import { contentType as typeField, isMediaRange, parseType } from "../../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../../wire/etags.ts";
 import { appendGenerated } from "../../wire/fast_response.ts";
 import { moment, ruleBroken, ttl, unreadable } from "../../wire/fields.ts";
@@ -36,6 +36,7 @@ import { httpDate, timeText, versionNever, versionstampText } from "../../wire/t
 import { percentDecode } from "../../wire/url.ts";
 import { committedOf, identityOf, runCommand } from "./commands.ts";
 import { whenNewer } from "./key_wait.ts";
+import { mayBeJsonAsText, warnOfJsonAsText } from "./text_warnings.ts";
 
 /** Beginning of the paths of keys. */
 const keyPathPrefix = "/v1/kv/";
@@ -221,7 +222,10 @@ function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Respons
     );
   };
   const dated = put.condition === undefined ? dateCondition(exchange, key) : undefined;
-  return dated?.then(run) ?? run(put.condition);
+  const written = dated?.then(run) ?? run(put.condition);
+  if (!mayBeJsonAsText(value)) return written;
+  return Promise.all([written, warnOfJsonAsText(exchange, [{ op: "set", key, value }])])
+    .then(([response]) => response);
 }
 
 /** Reads the value that a request brings. @throws {RequestError} as `readBody`; `invalid_request`. */
@@ -234,7 +238,9 @@ export async function readNewValue(exchange: Exchange): Promise<NewValue> {
 
 function typeOfBody(exchange: Exchange): string {
   const type = exchange.header("content-type");
-  const contentType = type === null ? "application/octet-stream" : parseType(type);
+  const contentType = type === null || isMediaRange(type)
+    ? "application/octet-stream"
+    : parseType(type);
   if (contentType === undefined) throw ruleBroken({ header: "Content-Type" }, typeField);
   return contentType;
 }

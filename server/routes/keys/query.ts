@@ -359,7 +359,7 @@ async function run(
   try {
     const bounds = { deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
     const found = await readsOf(exchange).query(range, { ...options, ...bounds });
-    if (found.isTransitional) exchange.warning ??= legacyIndexWarning;
+    if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
     return found;
   } finally {
     memory.end();

@@ -68,6 +68,7 @@ import {
 import { parseMoment, versionstampText } from "../../wire/times.ts";
 import type { TimeSource } from "../../wire/wall_times.ts";
 import { identityOf, runCommand } from "./commands.ts";
+import { warnOfConditions } from "./condition_warnings.ts";
 import { type CountedPage, countPage } from "./count_pages.ts";
 import { readFolders } from "./folders.ts";
 import { cursorEnded, CursorLeases } from "./cursor_leases.ts";
@@ -350,6 +351,7 @@ async function readDeletion(
 function readList(exchange: Exchange, query: ListQuery): PageRequest {
   const { reverse = false, keys_only = false, exact = false, limit, at } = query;
   const text = queryTextOf(query);
+  if (query.where !== undefined) warnOfConditions(exchange, query.where);
   const isQuery = text !== undefined || query.group !== undefined || query.explain === true;
   if (isQuery || query.paged) refuseClashes(query);
   if (query.paged && !query.count_only) {

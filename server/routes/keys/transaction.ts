@@ -47,6 +47,7 @@ import {
 import { versionstampText } from "../../wire/times.ts";
 import { checkFields, readCheck } from "./checks.ts";
 import { identityInSteps, runCommand } from "./commands.ts";
+import { warnOfJsonAsText } from "./text_warnings.ts";
 import { numberText, responseNumber } from "../../wire/numbers.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
@@ -104,6 +105,7 @@ export const transactionRoutes: readonly Route[] = [route({
     const fields = readFields(transactionFields, value);
     const command = await runSteps(readTransaction(fields, config.valueSizeBytesMax), clock);
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
+    await warnOfJsonAsText(exchange, command.mutations);
     if (command.reads.length > 0) exchange.resources.admitAnswer();
     const request = await runSteps(
       identityInSteps(exchange, () => ({

@@ -135,3 +135,18 @@ Deno.test("a node accepts the example requests, and responds with the documented
     }
   }, { accessToken, archive: `file://${archive}` });
 });
+
+Deno.test("a value sent as the first documented type is found by queries", async () => {
+  const { operations } = await readDocument();
+  const h = harness();
+  for (const [id, path] of [["putKey", "/v1/kv/a"], ["putItem", "/v1/queue/q"]]) {
+    const [{ method, requestBody }] = operations.filter(({ operationId }) => operationId === id);
+    const content = Object.entries(requestBody?.content ?? {});
+    const types = content.map(([type]) => type);
+    deepEqual(types, ["application/json", "text/plain", "application/octet-stream"]);
+    ok(content.every(([, { schema }]) => schema !== undefined));
+    const init = { headers: { "content-type": types[0] }, body: '{"name":"x"}' };
+    ok((await h.send(method.toUpperCase(), path, init)).ok);
+  }
+  equal((await (await h.send("GET", "/v1/kv?prefix=a&where=name=x&count_only")).json()).count, 1);
+});

@@ -410,7 +410,10 @@ Deno.test("a stored page cannot run as a page of the node, and common values hav
   // Of a list of types, a browser takes the last.
   const lists = ["text/plain;,text/html", "application/json; a=b, image/svg+xml"];
   for (const type of [...types, ...lists]) {
-    await put(h, "page", "<script>alert(1)</script>", type);
+    const valueBase64 = btoa("<script>alert(1)</script>");
+    await h.post("/v1/txn", {
+      mutations: [{ op: "set", key: "page", valueBase64, contentType: type }],
+    });
     for (const method of ["GET", "HEAD"]) {
       const { headers } = await h.send(method, "/v1/kv/page");
       equal(headers.get("content-security-policy"), "sandbox", type);
@@ -445,4 +448,15 @@ Deno.test("GET returns every byte of a text value, ASCII or not", async () => {
       deepEqual([response.headers.get("content-type"), await response.bytes()], [type, body]);
     }
   }
+});
+
+Deno.test("a wildcard Content-Type counts as none", async () => {
+  const h = harness();
+  for (const type of ["*/*", "text/*", "application/*; q=0.5"]) {
+    await put(h, "a", "x", type);
+    const { headers } = await h.send("GET", "/v1/kv/a");
+    equal(headers.get("content-type"), "application/octet-stream", type);
+  }
+  await put(h, "a", "x", 'text/x; path="a/*"');
+  equal((await h.send("GET", "/v1/kv/a")).headers.get("content-type"), 'text/x; path="a/*"');
 });

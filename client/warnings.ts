@@ -1,0 +1,96 @@
+/**
+ * Reports likely mistakes that must not change a result: the server's warnings, and unknown options.
+ *
+ * @module
+ */
+import type { Warning } from "./types.ts";
+
+/** The options of every call. */
+const callOptions: readonly string[] = ["signal", "timeout", "onCut"];
+
+/** Names from other clients and from the HTTP API, with the options that replace them. */
+const replacements: ReadonlyMap<string, string> = new Map([
+  ...["expirein", "expiresin", "expirationttl", "ex", "px"].map((name) => [name, "ttl"] as const),
+  ["ifmatch", "ifVersion"],
+  ["versionstamp", "ifVersion"],
+  ["consistency", "maxStaleness"],
+  ["orderby", "order"],
+  ["sort", "order"],
+  ["filter", "where"],
+]);
+
+/** Each method and option that was reported. Bounded, because a caller may pass data as options. */
+const reported = new Set<string>();
+const reportedCountMax = 1_000;
+
+/**
+ * Calls `console.warn` once per process for each option that a method ignores.
+ *
+ * @param known The method's options, other than those of every call.
+ */
+export function checkOptions(
+  method: string,
+  options: unknown,
+  known: readonly string[] = [],
+): void {
+  if (hasUnknown(options, known, callOptions)) report(method, options, [...known, ...callOptions]);
+}
+
+/** As `checkOptions`, for a method that sends no request of its own. */
+export function checkOnly(method: string, options: unknown, known: readonly string[]): void {
+  if (hasUnknown(options, known, known)) report(method, options, known);
+}
+
+/** Parses an `Ankylo-Warning` header. Older servers send some warnings without a code. */
+export function warningsOf(header: string): Warning[] {
+  return header.split(/, (?=[a-z_]+: )/).map((line) => {
+    const [, code = "", text] = /^(?:([a-z_]+): )?(.*)$/s.exec(line) ?? [];
+    const message = text.replace(/(?:\\u[\da-f]{4})+/g, (escapes) => {
+      const decoded: string = JSON.parse(`"${escapes}"`);
+      // Control characters could rewrite a terminal or a log.
+      return /[\p{C}\p{Zl}\p{Zp}]/u.test(decoded) ? escapes : decoded;
+    });
+    return { code, message };
+  });
+}
+
+/** Prints a warning. */
+export function warn(text: string): void {
+  // The only console output in the project: a library has no logger.
+  globalThis.console.warn(`ankylo: ${text}`);
+}
+
+function hasUnknown(options: unknown, known: readonly string[], more: readonly string[]): boolean {
+  if (typeof options !== "object") return options !== undefined;
+  for (const name in options) if (!known.includes(name) && !more.includes(name)) return true;
+  return false;
+}
+
+function report(method: string, options: unknown, known: readonly string[]): void {
+  if (typeof options !== "object") {
+    if (!isNew(method)) return;
+    return warn(`${method}() ignores a ${typeof options} given as its options`);
+  }
+  const ignored = Object.keys(options as object).filter((name) =>
+    // Locks pass their deadline as `endsAt`.
+    !known.includes(name) && name !== "endsAt" &&
+    (options as Record<string, unknown>)[name] !== undefined &&
+    isNew(`${method} ${name}`)
+  );
+  if (ignored.length === 0) return;
+  const shown = ignored.map((name) => {
+    const plain = name.toLowerCase().replace(/[_-]/g, "");
+    const meant = known.find((one) =>
+      one.toLowerCase() === plain || one === replacements.get(plain)
+    );
+    return meant ? `${name} (did you mean ${meant}?)` : name;
+  });
+  warn(
+    `${method}() ignores the unknown option ${shown.join(", ")}; ` +
+      `its options are: ${known.join(", ") || "none"}`,
+  );
+}
+
+function isNew(mistake: string): boolean {
+  return reported.size < reportedCountMax && !reported.has(mistake) && !!reported.add(mistake);
+}
