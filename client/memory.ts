@@ -131,9 +131,8 @@ class MemoryStore {
   }
 
   #list(query: Fields): Fields {
-    const parameter = ["where", "order", "select", "group", "explain"].find((name) =>
-      name in query
-    );
+    const parameter = ["where", "order", "select", "group", "sum", "avg", "min", "max", "explain"]
+      .find((name) => name in query);
     if (parameter !== undefined) {
       const detail =
         `The in-memory client does not support ${parameter}: test queries with openServer()`;

@@ -19,8 +19,9 @@ import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { holdLock } from "./lock.ts";
-import { ask, countOf, listQueryOf, pagesOf, queryOf, type Selecting } from "./range.ts";
+import { ask, countOf, listQueryOf, pagesOf, type Selecting } from "./range.ts";
 import { pauseBefore } from "./time.ts";
+import { totalsOf } from "./totals.ts";
 import { changesOver, transact } from "./transaction.ts";
 import type {
   AddOptions,
@@ -67,6 +68,8 @@ export type {
   Scalar,
   SchemaResult,
   StandardSchemaV1,
+  Totaling,
+  Totals,
   Transaction,
   Value,
   Warning,
@@ -144,10 +147,9 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return Object.assign(entries, { toArray });
     },
     count: (range, options = {}) => connection.during(() => countOf(connection, range, options)),
-    group: (range, group, options = {}) =>
-      connection.during(async () =>
-        (await ask(connection, { ...queryOf(range, options), group }, options)).groups
-      ),
+    group: (range: Range, group: string | readonly string[], options?: object) =>
+      totalsOf<never>(connection, range, { ...options, group }),
+    totals: (range, options) => totalsOf(connection, range, options),
     explain: (range, options = {}) =>
       connection.during(async () => {
         const query = { ...listQueryOf(range, options), limit: options.limit, explain: true };

@@ -218,6 +218,24 @@ export interface Transaction {
   add(key: Key, n?: number | bigint): this;
 }
 
+/** The fields for each aggregate function. */
+export interface Totaling {
+  readonly sum?: readonly string[];
+  readonly avg?: readonly string[];
+  readonly min?: readonly string[];
+  readonly max?: readonly string[];
+}
+
+/** A count, and the requested totals by field. With the option `bigint`, one beyond 2^53 is a bigint, as in values. */
+export type Totals<T> =
+  & { readonly count: number }
+  & {
+    readonly [Kind in keyof T & keyof Totaling]: Record<
+      Extract<T[Kind], readonly string[]>[number],
+      number | null | (Kind extends "min" | "max" ? string : never)
+    >;
+  };
+
 /** A lock that is held. */
 export interface HeldLock {
   /** Grows with every holder. */
@@ -259,12 +277,20 @@ export interface Client extends AsyncDisposable {
    * `timeout` limits each page, and a `timeout` given here the whole count.
    */
   count(range: Range, options?: Filtering): Promise<number>;
-  /** Counts the entries for each value of a field; null stands for those without one. */
-  group(
+  /** Counts the entries for each value of a field, with any totals; null stands for those without one. */
+  group<const T extends Totaling & Filtering = Filtering>(
     range: Range,
     field: string,
-    options?: Filtering,
-  ): Promise<{ readonly value: Scalar | null; readonly count: number }[]>;
+    options?: T,
+  ): Promise<({ readonly value: Scalar | null } & Totals<T>)[]>;
+  /** As above, for each combination of values of up to four fields. */
+  group<const T extends Totaling & Filtering = Filtering>(
+    range: Range,
+    fields: readonly string[],
+    options?: T,
+  ): Promise<({ readonly value: (Scalar | null)[] } & Totals<T>)[]>;
+  /** Counts the entries, and computes totals of their fields at the same version. */
+  totals<const T extends Totaling & Filtering>(range: Range, options: T): Promise<Totals<T>>;
   /** Runs the first page of a list, of `limit` or 100 entries, and tells how it was served. */
   explain(range: Range, options?: Listing): Promise<Explanation>;
   /** Returns the number of keys that were deleted. */

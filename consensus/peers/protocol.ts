@@ -87,6 +87,8 @@ export const protocolSince = {
   endorsements: 15,
   /** Contended cross-shard transactions share their locks in rounds (`sharding/router/rounds.ts`). */
   rounds: 15,
+  /** A query step computes totals, and groups by several fields. */
+  totals: 15,
   /** A transaction can check conditions on a value (`sharding/shard/commands/check.ts`). */
   valueChecks: 15,
 } as const;

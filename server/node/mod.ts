@@ -107,6 +107,7 @@ export { helpfulIndex } from "../../sharding/shard/query/advice.ts";
 export {
   bytesOfText,
   documentForm,
+  type FieldValue,
   isInvalidJson,
   type Scalar,
   utf8Text,
@@ -117,18 +118,29 @@ export { commonSpans, keySpansOf } from "../../sharding/shard/query/key_spans.ts
 export {
   fieldText,
   indexFieldsText,
+  type Measure,
+  measureCountMax,
+  measureKinds,
   parseCondition,
-  parseField,
+  parseGroupFields,
   parseIndexFields,
+  parseMeasures,
   parseOrder,
   parseSelection,
   type Query,
   QuerySyntaxError,
+  type Totals,
 } from "../../sharding/shard/documents/language.ts";
 export { isUnder } from "../../sharding/shard/query/path.ts";
 export type { Estimate } from "../../sharding/shard/api/query_plan.ts";
 export { restOf } from "../../sharding/shard/query/run.ts";
-export { groupCountMax } from "../../sharding/shard/query/step.ts";
+export type {
+  MeasureState,
+  TotalsFailure,
+  TotalsRow,
+} from "../../sharding/shard/api/totals_state.ts";
+export { decimalPlaceCountMax, ExactSum, exactText } from "../../sharding/shard/query/exact_sum.ts";
+export { groupCountMax, isSumState } from "../../sharding/shard/query/totals.ts";
 export { jsonDepthMax, jsonOfV8, v8OfJson } from "../../sharding/shard/documents/v8_values.ts";
 export { type FieldStatistics, fieldTypes } from "../../sharding/shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "../../sharding/shard/model/retention_rules.ts";

@@ -220,6 +220,12 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+    const older = options.query.totals && this.#config.knownOlderMember?.("totals");
+    if (older !== undefined) {
+      const message =
+        `Cannot compute totals or group by several fields: ${older} runs an older version; upgrade it first`;
+      return Promise.reject(new ShardError("upgrading", message));
+    }
     return this.atVersion({ ...options, range }, async (at, context) => {
       const held = options.snapshot
         ? undefined

@@ -19,8 +19,14 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
+import {
+  printTotals,
+  type TotalsOptions,
+  totalsQueryOf,
+  withTotalsOptions,
+} from "./totals_table.ts";
 
-interface ListOptions extends ServerVerbOptions, KeyFormOptions {
+interface ListOptions extends ServerVerbOptions, KeyFormOptions, TotalsOptions {
   readonly start?: string;
   readonly end?: string;
   readonly at?: string;
@@ -32,7 +38,6 @@ interface ListOptions extends ServerVerbOptions, KeyFormOptions {
   readonly where?: string[];
   readonly order?: string;
   readonly select?: string;
-  readonly group?: string;
   readonly index?: string;
 }
 
@@ -40,8 +45,6 @@ interface ListedEntry extends EntryFields {
   readonly versionstamp: string;
   readonly expiresAt?: string | null;
 }
-
-type Shown = Pick<ListedEntry, "value" | "valueBase64">;
 
 const encoder = new TextEncoder();
 
@@ -60,6 +63,7 @@ export function addList(program: Command, io: CliIo): void {
     "list city/ --count --at 2026-11-23T08:00:00Z",
     "list city/ --where country=AT --where 'lat>=47' --order=-lat --select name,lat",
     "list city/ --group country",
+    "list order/ --group state,currency --sum total --max total",
   ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));
   const explain = withListOptions(program.command("explain"))
     .description("run a list query and show its plan and cost");
@@ -68,7 +72,7 @@ export function addList(program: Command, io: CliIo): void {
 }
 
 function withListOptions(command: Command): Command {
-  return command
+  command
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", "the prefix, start and end are base64-encoded")
     .option("--start <key>", "start of the range (inclusive)")
@@ -92,13 +96,13 @@ function withListOptions(command: Command): Command {
       "--select <fields>",
       "return only these fields of each value, such as name,address.city",
     )
-    .option("--group <field>", "count the keys for each value of this field")
     .option("--index <fields>", "force an index, such as country,lat, or none for a scan");
+  return withTotalsOptions(command);
 }
 
 /** Returns the path of a list. */
 function pathOf(prefix: string | undefined, options: ListOptions, explain?: "true"): string {
-  const { limit, where, order, select, group, index } = options;
+  const { limit, where, order, select, index } = options;
   const flag = (isSet: boolean | undefined) => isSet === true ? "true" : undefined;
   const shape = options.count === true ? { count_only: "true" } : {
     limit: limit === undefined ? undefined : String(limit),
@@ -106,7 +110,8 @@ function pathOf(prefix: string | undefined, options: ListOptions, explain?: "tru
     keys_only: flag(options.keysOnly),
   };
   const range = rangeOf(prefix, options);
-  return `/v1/kv${queryOf({ ...range, ...shape, where, order, select, group, index, explain })}`;
+  const query = { where, order, select, ...totalsQueryOf(options), index, explain };
+  return `/v1/kv${queryOf({ ...range, ...shape, ...query })}`;
 }
 
 function rangeOf(prefix: string | undefined, options: ListOptions): CountedRange {
@@ -150,20 +155,15 @@ export async function runList(
 ): Promise<void> {
   const client = rangeClientOf(io, options);
   const path = pathOf(prefix, options);
-  if (options.count === true || options.group !== undefined) {
-    const { where, order, select, group, index } = options;
+  const totals = totalsQueryOf(options);
+  if (options.count === true || totals !== undefined) {
+    const { where, order, select, index } = options;
     const answer: Record<string, unknown> =
-      (where ?? order ?? select ?? group ?? index) === undefined
+      (where ?? order ?? select ?? totals ?? index) === undefined
         ? { ...await countRange(io, client, rangeOf(prefix, options)) }
         : await readRange(io, client, path);
     if (options.output === "json") return await printJson(io, answer);
-    if (options.group === undefined) return await io.write(`${answer.count}\n`);
-    const groups = answer.groups as (Shown & { readonly count: number })[];
-    // `"1"` and `1` are different groups.
-    const rows = groups.map((
-      group,
-    ) => [shownValue(group, { isQuoted: true }), String(group.count)]);
-    return await printTable(io, ["value", "count"], rows);
+    return await (totals ? printTotals(io, answer, totals) : io.write(`${answer.count}\n`));
   }
   if (options.all === true) {
     const lines = client.lines(path);

@@ -12,7 +12,6 @@ import {
   indexFieldsText,
   type KeyRange,
   parseCondition,
-  parseField,
   parseIndexFields,
   parseOrder,
   parseSelection,
@@ -24,7 +23,6 @@ import {
   type SnapshotHold,
   type StoredEntry,
 } from "../../node/mod.ts";
-import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { readsOf } from "../../access/cut.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -39,7 +37,6 @@ import {
   querySizeBytesMax,
   timeoutMsDefault,
 } from "../../wire/limits.ts";
-import { described, listSchema, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
 import {
   advisedIndexOf,
@@ -50,30 +47,23 @@ import {
   type QueryRequest,
 } from "./query_plans.ts";
 import { pieceEntryCountMax, type Pieces, pieceSizeBytesMax } from "./range_stream.ts";
-import { responseNumber } from "../../wire/numbers.ts";
+import {
+  answerTotals,
+  parseTotals,
+  tooManyDigits,
+  totalsParameters,
+  type TotalsText,
+} from "./totals.ts";
 
 /** Parameters of a query. */
 export const queryParameters = {
   where: repeatedText("conditions such as country=AT or lat>=47", conditionCountMax),
   order: { ...text, rule: "up to 4 fields such as -lat,name" },
   select: { ...text, rule: "fields such as name,address.city" },
-  group: { ...text, rule: "a field such as country" },
+  ...totalsParameters,
   index: { ...text, rule: "the fields of an index such as country,lat, or none" },
   explain: flag,
 };
-
-/** Answer with groups. */
-export const groupsSchema = objectSchema("Groups", {
-  groups: listSchema(objectSchema("Group", {
-    "value?": {
-      type: ["string", "number", "boolean", "null"],
-      description: "Null for the entries without a value in the field",
-    },
-    "valueBase64?": described("string", "A segment of keys that is not UTF-8"),
-    count: "integer",
-  })),
-  versionstamp,
-});
 
 /** Entries that a piece of a stream examines at most: it has to be there within a deadline. */
 const pieceExaminedCountMax = 65_536;
@@ -111,8 +101,9 @@ export function spelledFields(fields: string, parameter: string): string {
 
 /** Reads a query. @throws {RequestError} `invalid_request`. */
 export function parseQuery(
-  { where = [], order, select, group }: Partial<QueryText> & { readonly group?: string },
+  given: Partial<QueryText> & TotalsText,
 ): Query {
+  const { where = [], order, select } = given;
   let sizeBytes = 0;
   const read = <Part>(parameter: string, bytes: string, parse: (text: string) => Part): Part => {
     sizeBytes += bytes.length;
@@ -132,7 +123,7 @@ export function parseQuery(
     where: where.map((condition) => read("where", condition, parseCondition)),
     order: order === undefined ? [] : read("order", order, parseOrder),
     select: select === undefined ? undefined : read("select", select, parseSelection),
-    group: group === undefined ? undefined : read("group", group, parseField),
+    ...parseTotals(given, read),
   };
 }
 
@@ -151,24 +142,16 @@ export async function queryPage(
   return { ...found, entries: found.entries.slice(0, leftCount), hasMore: true };
 }
 
-/** Answers with the number of matches, or with those of each group. */
+/** Answers with the number of matches, or with their groups or totals. */
 export async function answerCounts(exchange: Exchange, request: QueryRequest): Promise<Response> {
-  const { groups, matchedCount, version } = await runCounts(exchange, request, {});
+  const found = await runCounts(exchange, request, {});
+  const { matchedCount: count, version } = found;
   exchange.sawVersion(version, request.range);
-  const versionstamp = versionstampText(version);
-  if (request.query.group === undefined) {
-    return exchange.answerObject({ count: matchedCount, versionstamp });
+  const { query } = request;
+  if ((query.group ?? query.totals) !== undefined) {
+    return await answerTotals(exchange, query, found);
   }
-  const shown = groups.map(({ value, count }) => {
-    if (typeof value === "bigint") return { value: responseNumber(value, exchange.form), count };
-    const shown = typeof value === "string" ? keyText(value) : value;
-    if (shown !== undefined) return { value: shown, count };
-    const bytes = latin1Bytes(String(value));
-    return exchange.form === "msgpack"
-      ? { value: bytes, count }
-      : { valueBase64: bytes.toBase64(), count };
-  });
-  return exchange.answerObject({ groups: shown, versionstamp });
+  return exchange.answerObject({ count, versionstamp: versionstampText(version) });
 }
 
 /** Runs the first page, the count or the groups, and answers with the figures of that. */
@@ -324,8 +307,8 @@ function runCounts(
 }
 
 function countOf(request: QueryRequest): QueryRequest {
-  const { where, group } = request.query;
-  return { ...request, query: { where, group, order: [] } };
+  const { where, group, totals } = request.query;
+  return { ...request, query: { where, group, totals, order: [] } };
 }
 
 function isOrderGiven({ plans }: QueryResult): boolean {
@@ -340,6 +323,7 @@ async function runWhole(
 ): Promise<QueryResult> {
   const { range, query, index, isReverse, isKeysOnly, at, freshness } = request;
   const isBounded = query.where.length > 0 || query.order.length > 0 || query.group !== undefined ||
+    query.totals !== undefined ||
     !!index;
   const found = await run(exchange, range, {
     ...{ ...part, query, index, reverse: isReverse, keysOnly: isKeysOnly, at, freshness },
@@ -369,8 +353,11 @@ async function run(
 async function checkWhole(
   exchange: Exchange,
   request: QueryRequest,
-  { stoppedBy, examinedCount }: QueryResult,
+  { stoppedBy, examinedCount, totals }: QueryResult,
 ): Promise<void> {
+  if (totals?.failure?.limit === "digits" && request.query.totals !== undefined) {
+    throw tooManyDigits(request.query.totals, totals.failure);
+  }
   if (stoppedBy === "examined") {
     const limit = exchange.context.config.queryEntryCountMax;
     const catalog = await catalogOf(exchange);
@@ -383,12 +370,15 @@ async function checkWhole(
     });
   }
   if (stoppedBy === "groups") {
-    throw tooLarge(`it has more than ${groupCountMax} groups, or 16 MiB of their values`, {
-      parameter: "group",
-      examined: examinedCount,
-      limit: groupCountMax,
-      advice: `${narrowAdvice}, or add a condition`,
-    });
+    throw tooLarge(
+      `it has more than ${groupCountMax} groups, or 16 MiB of their values and totals`,
+      {
+        parameter: "group",
+        examined: examinedCount,
+        limit: groupCountMax,
+        advice: `${narrowAdvice}, or add a condition`,
+      },
+    );
   }
 }
 

@@ -75,7 +75,6 @@ import { cursorEnded, CursorLeases } from "./cursor_leases.ts";
 import {
   answerCounts,
   answerExplanation,
-  groupsSchema,
   parseIndex,
   parseQuery,
   queryPage,
@@ -85,6 +84,7 @@ import {
 } from "./query.ts";
 import { checkIndex, explanationSchema, type QueryRequest } from "./query_plans.ts";
 import { type ListRequest, openStream } from "./range_stream.ts";
+import { groupsSchema, totalsParameterNames, totalsParameterOf, totalsSchema } from "./totals.ts";
 
 const listQuery = {
   ...rangeQuery,
@@ -124,14 +124,17 @@ const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]
   ["where", ["delimiter"]],
   ["order", ["delimiter", "reverse"]],
   ["select", ["delimiter", "keys_only"]],
-  ["group", ["delimiter", "order", "select", "limit", "cursor", "reverse", "count_only"]],
+  ["group", ["count_only"]],
+  ...totalsParameterNames.map((name) =>
+    [name, ["delimiter", "order", "select", "limit", "cursor", "reverse"]] as const
+  ),
   ["index", ["delimiter"]],
   ["explain", ["delimiter", "cursor"]],
-  ["paged", ["where", "order", "select", "group", "index", "explain", "limit"]],
+  ["paged", ["where", "order", "select", ...totalsParameterNames, "index", "explain", "limit"]],
 ];
 
 /** Parameters with which a list may read far more than it returns. */
-const unboundedPattern = /(?:^|&)(?:where|order|group|count_only)\b/;
+const unboundedPattern = /(?:^|&)(?:where|order|group|sum|avg|min|max|count_only)\b/;
 
 const page = objectSchema("Page", {
   entries: listSchema(entry),
@@ -179,7 +182,11 @@ export function rangeRoutes(
         where: "Filter condition; repeat it to combine conditions with AND",
         order: "Sort fields; a leading - sorts in descending order",
         select: "Fields to return from each value",
-        group: "Count the matches for each value of this field",
+        group: "Count the matches for each combination of values of up to 4 fields",
+        sum: "Return the exact sum of the numbers in each of these fields",
+        avg: "Return the mean of the numbers in each of these fields",
+        min: "Return the least value of each of these fields",
+        max: "Return the greatest value of each of these fields",
         index: "Force an index, or a range scan with none",
         explain: "Run the query and return its plan instead of its results",
       },
@@ -187,7 +194,10 @@ export function rangeRoutes(
       access: "token",
       query: listQuery,
       forms: [...jsonOrMsgpack, "ndjson"],
-      answer: { title: "List", anyOf: [page, folders, count, groupsSchema, explanationSchema] },
+      answer: {
+        title: "List",
+        anyOf: [page, folders, count, totalsSchema, groupsSchema, explanationSchema],
+      },
       line: entry,
       problems: [
         ...readProblems,
@@ -198,7 +208,8 @@ export function rangeRoutes(
         "upgrading",
       ],
       async handle(exchange, query) {
-        const { cursor, count_only, group, explain } = query;
+        const { cursor, count_only, explain } = query;
+        const total = totalsParameterOf(query);
         const asked = readList(exchange, query);
         // The range of a later page is in its cursor.
         const request = cursor === undefined
@@ -210,16 +221,16 @@ export function rangeRoutes(
         if (request.index && hasQuery(request) && cursor === undefined) {
           await checkIndex(exchange, request);
         }
-        if (hasQuery(request) && (explain || group !== undefined)) {
+        if (hasQuery(request) && (explain || total !== undefined)) {
           if (exchange.form === "ndjson") {
             throw unreadable(
-              { parameter: explain ? "explain" : "group" },
+              { parameter: explain ? "explain" : String(total) },
               "it does not support streaming",
             );
           }
           exchange.resources.admitAnswer();
           if (!explain) return await answerCounts(exchange, request);
-          return await answerExplanation(exchange, request, count_only || group !== undefined);
+          return await answerExplanation(exchange, request, count_only || total !== undefined);
         }
         if ((count_only && !query.paged) || exchange.form === "ndjson") {
           if (cursor !== undefined) {
@@ -352,7 +363,8 @@ function readList(exchange: Exchange, query: ListQuery): PageRequest {
   const { reverse = false, keys_only = false, exact = false, limit, at } = query;
   const text = queryTextOf(query);
   if (query.where !== undefined) warnOfConditions(exchange, query.where);
-  const isQuery = text !== undefined || query.group !== undefined || query.explain === true;
+  const isQuery = text !== undefined || totalsParameterOf(query) !== undefined ||
+    query.explain === true;
   if (isQuery || query.paged) refuseClashes(query);
   if (query.paged && !query.count_only) {
     throw unreadable({ parameter: "paged" }, "it requires count_only");

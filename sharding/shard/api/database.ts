@@ -22,6 +22,7 @@ import type { Query } from "../documents/language.ts";
 import type { RequestIdentity } from "../model/request_memory.ts";
 import type { RetentionTerm } from "../model/retention_rules.ts";
 import type { NewValue, StoredValue, WriterNames } from "../model/value.ts";
+import type { TotalsState } from "./totals_state.ts";
 import type { Plan, PlanWishes } from "./query_plan.ts";
 
 export type {
@@ -243,6 +244,8 @@ export interface QueryOptions extends ScanOptions, Pick<PlanWishes, "index" | "i
 export interface QueryResult extends ScanResult {
   /** In the order of their values. */
   readonly groups: readonly { readonly value: FieldValue; readonly count: number }[];
+  /** Of a query with totals, in the order of their group values. */
+  readonly totals?: TotalsState;
   readonly examinedCount: number;
   readonly matchedCount: number;
   /** Of a validation: the values that are not valid JSON. */
@@ -252,7 +255,7 @@ export interface QueryResult extends ScanResult {
   /** Set if the query was repeated with those rules. */
   readonly isTransitional?: boolean;
   /** The bound that has stopped it; undefined if the answer is whole. */
-  readonly stoppedBy: "examined" | "groups" | undefined;
+  readonly stoppedBy: "examined" | "groups" | "digits" | undefined;
   /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */
   readonly reached: string | undefined;
   /** One for each lane. */

@@ -210,7 +210,8 @@ export function typeOfValue(value: FieldValue): string {
   return typeof value === "bigint" ? "number" : typeof value;
 }
 
-function gatherItems<Value>(
+/** Returns the items of a field in a parsed document, in order, with arrays flattened and without nulls. */
+export function gatherItems<Value>(
   field: readonly string[],
   object: object | undefined,
   convert: (item: unknown) => Value,

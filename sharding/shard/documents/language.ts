@@ -32,6 +32,18 @@ export interface OrderField {
   readonly isFalling: boolean;
 }
 
+/** An aggregate function of one field of the value. */
+export interface Measure {
+  readonly kind: typeof measureKinds[number];
+  readonly field: readonly string[];
+}
+
+/** Aggregates for each combination of the values of some fields, or for all matches. */
+export interface Totals {
+  readonly groupBy: readonly FieldPath[];
+  readonly measures: readonly Measure[];
+}
+
 /** A question about the entries of a range. */
 export interface Query {
   /** All must hold. */
@@ -42,6 +54,8 @@ export interface Query {
   readonly select?: readonly (readonly string[])[];
   /** Counts the matches by the values of this field. */
   readonly group?: FieldPath;
+  /** Replaces `group`, in a query without a limit. Needs peer protocol 15. */
+  readonly totals?: Totals;
   /** Counts the examined values that are not valid JSON, instead of matching any. */
   readonly isValidation?: boolean;
   /**
@@ -56,6 +70,10 @@ export class QuerySyntaxError extends Error {
   override readonly name = "QuerySyntaxError";
 }
 
+export const measureKinds = ["sum", "avg", "min", "max"] as const;
+/** Most measures of a query. */
+export const measureCountMax = 16;
+const groupFieldCountMax = 4;
 const orderFieldCountMax = 4;
 /** Most fields of an index, and most bytes of their text. */
 export const indexFieldCountMax = 4;
@@ -115,11 +133,23 @@ export function parseSelection(text: string): (readonly string[])[] {
   });
 }
 
-/** Reads one field. @throws {QuerySyntaxError} */
-export function parseField(text: string): FieldPath {
-  const [{ field, isFalling }, ...others] = fieldsIn(text);
-  if (!isFalling && others.length === 0) return field;
-  throw new QuerySyntaxError("it takes one field, without a sign");
+/** Reads the fields of a grouping, such as `country,/2`. @throws {QuerySyntaxError} */
+export function parseGroupFields(text: string): FieldPath[] {
+  const listed = fieldsIn(text);
+  const fields = listed.map(({ field }) => field);
+  const isEachOnce = new Set(fields.map(fieldText)).size === fields.length;
+  if (fields.length > groupFieldCountMax || !isEachOnce || listed.some((one) => one.isFalling)) {
+    throw new QuerySyntaxError(
+      `it takes 1 to ${groupFieldCountMax} different fields, without a sign`,
+    );
+  }
+  return fields;
+}
+
+/** Reads the fields of an aggregate function. A repeated field counts once. @throws {QuerySyntaxError} */
+export function parseMeasures(kind: Measure["kind"], text: string): Measure[] {
+  const fields = new Map(parseSelection(text).map((field) => [fieldText(field), field]));
+  return [...fields.values()].map((field) => ({ kind, field }));
 }
 
 /** Reads the fields of an index. @param bytes UTF-8, one character a byte. @throws {QuerySyntaxError} */

@@ -62,7 +62,7 @@ function parseDecimal(text: string): Decimal | undefined {
 }
 
 /** Spells a number as JavaScript does, except that a sum of plain integers stays plain however large it is. */
-function formatDecimal({ units, exponent }: Decimal, hadExponent: boolean): string {
+export function formatDecimal({ units, exponent }: Decimal, hadExponent: boolean): string {
   if (units === 0n) return "0";
   const sign = units < 0n ? "-" : "";
   const all = String(units).slice(sign.length);

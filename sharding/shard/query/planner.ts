@@ -81,11 +81,11 @@ const exactScanCountMax = 4_096;
 
 /** Tells whether a query only counts, and the entries of a path tell all that it asks of values. */
 export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wantedCount">): boolean {
-  const { query: { where, group }, wantedCount } = asked;
+  const { query: { where, group, totals }, wantedCount } = asked;
   // The entries without a value are also those of objects, which do not meet `!`.
   const isTold = (one: FieldCondition) =>
     path.met.includes(one) && !one.isNegated && !isApproximate(path.index, one);
-  return wantedCount === 0 && !Array.isArray(group) &&
+  return wantedCount === 0 && !Array.isArray(group) && totals === undefined &&
     where.every((one) => typeof one.field === "number" || isTold(one));
 }
 

@@ -20,7 +20,8 @@ import { checkDeadline } from "../model/failures.ts";
 import { commonRange, type KeyRange } from "../model/key_codec.ts";
 import { compareValues, type FieldValue } from "../documents/fields.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
-import { groupCountMax, type QueryStep, type StepResult } from "./step.ts";
+import type { QueryStep, StepResult } from "./step.ts";
+import { groupCountMax, TotalsTable } from "./totals.ts";
 import type { Plan } from "../api/query_plan.ts";
 
 /** A query at its version. */
@@ -62,6 +63,7 @@ export async function runQuery(
   const ordering = { order: query.order, isReverse };
   const ranking = new Ranking(ordering, options);
   const groups = new Map<FieldValue, number>();
+  const totals = query.totals && new TotalsTable(query.totals);
   let groupsSizeBytes = 0;
   let examinedCount = 0;
   let matchedCount = 0;
@@ -77,6 +79,7 @@ export async function runQuery(
     const taken = result.found.filter((ranked) => ranking.takes(ranked));
     ranking.kept.push(...taken);
     if (taken.length > 0) ranking.trim();
+    if (result.totals !== undefined) totals?.merge(result.totals);
     for (const [value, count] of result.groups) {
       if (typeof value === "string" && !groups.has(value)) groupsSizeBytes += value.length;
       groups.set(value, (groups.get(value) ?? 0) + count);
@@ -96,7 +99,7 @@ export async function runQuery(
   const { index, isExplained } = options;
   const wishes = { index, isExplained, examinedCountMax: examinedCountMax / all.length };
   for (let roundCount = 0; open.size > 0; roundCount++) {
-    if (examinedCount > examinedCountMax || hasTooManyGroups()) break;
+    if (examinedCount > examinedCountMax || hasTooManyGroups() || totals?.failure) break;
     if (roundCount > 0) await clock.yield();
     // One more than a page tells that there is another one.
     const share = all.length === 1
@@ -129,7 +132,9 @@ export async function runQuery(
       const isKeyWalk = isByKey && progress.plan?.index === undefined;
       progress.frontier = isKeyWalk ? { key: result.reached, values: [] } : result.frontier;
       if (result.reached === undefined) open.delete(progress);
-      const itemsSizeBytes = (ranking.kept.length + groups.size) * itemSizeBytes;
+      const itemsSizeBytes =
+        (ranking.kept.length + (totals?.groupCount ?? groups.size)) * itemSizeBytes +
+        (totals?.sizeBytes ?? 0);
       // A long query counts with room for its next round. That also bounds the number of them.
       const roomBytes = roundCount > 0 ? roundSizeBytesMax : 0;
       options.onStep?.(ranking.sizeBytes + groupsSizeBytes + itemsSizeBytes + roomBytes);
@@ -157,7 +162,9 @@ export async function runQuery(
     ...needsLegacyIndex ? { needsLegacyIndex } : {},
     groups: [...groups].sort(([left], [right]) => compareValues(left, right))
       .map(([value, count]) => ({ value, count })),
-    stoppedBy: hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined,
+    ...totals && { totals: totals.sorted() },
+    stoppedBy: totals?.failure?.limit ??
+      (hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined),
     reached: isStopped ? reached : undefined,
     plans: all.map(([{ plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
   };

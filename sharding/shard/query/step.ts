@@ -65,10 +65,10 @@ import {
   rankOf,
 } from "./ranking.ts";
 import { selector } from "./selection.ts";
+import { combinationCount, groupCountMax, TotalsTable } from "./totals.ts";
+import type { TotalsState } from "../api/totals_state.ts";
+import { totalsInputOf } from "./totals_input.ts";
 import type { Plan, PlanWishes } from "../api/query_plan.ts";
-
-/** Most groups of a query. */
-export const groupCountMax = 10_000;
 
 /**
  * A step. On the wire: a holder would pass over a field that it does not know, so that takes a new kind of call. Older
@@ -101,6 +101,8 @@ export interface StepResult {
   /** The first matches, in order. */
   readonly found: readonly Ranked[];
   readonly groups: readonly (readonly [value: FieldValue, count: number])[];
+  /** Absent before peer protocol 15, which ignores `Query.totals`. */
+  readonly totals?: TotalsState;
   readonly examinedCount: number;
   readonly matchedCount: number;
   /** The last key or entry of an index that was examined; undefined if the path has no more. */
@@ -276,6 +278,7 @@ class Examiner {
   /** Set if an entry of the path tells that its value matches, and its rank. */
   readonly #isTold: boolean;
   readonly #groups = new Map<FieldValue, number>();
+  readonly #totals: TotalsTable | undefined;
   #risingSpans: readonly TreeRange[] | undefined;
   #examinedCount = 0;
   #matchedCount = 0;
@@ -296,7 +299,7 @@ class Examiner {
 
   constructor(step: QueryStep, path: Path, store: Pick<ReadStore, "get">) {
     const { query, isReverse, limit, share = limit } = step;
-    const { where, order, select, group } = query;
+    const { where, order, select, group, totals } = query;
     this.#step = step;
     this.#path = path;
     this.#store = store;
@@ -305,8 +308,10 @@ class Examiner {
     this.#ordering = { order, isReverse };
     this.#ranking = new Ranking(this.#ordering, { limit, sizeBytesMax: Infinity });
     this.#select = select && selector(select);
+    this.#totals = totals && new TotalsTable(totals);
     this.#needsDocument = this.#filter.needsValue || select !== undefined ||
-      [group, ...order.map(({ field }) => field)].some(Array.isArray);
+      !!totals?.measures.length ||
+      [group, ...totals?.groupBy ?? [], ...order.map(({ field }) => field)].some(Array.isArray);
     this.#isCovered = isCovered(path, { query, wantedCount: limit });
     this.#isTold = isCovered(path, { query, wantedCount: 0 }) && select === undefined &&
       path.given.length === order.length;
@@ -371,6 +376,7 @@ class Examiner {
     return {
       found: this.#ranking.kept,
       groups: [...this.#groups],
+      ...this.#totals && { totals: this.#totals.state },
       examinedCount: this.#examinedCount,
       matchedCount: this.#matchedCount,
       invalidCount: this.#invalidCount,
@@ -438,6 +444,7 @@ class Examiner {
       document = filteredDocument(query, documentOf(source.subarray(start, valueEnd), form));
       if (!filter.takesValue(document)) return false;
     }
+    if (this.#totals !== undefined) return this.#addTo(this.#totals, key, document);
     return this.#take(rankOf(query.order, key, sortedDocument(query, document)), value, document);
   }
 
@@ -461,6 +468,7 @@ class Examiner {
     if (!mayMatch) return false;
     const document = filteredDocument(query, yield* documentInSteps(body, form));
     if (!(yield* this.#filter.takesValueInSteps(document))) return false;
+    if (this.#totals !== undefined) return yield* this.#addTo(this.#totals, key, document);
     const rank = yield* rankInSteps(order, key, sortedDocument(query, document));
     const distinct = new Set<FieldValue>();
     if (group !== undefined) {
@@ -482,6 +490,23 @@ class Examiner {
     if (limit > 0 && this.#ranking.takes(rank)) {
       this.#ranking.add({ key, values: rank.values, entry: this.#entry(value, key, document) });
     }
+    return true;
+  }
+
+  /** Adds a match to the totals. */
+  *#addTo(table: TotalsTable, key: string, document: Document | undefined): Steps<true> {
+    const { sizeBytes } = table;
+    const input = yield* totalsInputOf(table.totals, key, document);
+    if ("limit" in input) table.failure = input;
+    else {
+      yield* table.add(input);
+      // Arrays multiply. The work beyond their lengths counts as examined entries, which are limited.
+      const valueCount = input.groupValues.reduce((count, { length }) => count + length, 1);
+      this.#examinedCount += Math.max(0, combinationCount(input.groupValues) - valueCount);
+    }
+    this.#matchedCount++;
+    this.#sizeBytes += Math.max(0, table.sizeBytes - sizeBytes);
+    this.#isFull ||= table.failure !== undefined;
     return true;
   }
 

@@ -47,6 +47,9 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
         if (step.query.rules !== undefined && result.invalidCount === undefined) {
           throw olderHolderError();
         }
+        if (step.query.totals !== undefined && result.totals === undefined) {
+          throw olderHolderError();
+        }
         return result;
       }, refuseOlderHolder)
     );

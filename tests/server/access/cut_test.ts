@@ -48,6 +48,7 @@ Deno.test("cutRange() cuts every form of a list, says so, and refuses where noth
   equal((await cut("count_only")).body.count, 4);
   equal((await cut("count_only&start=b")).body.count, 2);
   deepEqual((await cut("group=g")).body.groups, [{ value: 1, count: 4 }]);
+  deepEqual((await cut("sum=n")).body.sum, { n: -10 });
   deepEqual((await cut("delimiter=/")).body.folders, [{ prefix: "a/" }, { prefix: "c/" }]);
   equal((await cut("delimiter=/&limit=1")).body.next, "c%2F1");
   for (const path of ["/v1/kv", "/v1/kv?where=g=1"]) {

@@ -58,6 +58,16 @@ Deno.test("list and explain take conditions, an order, fields and groups", async
     equal((await run(["list", ...query, "--count"])).stdout, "2\n");
     match((await run(["list", "--group", "country"])).stdout, /"AT" +│ 3 .*"DE" +│ 1 /s);
     match(
+      (await run(["list", "--group", "country,/1", "--sum", "lat", "--max", "country"])).stdout,
+      /country +│ \/1 +│ count │ sum\(lat\) │ max\(country\) .*"AT" +│ "city" │ 3 +│ 141.9 +│ "AT" /s,
+    );
+    const totals = ["list", ...query, "--avg", "lat", "--avg", "none"];
+    match((await run(totals)).stdout, /│ 2 +│ 47.65 +│ null /);
+    deepEqual(JSON.parse((await run([...totals, "-o", "json"])).stdout).avg, {
+      lat: 47.65,
+      none: null,
+    });
+    match(
       (await run(["explain", ...query, "--order", "-lat"])).stdout,
       /scan and sort │ 4 +│ 4 +│ 4 +│ 2 /,
     );

@@ -45,7 +45,7 @@ Deno.test("a query that cannot be read is refused with its parameter", async () 
     where: ["where=", "where=a~1", "where=a=%ff", "where=a&".repeat(17), "where=a&delimiter=/"],
     order: ["order=a,b,c,d,e", "order=a&reverse", "order=a&order=b", "order="],
     select: ["select=/1", "select=a&keys_only", `where=${"a".repeat(8_192)}&select=a`],
-    group: ["group=a,b", "group=a&limit=1", "group=a&count_only", "group=a&order=a"],
+    group: ["group=a,b,c,d,e", "group=a&limit=1", "group=a&count_only", "group=a&order=a"],
     index: ["index=country,lat", "index=", "index=-n", "index=n&delimiter=/"],
     explain: [`explain&cursor=${own}`],
     cursor: [`cursor=${plain}&where=n`, `cursor=${own}&where=m`, `cursor=${own}&order=-n`],

@@ -1,7 +1,7 @@
 import { deepEqual, throws } from "node:assert/strict";
 import {
   parseCondition,
-  parseField,
+  parseGroupFields,
   parseOrder,
   parseSelection,
   QuerySyntaxError,
@@ -44,5 +44,5 @@ Deno.test("parseCondition() and the lists of fields refuse what is not of the la
     throws(() => parseOrder(text), QuerySyntaxError);
   }
   throws(() => parseSelection("-a"), QuerySyntaxError);
-  throws(() => parseField("-a"), QuerySyntaxError);
+  throws(() => parseGroupFields("-a"), QuerySyntaxError);
 });

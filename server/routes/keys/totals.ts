@@ -1,0 +1,197 @@
+/**
+ * Totals and groups on `/v1/kv`: their parameters and responses. The shards compute them.
+ *
+ * @module
+ */
+import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
+import {
+  decimalPlaceCountMax,
+  ExactSum,
+  exactText,
+  fieldText,
+  type FieldValue,
+  isSumState,
+  type Measure,
+  measureCountMax,
+  measureKinds,
+  type MeasureState,
+  parseGroupFields,
+  parseMeasures,
+  type Query,
+  type QueryResult,
+  type Totals,
+  type TotalsFailure,
+  type TotalsRow,
+} from "../../node/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { text, unreadable } from "../../wire/fields.ts";
+import type { BodyForm } from "../../wire/forms.ts";
+import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
+import { responseNumber } from "../../wire/numbers.ts";
+import { described, listSchema, objectSchema, versionstamp } from "../../wire/schemas.ts";
+import { versionstampText } from "../../wire/times.ts";
+
+/** The parameters of groups and totals, as they were given. */
+export type TotalsText = { readonly [Name in keyof typeof totalsParameters]?: string };
+
+const measureFields = { ...text, rule: "fields such as price,stock.count" };
+
+export const totalsParameters = {
+  group: { ...text, rule: "up to 4 fields such as country,state" },
+  sum: measureFields,
+  avg: measureFields,
+  min: measureFields,
+  max: measureFields,
+};
+
+export const totalsParameterNames = ["group", ...measureKinds] as const;
+
+const byField = (type: readonly string[], description: string) => ({
+  type: "object",
+  additionalProperties: { type },
+  description: `${description} of each requested field; null if it has no such value`,
+});
+const measureProperties = {
+  "sum?": byField(["number", "null"], "The exact sum of the numbers"),
+  "avg?": byField(["number", "null"], "The mean of the numbers"),
+  "min?": byField(["number", "string", "null"], "The least number, or else string,"),
+  "max?": byField(["number", "string", "null"], "The greatest number, or else string,"),
+};
+
+/** Response with groups. */
+export const groupsSchema = objectSchema("Groups", {
+  groups: listSchema(objectSchema("Group", {
+    "value?": {
+      type: ["string", "number", "boolean", "null", "array"],
+      items: {},
+      description: "Null for the entries without a value in the field. With several fields, an " +
+        "array of their values, in which a key segment that is not UTF-8 is {valueBase64}",
+    },
+    "valueBase64?": described("string", "A segment of keys that is not UTF-8"),
+    count: "integer",
+    ...measureProperties,
+  })),
+  versionstamp,
+});
+
+/** Response with totals but no groups. */
+export const totalsSchema = objectSchema("Totals", {
+  count: "integer",
+  ...measureProperties,
+  versionstamp,
+});
+
+/** Returns the first parameter that asks for groups or totals, if any. */
+export function totalsParameterOf(given: TotalsText): string | undefined {
+  return totalsParameterNames.find((name) => given[name] !== undefined);
+}
+
+/** Parses the groups and totals of a query. @throws {RequestError} `invalid_request`. */
+export function parseTotals(
+  given: TotalsText,
+  read: <Part>(parameter: string, bytes: string, parse: (text: string) => Part) => Part,
+): Pick<Query, "group" | "totals"> {
+  const groupBy = given.group === undefined ? [] : read("group", given.group, parseGroupFields);
+  const measures: Measure[] = [];
+  for (const kind of measureKinds) {
+    const fields = given[kind];
+    if (fields === undefined) continue;
+    measures.push(...read(kind, fields, (text) => parseMeasures(kind, text)));
+    if (measures.length > measureCountMax) {
+      throw unreadable({ parameter: kind }, `a query has at most ${measureCountMax} totals`);
+    }
+  }
+  // Every release can count by one field.
+  const isCount = measures.length === 0 && groupBy.length <= 1;
+  return isCount ? { group: groupBy.at(0) } : { totals: { groupBy, measures } };
+}
+
+/** Responds with the groups or totals of a query. */
+export function answerTotals(
+  exchange: Exchange,
+  { group, totals = { groupBy: group === undefined ? [] : [group], measures: [] } }: Query,
+  found: QueryResult,
+): Response | Promise<Response> {
+  const rows = found.totals?.rows ??
+    found.groups.map(({ value, count }): TotalsRow => [[value], count, []]);
+  const versionstamp = versionstampText(found.version);
+  const { form } = exchange;
+  const shown = (row: TotalsRow) => rowObject(row, totals, form);
+  if (totals.groupBy.length === 0) {
+    return exchange.answerObject({ ...shown(rows[0]), versionstamp });
+  }
+  function* build(isLarge: boolean): Steps<Response> {
+    const groups = yield* mapInSteps(rows, shown, (_, row) => sizeOf(row));
+    if (form === "msgpack") return yield* packedAnswer(exchange, { groups, versionstamp }, isLarge);
+    if (!isLarge) return exchange.answerObject({ groups, versionstamp });
+    const texts = groups.values().map((group) => JSON.stringify(group));
+    const tail = `],"versionstamp":"${versionstamp}"}`;
+    return yield* jsonAnswer(exchange, { head: '{"groups":[', texts, tail });
+  }
+  return answerInSlices(exchange, { items: rows, sizeOf, isRead: true, build });
+}
+
+/** Returns the error for a number that cannot be added exactly. */
+export function tooManyDigits(
+  { measures }: Totals,
+  { key, measure }: Extract<TotalsFailure, { limit: "digits" }>,
+): RequestError {
+  const { kind: parameter, field } = measures[measure];
+  const message = `Cannot run the query: ${fieldText(field)} of ${keyShown(key)} has more than ` +
+    `${decimalPlaceCountMax} digits before or after the decimal point`;
+  return new RequestError("query_too_large", message, {
+    parameter,
+    ...keyDetails(key),
+    limit: decimalPlaceCountMax,
+    advice: "Correct that value, or exclude it with a condition",
+  });
+}
+
+function rowObject([values, count, states]: TotalsRow, totals: Totals, form: BodyForm): object {
+  const shown = values.map((value) => valueObject(value, form));
+  const label = shown.length <= 1
+    ? shown.at(0)
+    : { value: shown.map((one) => "value" in one ? one.value : one) };
+  const object: Record<string, unknown> = { ...label, count };
+  for (const [place, { kind, field }] of totals.measures.entries()) {
+    // A computed name defines `__proto__` like any other.
+    object[kind] = {
+      ...object[kind] as object,
+      [fieldText(field)]: measureValue(states[place], kind, form),
+    };
+  }
+  return object;
+}
+
+function valueObject(
+  value: FieldValue,
+  form: BodyForm,
+): { readonly value: unknown } | { readonly valueBase64: string } {
+  if (typeof value === "bigint") return { value: responseNumber(value, form) };
+  const shown = typeof value === "string" ? keyText(value) : value;
+  if (shown !== undefined) return { value: shown };
+  const bytes = latin1Bytes(String(value));
+  return form === "msgpack" ? { value: bytes } : { valueBase64: bytes.toBase64() };
+}
+
+function measureValue(state: MeasureState, kind: Measure["kind"], form: BodyForm): unknown {
+  if (state === null) return null;
+  if (typeof state === "string") return keyText(state);
+  const sum = isSumState(state) ? ExactSum.of(state) : undefined;
+  const digits = !isSumState(state)
+    ? exactText(state)
+    : kind === "avg"
+    ? sum?.meanText()
+    : sum?.text();
+  return digits === undefined ? null : responseNumber(digits, form);
+}
+
+/** Estimates the bytes of a group in a response. */
+function sizeOf([values, , states]: TotalsRow): number {
+  return [...values, ...states.flat()].reduce<number>(
+    (sum, item) => sum + (typeof item === "string" ? item.length : 16),
+    0,
+  );
+}

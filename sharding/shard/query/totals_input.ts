@@ -1,0 +1,85 @@
+/**
+ * Reads the group values and operands of a match from its key and document.
+ *
+ * @module
+ */
+import { StepMeter, type Steps, ValidJsonReader } from "../../../storage/env/mod.ts";
+import {
+  bytesOfText,
+  type Document,
+  type FieldValue,
+  gatherItems,
+  valuesInSteps,
+  valuesOf,
+} from "../documents/fields.ts";
+import type { Totals } from "../documents/language.ts";
+import { parseLongNumber } from "./exact_sum.ts";
+import type { Operand, TotalsFailure } from "../api/totals_state.ts";
+import type { TotalsInput } from "./totals.ts";
+
+/** Matches all JSON with a number that a double may not reproduce: over 15 digits, or an exponent of three. */
+const longNumberPattern = /[:,[]\s*-?(?:[\d.]{16}|[\d.]+[eE][+-]?\d{3})/;
+/** The group values of a longer document are read in steps. */
+const shortJsonLengthMax = 32_768;
+
+/** Returns what a match contributes to totals, or a failure if one of its operands has too many digits. */
+export function* totalsInputOf(
+  { groupBy, measures }: Totals,
+  key: string,
+  document: Document | undefined,
+): Steps<TotalsInput | TotalsFailure> {
+  const json = document?.json ?? "";
+  const isShort = json.length <= shortJsonLengthMax;
+  const meter = new StepMeter();
+  const groupValues: FieldValue[][] = [];
+  for (const field of groupBy) {
+    const values = isShort
+      ? valuesOf(field, key, document)
+      : yield* valuesInSteps(field, key, document);
+    groupValues.push(values.length === 1 ? values : yield* distinct(values, meter));
+  }
+  const spelled = measures.length > 0 && longNumberPattern.test(json)
+    ? yield* withNumberTexts(json)
+    : undefined;
+  const operands: Operand[][] = [];
+  for (const { field, kind } of measures) {
+    const items = gatherItems(field, document?.object, same);
+    const texts = spelled && gatherItems(field, spelled, same);
+    const taken: Operand[] = [];
+    for (let at = 0; at < items.length; at++) {
+      const [item, text] = [items[at], texts?.[at]];
+      if (typeof item === "number") {
+        const number = typeof text === "string" ? parseLongNumber(text) : item;
+        if (number === undefined) return { limit: "digits", key, measure: operands.length };
+        taken.push(number);
+      } else if (typeof item === "string" && (kind === "min" || kind === "max")) {
+        taken.push(bytesOfText(item));
+      }
+      if (meter.isDue(typeof text === "string" ? text.length : 0)) yield;
+    }
+    operands.push(taken);
+    if (!isShort) yield;
+  }
+  return { groupValues, operands };
+}
+
+/** Returns the comparable values, each once; null if there is none. */
+function* distinct(values: readonly FieldValue[], meter: StepMeter): Steps<FieldValue[]> {
+  const all = new Set<FieldValue>();
+  for (const value of values) {
+    if (value !== null) all.add(value);
+    if (meter.isDue()) yield;
+  }
+  return all.size === 0 ? [null] : [...all];
+}
+
+/** Parses a document again, with the text of each number that a double would spell differently. */
+function* withNumberTexts(json: string): Steps<object> {
+  const reader = new ValidJsonReader(json, same);
+  while (reader.advance()) yield;
+  return reader.value as object;
+}
+
+function same(item: unknown): unknown {
+  return item;
+}
