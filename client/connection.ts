@@ -22,8 +22,8 @@ import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { warn, warningsOf } from "./warnings.ts";
 
-/** Options with the time at which a call ends. */
-export type Timed = Call & { readonly endsAt?: number };
+/** Options with the time at which a call ends, and a limit for each of its attempts. */
+export type Timed = Call & { readonly endsAt?: number; readonly attemptMsMax?: number };
 
 /** A request for a route of the HTTP API, with all its tries. */
 export interface RouteRequest<Answer> {
@@ -169,7 +169,7 @@ export class Connection {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
     // Any node can answer these as well as the leader.
     const isStale = isLast || /consistency|watch|cluster/.test(path);
-    const { signal } = options;
+    const { signal, attemptMsMax = 6e5 } = options;
     const endsAt = Math.min(
       isLast ? Infinity : this.endOf(options),
       isWrite ? now() + writeMsMax : Infinity,
@@ -190,7 +190,7 @@ export class Connection {
       this.closing.signal.throwIfAborted();
       const url = request.url || (!tryCount && leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
-      const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, 6e5));
+      const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, attemptMsMax));
       const triedAt = now();
       const late = alarm(isLast ? Infinity : tryMs, signal);
       // On a congested link probes are slow too, so each round of silence doubles their time.

@@ -1,83 +1,206 @@
 /**
- * Locks, made of a key with a ttl, a condition and a watch.
+ * Locks. A lock is a key with a TTL, written on a condition, as in every release. Waiters take turns in a
+ * {@linkcode LockQueue}.
  *
  * @module
  */
-import type { Timed } from "./connection.ts";
-import { AnkyloError, isConflict } from "./errors.ts";
+import { batchPath } from "./call_queue.ts";
+import type { Connection, Timed } from "./connection.ts";
+import { AnkyloError, errorOf, isConflict, isFinal } from "./errors.ts";
+import { LockQueue } from "./lock_queue.ts";
+import { elapsedMs, graceMsOf, type Instant, instant, Renewal } from "./renewal.ts";
 import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
-import type { Call, Client, Duration, HeldLock } from "./types.ts";
+import type { Client, HeldLock, LockOptions } from "./types.ts";
+import type { Shown } from "./wire.ts";
+
+/** A call of `lock()`. */
+export interface LockRequest<T> {
+  readonly name: string;
+  readonly run: (lock: HeldLock) => T | Promise<T>;
+  readonly options?: LockOptions;
+}
 
 /** Late answers after which a lock is given up. */
 const lateCountMax = 20;
+/** Time for which a cancelled call waits to learn whether it has taken the lock. */
+const lingerMs = 1_000;
 
 /** Runs a function while it holds a lock: a key that nobody else can write until its ttl is over. */
 export async function holdLock<T>(
   db: Client,
-  name: string,
-  run: (lock: HeldLock) => T | Promise<T>,
-  options: Call & {
-    readonly lease?: Duration;
-    readonly wait?: Duration;
-    readonly prefix?: string;
-    readonly holder?: string;
-  } = {},
+  connection: Connection,
+  { name, run, options = {} }: LockRequest<T>,
 ): Promise<T> {
-  const { lease = "30s", wait, prefix = "lock/", holder, signal, timeout } = options;
+  const { lease = "30s", prefix = "lock/", holder, signal } = options;
   const key = prefix + name;
   const leaseMs = millisecondsOf(lease);
-  const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
-  const take = (ifVersion: string | null, call: Timed) =>
-    db.set(key, holder ? `held by ${holder}` : "held", { ...call, ttl: lease, ifVersion });
-  let heldFrom = 0;
-  let version = "";
-  let taken: string | null = null;
-  let lateCount = 0;
-  while (!version) {
-    heldFrom = now();
-    try {
-      taken = await take(taken, { signal, timeout });
-      // After a late answer the lease may be over, or would be before its first renewal.
-      if (now() - heldFrom <= leaseMs / 2) version = taken;
-      else if (++lateCount > lateCountMax) {
-        throw new AnkyloError("unavailable", "Cannot lock: responses are too slow for the lease");
-      }
-    } catch (error) {
-      taken = null;
-      if (!isConflict(error)) throw error;
-      if (heldFrom > waitsUntil) {
-        const value = await db.get(key, { signal, timeout }).catch(() => {});
-        if (typeof value === "string") error.message += ` (the lock is ${value})`;
-        throw error;
-      }
-      const from = error.problem?.versionstamp as string | null;
-      // Nobody holds it.
-      if (from === null) continue;
-      const late = alarm(waitsUntil - now(), signal);
-      const range = { start: key, end: `${key}\0` };
-      const changes = db.watch(range, { from, signal: late.signal })[Symbol.asyncIterator]();
-      await changes.next().catch(() => pauseBefore(9));
-      await changes.return?.();
-      late.clear();
-    }
-  }
-  const token = version;
-  const lost = alarm(Infinity, signal);
-  let renewing = Promise.resolve();
-  const timer = setInterval(() => {
-    renewing = renewing.then(async () => {
-      const from = now();
-      version = await take(version, { endsAt: heldFrom + leaseMs });
-      heldFrom = from;
-    }).catch((error) => lost.abort(error));
-  }, leaseMs / 3);
+  const graceMs = graceMsOf(options.grace, leaseMs);
+  const lock = new LockKey(connection, key, { holder, lease });
+  const queue = new LockQueue(db, key, { holder, leaseMs });
+  const since = await acquire(db, { lock, queue, options }).catch(async (error) => {
+    await queue.leave();
+    throw error;
+  });
+  const token = lock.version as string;
+  const left = queue.leave();
+  const renew = (call: Timed) => lock.write(call);
+  const renewal = new Renewal(connection, { ttlMs: leaseMs, graceMs, since, signal, renew });
   try {
-    return await run({ token, signal: lost.signal });
+    return await run({
+      token,
+      signal: renewal.signal,
+      get remainingMs() {
+        return renewal.remainingMs;
+      },
+    });
   } finally {
-    clearInterval(timer);
-    lost.clear();
-    await renewing;
-    // If that fails, the lease ends it.
-    await db.delete(key, { ifVersion: version }).catch(() => {});
+    await renewal.stop();
+    await Promise.all([left, lock.release(db)]);
+  }
+}
+
+/** The key of a lock, and the version of it that this contender has written. */
+class LockKey {
+  readonly key: string;
+  readonly leaseMs: number;
+  version: string | undefined;
+  readonly #connection: Connection;
+  readonly #operation: object;
+
+  constructor(connection: Connection, key: string, { holder, lease = "30s" }: LockOptions) {
+    this.key = key;
+    this.leaseMs = millisecondsOf(lease);
+    this.#connection = connection;
+    this.#operation = { op: "set", key, value: holder ? `held by ${holder}` : "held", ttl: lease };
+  }
+
+  /** Takes or renews the lock. It bypasses the client's batches, which may be waiting for other shards. */
+  async write(options: Timed): Promise<void> {
+    const condition = this.version ? { ifMatch: this.version } : { ifNoneMatch: "*" };
+    this.version = await this.#connection.send({
+      path: batchPath,
+      key: this.key,
+      body: JSON.stringify({ operations: [{ ...this.#operation, ...condition }] }),
+      isWrite: true,
+      options,
+      async read(answer) {
+        const [result]: Shown[] = (await answer.json()).results;
+        if (result.status !== 200) throw errorOf(result, true);
+        return result.versionstamp;
+      },
+    });
+  }
+
+  /** Deletes the key, unless it has passed to another holder. If that fails, its TTL ends it. */
+  async release(db: Client): Promise<void> {
+    if (this.version) await db.delete(this.key, { ifVersion: this.version }).catch(() => {});
+  }
+}
+
+interface Contender {
+  readonly lock: LockKey;
+  readonly queue: LockQueue;
+  readonly options: LockOptions;
+}
+
+/** Waits for its turn, and takes the lock. @returns When the request that took it was sent. */
+async function acquire(db: Client, { lock, queue, options }: Contender): Promise<Instant> {
+  const { wait, signal, timeout } = options;
+  const call = { signal, timeout };
+  const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
+  for (;;) {
+    const isLast = now() >= waitsUntil;
+    let ahead;
+    try {
+      ahead = await queue.ahead(call);
+    } catch (error) {
+      // A waiter keeps its place through an outage.
+      if (!queue.hasJoined || isLast || signal?.aborted) throw error;
+      await pauseBefore(9);
+      continue;
+    }
+    let blocker = ahead && { key: ahead.key, from: ahead.version };
+    let refusal: AnkyloError | undefined;
+    if (!blocker) {
+      try {
+        return await take(db, lock, options);
+      } catch (error) {
+        if (!isConflict(error)) throw error;
+        refusal = error;
+        const from = error.problem?.versionstamp as string | null;
+        // Nobody holds it.
+        if (from === null && !isLast) continue;
+        blocker = { key: lock.key, from: from as string };
+      }
+    }
+    if (isLast) {
+      refusal ??= new AnkyloError("conflict", "Cannot lock: others are waiting", {
+        code: "locked",
+      });
+      const value = await db.get(lock.key, call).catch(() => {});
+      if (typeof value === "string") refusal.message += ` (the lock is ${value})`;
+      throw refusal;
+    }
+    if (!queue.hasJoined) await queue.join(ahead, call);
+    else await removalOf(db, blocker, { waitMs: waitsUntil - now(), signal });
+  }
+}
+
+/** Takes a free lock. @throws {AnkyloError} `conflict` if it is held. */
+async function take(db: Client, lock: LockKey, { signal, timeout }: LockOptions): Promise<Instant> {
+  try {
+    for (let lateCount = 0; lateCount <= lateCountMax; lateCount++) {
+      signal?.throwIfAborted();
+      const sent = instant();
+      // An aborted request might still take the lock, and block the others for a whole lease.
+      const patience = lingering(signal);
+      await lock.write({ timeout, signal: patience.signal }).catch((error) => {
+        if (isFinal(error)) lock.version = undefined;
+        signal?.throwIfAborted();
+        throw error;
+      }).finally(patience.clear);
+      signal?.throwIfAborted();
+      // After a late answer the lease may be over, or would be before its first renewal.
+      if (elapsedMs(sent) <= lock.leaseMs / 2) return sent;
+    }
+    throw new AnkyloError("unavailable", "Cannot lock: responses are too slow for the lease");
+  } catch (error) {
+    await lock.release(db);
+    throw error;
+  }
+}
+
+/** Returns a signal that aborts `lingerMs` after another. */
+function lingering(signal?: AbortSignal): { readonly signal: AbortSignal; clear(): void } {
+  const controller = new AbortController();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const start = () => timer = setTimeout(() => controller.abort(), lingerMs);
+  signal?.addEventListener("abort", start);
+  return {
+    signal: controller.signal,
+    clear() {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", start);
+    },
+  };
+}
+
+/** Waits until a key is deleted or expires, for at most `waitMs`. Renewals do not end the wait. */
+async function removalOf(
+  db: Client,
+  { key, from }: { readonly key: string; readonly from: string },
+  { waitMs, signal }: { readonly waitMs: number; readonly signal?: AbortSignal },
+): Promise<void> {
+  const late = alarm(waitMs, signal);
+  try {
+    const range = { start: key, end: `${key}\0` };
+    for await (const { type } of db.watch(range, { from, signal: late.signal })) {
+      if (type !== "set") return;
+    }
+  } catch {
+    // Without a watch, the waiter polls.
+    if (!late.signal.aborted) await pauseBefore(9);
+  } finally {
+    late.clear();
   }
 }

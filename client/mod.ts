@@ -40,6 +40,7 @@ import { entryOf, pathOf, refuseWhere } from "./wire.ts";
 export { Connection, type RouteRequest, type Timed } from "./connection.ts";
 export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
 export { Liveness, SilenceError, type SilenceLimits, type SilenceWatch } from "./liveness.ts";
+export { awaitedLockOf } from "./lock_queue.ts";
 export type {
   AddOptions,
   Atomic,
@@ -56,11 +57,13 @@ export type {
   Explanation,
   Filtering,
   HeldLock,
+  Holding,
   Input,
   Key,
   KeyOf,
   Keys,
   Listing,
+  LockOptions,
   Mirror,
   Plan,
   Range,
@@ -182,7 +185,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     mirror: (range, options) => mirrorOf(connection, range, options),
     atomic: () => changesOver(connection),
     transaction: (run, options) => connection.during(() => transact(connection, run, options)),
-    lock: (name, run, options) => holdLock(db, name, run, options),
+    lock: (name, run, options) => holdLock(db, connection, { name, run, options }),
     async [Symbol.asyncDispose]() {
       while (!queue.isIdle || connection.callCount > 0) await pauseBefore(0);
       connection.closing.abort(new AnkyloError("invalid", "Cannot call a closed client"));

@@ -236,12 +236,32 @@ export type Totals<T> =
     >;
   };
 
+/** A lock or a lease that this client renews. */
+export interface Holding {
+  /** Aborts before it can expire, once it is found to have ended, or when the caller gives up. */
+  readonly signal: AbortSignal;
+  /** Time for which it cannot expire, even if no further renewal succeeds. */
+  readonly remainingMs: number;
+}
+
 /** A lock that is held. */
-export interface HeldLock {
+export interface HeldLock extends Holding {
   /** Grows with every holder. */
   readonly token: string;
-  /** Aborts when the lock is lost, or the caller gives up. */
+  /** Aborts when the lock is lost or about to be, or the caller gives up. */
   readonly signal: AbortSignal;
+}
+
+/** Options of `lock`. */
+export interface LockOptions extends Call {
+  /** TTL of the lock; "30s" if left out. */
+  readonly lease?: Duration;
+  readonly wait?: Duration;
+  readonly prefix?: string;
+  /** Name that `ankylo locks` and other contenders see. */
+  readonly holder?: string;
+  /** Time that the holder needs to stop: `signal` aborts this much earlier. At most a third of the TTL. */
+  readonly grace?: Duration;
 }
 
 /**
@@ -319,13 +339,7 @@ export interface Client extends AsyncDisposable {
   lock<T>(
     name: string,
     run: (lock: HeldLock) => T | Promise<T>,
-    options?: Call & {
-      readonly lease?: Duration;
-      readonly wait?: Duration;
-      readonly prefix?: string;
-      /** Name that `ankylo locks` and other contenders see. */
-      readonly holder?: string;
-    },
+    options?: LockOptions,
   ): Promise<T>;
   /** Highest version that this client has seen, for `connect` in another place. */
   readonly session: string;

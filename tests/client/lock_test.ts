@@ -11,7 +11,7 @@ Deno.test("a lock whose answer comes late runs only once it is surely held", asy
     await using other = connect("http://test", { fetch: inner });
     const { asked, fetch } = recorded(async (input, init) => {
       const answer = await inner(input, init);
-      if (asked.length > 1) return answer;
+      if (asked.findIndex(({ body }) => body.includes("held")) !== asked.length - 1) return answer;
       performance.now = () => now() + 40_000;
       // As if the lease were over.
       if (isLost) await other.delete("lock/a");

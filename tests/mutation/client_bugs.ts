@@ -99,4 +99,18 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "now() >= endsAt",
     tests: ["tests/client/transaction_test.ts"],
   },
+  {
+    name: "a newcomer takes a free lock ahead of its waiters",
+    file: "client/lock.ts",
+    find: "if (!blocker) {",
+    replace: "if (!blocker || !queue.hasJoined) {",
+    tests: ["tests/client/lock_queue_test.ts"],
+  },
+  {
+    name: "a holder counts its TTL from the response to a renewal",
+    file: "client/renewal.ts",
+    find: "this.#since = sent;",
+    replace: "this.#since = instant();",
+    tests: ["tests/client/lock_queue_test.ts"],
+  },
 ];

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { awaitedLockOf } from "../../../client/mod.ts";
 import type { CliIo } from "../cli_io.ts";
 import { historyPath } from "./history_verb.ts";
 import { keyBytes, queryOf } from "../support/key_argument.ts";
@@ -14,11 +15,21 @@ interface LocksOptions extends ServerVerbOptions {
   readonly prefix: string;
 }
 
+/** A lock as it is listed. Between two holders it has only waiters. */
+interface ListedLock {
+  readonly name: string;
+  holder: string | null;
+  by: string;
+  expiresAt: string | null;
+  /** In order of service. Null stands for a waiter without a name. */
+  readonly waiters: (string | null)[];
+}
+
 /** Adds `locks`. */
 export function addLocks(program: Command, io: CliIo): void {
   const command = program
     .command("locks")
-    .description("list locks and elections with their holders")
+    .description("list locks and elections with their holders and waiters")
     .option("--prefix <prefix>", "key prefix under which locks are stored", "lock/");
   withServer(command, ["locks", "locks --output json"])
     .action((options: LocksOptions) => runLocks(io, options));
@@ -40,19 +51,39 @@ export function holderOf(value: unknown): string | undefined {
 async function runLocks(io: CliIo, options: LocksOptions): Promise<void> {
   const { prefix } = options;
   const client = rangeClientOf(io, options);
-  const locks: { name: string; holder: string | null; by: string; expiresAt: string }[] = [];
+  const byKey = new Map<string, ListedLock>();
   for await (const line of client.lines(`/v1/kv${queryOf({ prefix })}`)) {
     const { key, value, expiresAt } = JSON.parse(line);
     if (key === undefined || expiresAt === null) continue;
+    const lockKey = awaitedLockOf(key) ?? key;
+    const name = lockKey.slice(prefix.length);
+    const lock: ListedLock = byKey.get(lockKey) ??
+      { name, holder: null, by: "", expiresAt: null, waiters: [] };
+    byKey.set(lockKey, lock);
+    if (lockKey !== key) {
+      lock.waiters.push(/^waiting: (.+)/s.exec(String(value))?.[1] ?? null);
+      continue;
+    }
     // The access token identifies a holder that gave no name.
     const path = `${historyPath(keyBytes(key, false))}?values=false&limit=1`;
     const { versions = [] } = await client.json(path, { accepted: [404] });
-    const by = writerText((versions as object[])[0] ?? {});
-    locks.push({ name: key.slice(prefix.length), holder: holderOf(value) ?? null, by, expiresAt });
+    lock.by = writerText((versions as object[])[0] ?? {});
+    lock.holder = holderOf(value) ?? null;
+    lock.expiresAt = expiresAt;
   }
+  const locks = [...byKey.values()];
   if (options.output === "json") return await printJson(io, { locks });
-  const rows = locks.map((
-    { name, holder, by, expiresAt },
-  ) => [name, holder ?? "(unnamed)", by, expiresAt]);
-  await printTable(io, ["lock", "holder", "node/token", "expires"], rows);
+  const rows = locks.map(({ name, holder, by, expiresAt, waiters }) => [
+    name,
+    holder ?? (expiresAt === null ? "(free)" : "(unnamed)"),
+    by,
+    expiresAt ?? "",
+    waitersText(waiters),
+  ]);
+  await printTable(io, ["lock", "holder", "node/token", "expires", "waiters"], rows);
+}
+
+function waitersText(waiters: ListedLock["waiters"]): string {
+  const shown = waiters.slice(0, 3).map((name) => name ?? "(unnamed)").join(", ");
+  return waiters.length > 3 ? `${shown} and ${waiters.length - 3} more` : shown;
 }

@@ -2,26 +2,20 @@
  * `ankylo lock` and `ankylo elect`: run a command while this process holds a lock.
  *
  * The command finds the token of the lock in `ANKYLO_LOCK_TOKEN`. Tokens grow with every holder, so that a store can
- * refuse who comes too late: a command may go on for a moment after the lock was lost, before it is ended.
+ * refuse who comes too late: a command outlives a lock that is deleted, or whose machine is paused.
  *
  * @module
  */
 import type { Command } from "commander";
-import {
-  AnkyloError,
-  type Client,
-  connect,
-  type Duration,
-  type HeldLock,
-} from "../../../client/mod.ts";
+import { AnkyloError, type Duration, type HeldLock } from "../../../client/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
-import { trustingFetch } from "../../wire/trusting_fetch.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
+import { endWith, lossOf, withClient } from "./holding.ts";
+import { graceOf, type Outcome, runSupervised } from "./supervised_command.ts";
 import { holderOf, ownHolderName } from "./lock_holders.ts";
 import { printJson, visible } from "../support/output.ts";
 import {
-  clientOf,
   duration,
   type ServerVerbOptions,
   withExamples,
@@ -35,10 +29,7 @@ interface LockOptions extends ServerVerbOptions {
   readonly holder?: string;
 }
 
-/** Time that a command has to end by itself. */
-const endMsMax = 5_000;
 const retryMs = 1_000;
-const signals: readonly Deno.Signal[] = ["SIGINT", "SIGTERM", "SIGHUP"];
 
 /** Adds `lock` and `elect`. */
 export function addLockVerbs(program: Command, io: CliIo): void {
@@ -54,7 +45,7 @@ export function addLockVerbs(program: Command, io: CliIo): void {
     .command("lock")
     .description(
       "run a command while holding a distributed lock. Exits with the command's exit " +
-        "code, and terminates the command if the lock is lost",
+        "code, and terminates the command and its children if the lock is lost",
     )
     .argument("<name>", "name of the lock")
     .argument(
@@ -102,11 +93,11 @@ async function runLock(io: CliIo, { name, command, options }: LockRequest): Prom
     if (awaited !== undefined) io.writeError(`waiting for the lock, held by ${visible(awaited)}\n`);
     try {
       return await db.lock(name, async (lock) => {
-        const code = await runCommand(command, lock);
-        if (!lock.signal.aborted || signal.aborted) return code;
+        const { code, wasStopped } = await runCommand(command, lock, lease);
+        if (!wasStopped || signal.aborted) return code;
         const message = `Terminated ${command[0]}: the lock ${name} was lost`;
         throw new CliError("lock_lost", message);
-      }, { lease, wait, prefix, holder, signal });
+      }, { lease, grace: graceOf(lease), wait, prefix, holder, signal });
     } catch (error) {
       if (!(error instanceof AnkyloError) || error.code !== "conflict") throw error;
       const other = await otherHolder();
@@ -136,9 +127,16 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
       try {
         const code = await db.lock(name, async (lock) => {
           await tell(lock.token);
-          const code = await (command.length > 0 ? runCommand(command, lock) : lossOf(lock));
-          return lock.signal.aborted ? undefined : code;
-        }, { lease, prefix, holder, signal });
+          if (command.length === 0) return await lossOf(lock);
+          const { code, wasStopped } = await runCommand(command, lock, lease);
+          return wasStopped ? undefined : code;
+        }, {
+          lease,
+          grace: command.length > 0 ? graceOf(lease) : undefined,
+          prefix,
+          holder,
+          signal,
+        });
         if (code !== undefined) return code;
       } catch (error) {
         if (signal.aborted) break;
@@ -153,65 +151,6 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
   endWith(exitCode);
 }
 
-/** Runs with a client, and a signal that aborts when this process is asked to end. */
-async function withClient(
-  io: CliIo,
-  options: ServerVerbOptions,
-  run: (db: Client, signal: AbortSignal) => Promise<number>,
-): Promise<number> {
-  const { urls, token, ca } = clientOf(io, options);
-  const { fetch: send, close } = trustingFetch(ca);
-  const ending = new AbortController();
-  const end = () =>
-    ending.abort(new CliError("interrupted", "", { exitCode: exitCodes.interrupted }));
-  for (const signal of signals) Deno.addSignalListener(signal, end);
-  try {
-    await using db = connect(urls, { token, fetch: (url, init = {}) => send(String(url), init) });
-    return await run(db, ending.signal);
-  } finally {
-    for (const signal of signals) Deno.removeSignalListener(signal, end);
-    close();
-  }
-}
-
-/** Runs a command until it ends, or is ended because the lock is lost. Returns its exit code. */
-async function runCommand(
-  [program, ...args]: readonly string[],
-  { token, signal }: HeldLock,
-): Promise<number> {
-  const child = new Deno.Command(program, { args, env: { ANKYLO_LOCK_TOKEN: token } }).spawn();
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  const end = () => {
-    kill(child, "SIGTERM");
-    timer = setTimeout(() => kill(child, "SIGKILL"), endMsMax);
-  };
-  signal.addEventListener("abort", end);
-  if (signal.aborted) end();
-  try {
-    return (await child.status).code;
-  } finally {
-    signal.removeEventListener("abort", end);
-    clearTimeout(timer);
-  }
-}
-
-function kill(child: Deno.ChildProcess, signal: Deno.Signal): void {
-  try {
-    child.kill(signal);
-  } catch (error) {
-    // It has ended already.
-    if (!(error instanceof TypeError)) throw error;
-  }
-}
-
-function lossOf({ signal }: HeldLock): Promise<undefined> {
-  return new Promise((resolve) => {
-    signal.addEventListener("abort", () => resolve(undefined));
-    if (signal.aborted) resolve(undefined);
-  });
-}
-
-/** Ends the verb with the exit code of a command, which has said itself why. */
-function endWith(exitCode: number): void {
-  if (exitCode !== exitCodes.done) throw new CliError("command_failed", "", { exitCode });
+function runCommand(command: readonly string[], lock: HeldLock, ttl: Duration): Promise<Outcome> {
+  return runSupervised(command, lock, { ttl, env: { ANKYLO_LOCK_TOKEN: lock.token } });
 }

@@ -1,6 +1,8 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { type Client, connect } from "../../../../client/mod.ts";
 import { runCli } from "../../../../server/cli/program.ts";
+import { withOlderLock } from "../../../client/older_lock.ts";
+import { untilPasses } from "../../../support/installed_programs.ts";
 import { cli, type CliOutcome, fakeIo, withNode } from "../harness.ts";
 
 /** Runs a test with the verbs and a client of the same node. */
@@ -73,4 +75,21 @@ Deno.test("ankylo elect tells when it leads and when not", () =>
       outcome(0).stdout,
       /^not leading\nleading (\w{20})\nnot leading\nleading (?!\1)\w{20}\n$/,
     );
+  }));
+
+Deno.test("ankylo locks shows the waiters in the order in which they are served", () =>
+  withLocks(async (run, db) => {
+    const served: string[] = [];
+    const calls: Promise<unknown>[] = [];
+    const listed = async () => JSON.parse((await run("locks", "-o", "json")).stdout).locks;
+    await withOlderLock(db, "job", async () => {
+      for (const holder of ["zoe", "ada", "kay"]) {
+        calls.push(db.lock("job", () => served.push(holder), { holder }));
+        await untilPasses(async () => equal((await listed())[0].waiters.at(-1), holder));
+      }
+      match((await run("locks")).stdout, / job .*\(unnamed\).* zoe, ada, kay /);
+      equal((await listed()).length, 1);
+    });
+    await Promise.all(calls);
+    deepEqual([served, await listed()], [["zoe", "ada", "kay"], []]);
   }));

@@ -1,0 +1,97 @@
+/**
+ * The queue of a lock's waiters. Each has a key with a short TTL, and watches only the key before its own.
+ *
+ * The queue decides whose turn it is to try, and only the lock's own key excludes. A client that ignores the queue,
+ * or a waiter that has lost its place, can therefore disturb the order but not mutual exclusion.
+ *
+ * @module
+ */
+import { isFinal } from "./errors.ts";
+import type { Call, Client, Duration, Entry } from "./types.ts";
+
+/** Bounds of a waiter's TTL, which is how long a crashed one keeps its place. */
+const ttlMsMin = 2_000;
+const ttlMsMax = 5_000;
+const ticketLength = 10;
+
+let joinCount = 0;
+
+/** Returns the key of the lock that a waiter's key belongs to, or undefined for any other key. */
+export function awaitedLockOf(key: string): string | undefined {
+  return /^(.*)\/waiting\{\1\}\/\d{10}-\w+$/s.exec(key)?.[1];
+}
+
+/** One contender's place in the queue of a lock. */
+export class LockQueue {
+  readonly #db: Client;
+  readonly #prefix: string;
+  readonly #value: string;
+  readonly #ttlMs: number;
+  /** Set while it has a place. */
+  #key: string | undefined;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  /** Set once the server has refused a request, for a long name or a full quota. It then waits without a place. */
+  #isRefused = false;
+
+  constructor(
+    db: Client,
+    lockKey: string,
+    { holder, leaseMs }: { readonly holder?: string; readonly leaseMs: number },
+  ) {
+    this.#db = db;
+    // Stored. It begins with the lock's key for the sake of permissions, and its tag selects the lock's shard.
+    this.#prefix = `${lockKey}/waiting{${lockKey}}/`;
+    this.#value = holder ? `waiting: ${holder}` : "waiting";
+    this.#ttlMs = Math.min(ttlMsMax, Math.max(ttlMsMin, leaseMs));
+  }
+
+  get hasJoined(): boolean {
+    return this.#key !== undefined || this.#isRefused;
+  }
+
+  /** Returns the waiter just ahead; before `join`, the last one. */
+  async ahead(call: Call): Promise<Entry | undefined> {
+    if (this.#isRefused) return undefined;
+    try {
+      const range = { prefix: this.#prefix };
+      const [entry] = await this.#db
+        .list(range, { ...call, reverse: true, after: this.#key, limit: 1 }).toArray();
+      return entry?.expiresAt && awaitedLockOf(entry.key) !== undefined ? entry : undefined;
+    } catch (error) {
+      return this.#refuse(error);
+    }
+  }
+
+  /** Takes the place behind `last`. Those who arrive together are ordered by their clocks. */
+  async join(last: Entry | undefined, call: Call): Promise<void> {
+    const ticket = last ? parseInt(last.key.slice(this.#prefix.length), 10) + 1 : 1;
+    const [random] = crypto.getRandomValues(new Uint32Array(1));
+    const key = this.#key = this.#prefix + `${ticket}`.padStart(ticketLength, "0") + "-" +
+      Date.now().toString(36) + (joinCount++ % 36 ** 4).toString(36).padStart(4, "0") +
+      random.toString(36);
+    const ttl: Duration = `${this.#ttlMs}ms`;
+    const renewLater = () => {
+      if (this.#key !== key) return;
+      // A place that has expired during an outage comes back with the next write.
+      this.#timer = setTimeout(() => {
+        this.#db.set(key, this.#value, { ttl, timeout: ttl })
+          .then(renewLater, (error) => isFinal(error) || renewLater());
+      }, this.#ttlMs / 3);
+    };
+    await this.#db.set(key, this.#value, { ...call, ttl })
+      .then(renewLater, (error) => this.#refuse(error));
+  }
+
+  /** Gives up the place. If that fails, it expires. */
+  async leave(): Promise<void> {
+    const key = this.#key;
+    this.#key = undefined;
+    clearTimeout(this.#timer);
+    if (key) await this.#db.delete(key, { timeout: `${this.#ttlMs}ms` }).catch(() => {});
+  }
+
+  #refuse(error: unknown): undefined {
+    if (!isFinal(error)) throw error;
+    this.#isRefused = true;
+  }
+}

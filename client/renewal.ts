@@ -1,0 +1,165 @@
+/**
+ * Renews a lock or a lease, and reports its loss before the server can end it.
+ *
+ * The server counts a TTL from when it receives a renewal, so this counts from when the last acknowledged one was sent.
+ *
+ * @module
+ */
+import type { Connection, Timed } from "./connection.ts";
+import { AnkyloError, isFinal } from "./errors.ts";
+import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
+import type { Duration, Holding } from "./types.ts";
+
+/** A moment on both clocks: the monotonic one may stand still while the machine is suspended. */
+export interface Instant {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+/** Options of a {@linkcode Renewal}. */
+export interface RenewalOptions {
+  readonly ttlMs: number;
+  /** When the request that began the TTL was sent. */
+  readonly since: Instant;
+  /** From {@linkcode graceMsOf}. */
+  readonly graceMs: number;
+  /** Aborts the holder's signal. Renewals continue until `stop`, because the holder may still be working. */
+  readonly signal?: AbortSignal;
+  renew(options: Timed): Promise<unknown>;
+}
+
+/** The share of a TTL that a holder relies on. The rest allows for late timers and for clocks that differ in rate. */
+const trustedShare = 0.9;
+/** Timers ignore a suspension of the machine, so the wall clock is checked this often. */
+const checkMsMax = 1_000;
+const attemptMsMin = 250;
+
+/** The renewals of each client. One listener serves them all, since Node warns about more than ten. */
+const running = new WeakMap<Connection, Set<Renewal>>();
+
+export function instant(): Instant {
+  return { monotonicMs: now(), wallMs: Date.now() };
+}
+
+export function elapsedMs({ monotonicMs, wallMs }: Instant): number {
+  return Math.max(now() - monotonicMs, Date.now() - wallMs);
+}
+
+/** Reads the `grace` option. @throws {AnkyloError} if it leaves no time for renewals. */
+export function graceMsOf(grace: Duration | undefined, ttlMs: number): number {
+  const graceMs = grace ? millisecondsOf(grace) : 0;
+  if (graceMs <= ttlMs / 3) return graceMs;
+  throw new AnkyloError(
+    "invalid",
+    `Cannot use a grace of ${grace}: the limit is a third of the TTL`,
+  );
+}
+
+/** Renews after each third of a TTL, until it is stopped or the TTL may have run out. */
+export class Renewal implements Holding {
+  readonly signal: AbortSignal;
+  readonly #options: RenewalOptions;
+  readonly #siblings: Set<Renewal>;
+  readonly #lost: ReturnType<typeof alarm>;
+  #since: Instant;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #renewing: Promise<void> | undefined;
+  #lastFailure: unknown;
+  #isStopped = false;
+
+  constructor(connection: Connection, options: RenewalOptions) {
+    this.#options = options;
+    this.#since = options.since;
+    this.#lost = alarm(Infinity, options.signal);
+    this.signal = checkedOnRead(this.#lost.signal, () => this.#checkDeadline());
+    this.#siblings = Renewal.#runningOf(connection).add(this);
+    const closing = connection.closing.signal;
+    if (closing.aborted) this.lose(closing.reason);
+    else this.#tick();
+  }
+
+  static #runningOf(connection: Connection): Set<Renewal> {
+    const known = running.get(connection);
+    if (known) return known;
+    const all = new Set<Renewal>();
+    const { signal } = connection.closing;
+    signal.addEventListener("abort", () => all.forEach((one) => one.lose(signal.reason)));
+    running.set(connection, all);
+    return all;
+  }
+
+  get remainingMs(): number {
+    return Math.max(0, this.#options.ttlMs * trustedShare - elapsedMs(this.#since));
+  }
+
+  /** Time until the signal aborts, unless a renewal succeeds. */
+  get #leftMs(): number {
+    return this.remainingMs - this.#options.graceMs;
+  }
+
+  /** Stops renewing. The result resolves once no renewal is in flight. */
+  stop(): Promise<void> | undefined {
+    this.#isStopped = true;
+    clearTimeout(this.#timer);
+    this.#lost.clear();
+    this.#siblings.delete(this);
+    return this.#renewing;
+  }
+
+  /** Stops renewing, and aborts the signal. */
+  lose(reason: unknown): void {
+    this.stop();
+    this.#lost.abort(reason);
+  }
+
+  #checkDeadline(): void {
+    if (this.#isStopped || this.#leftMs > 0) return;
+    const message = "Cannot renew in time: the server may end the lease";
+    this.lose(new AnkyloError("unavailable", message, { code: "not_renewed" }, this.#lastFailure));
+  }
+
+  #tick(): void {
+    clearTimeout(this.#timer);
+    this.#checkDeadline();
+    if (this.#isStopped) return;
+    const dueMs = this.#options.ttlMs / 3 - elapsedMs(this.#since);
+    if (dueMs <= 0) {
+      this.#renewing ??= this.#renew().then(() => {
+        this.#renewing = undefined;
+        this.#tick();
+      });
+    }
+    const delayMs = Math.min(checkMsMax, this.#renewing ? this.#leftMs : dueMs);
+    this.#timer = setTimeout(() => this.#tick(), Math.max(1, delayMs));
+  }
+
+  async #renew(): Promise<void> {
+    const sent = instant();
+    try {
+      // Short attempts, so that a frozen node leaves time for the others.
+      const attemptMsMax = Math.max(attemptMsMin, this.#options.ttlMs / 10);
+      await this.#options.renew({ endsAt: now() + this.#leftMs, attemptMsMax });
+      this.#since = sent;
+    } catch (error) {
+      if (this.#isStopped) return;
+      if (isFinal(error)) return this.lose(error);
+      this.#lastFailure = error;
+      await pauseBefore(4, this.#leftMs);
+    }
+  }
+}
+
+/** Makes a signal run `check` whenever it is asked. After a pause, the holder's code may run before any timer does. */
+function checkedOnRead(signal: AbortSignal, check: () => void): AbortSignal {
+  const inherited = Object.getPrototypeOf(signal);
+  const checked = (name: string): PropertyDescriptor => ({
+    get() {
+      check();
+      return Reflect.get(inherited, name, signal);
+    },
+  });
+  return Object.defineProperties(signal, {
+    aborted: checked("aborted"),
+    throwIfAborted: checked("throwIfAborted"),
+  });
+}

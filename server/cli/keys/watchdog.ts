@@ -1,0 +1,161 @@
+/**
+ * A shell process that stops a command with all its descendants, even if `ankylo` is killed or paused.
+ *
+ * The command stays in the caller's process group, so that it keeps the terminal and job control. Its descendants are
+ * found by their parents and, on Linux, by a variable in their environment, which also identifies orphans. This takes
+ * a shell because Deno needs every permission to read `/proc`.
+ *
+ * @module
+ */
+
+/**
+ * Arguments: the variable, and the seconds between SIGTERM and SIGKILL. Input: the command's process ID, then lines of
+ * `in SECONDS` (stop unless another line comes by then), `stop SECONDS` or `leave`. The end of input means stop, and
+ * SIGUSR2 means kill. It exits with 3 if it has stopped the command.
+ */
+const script = String.raw`
+mark=$1 grace=$2 timer=
+processes() {
+  if [ -r /proc/self/stat ]; then cat /proc/[0-9]*/stat | sed 's/ (.*) / /'
+  else ps -A -o pid= -o state= -o ppid=; fi
+}
+scan() {
+  marked=$(grep -lF "$mark" /proc/[0-9]*/environ | cut -d/ -f3 | tr '\n' ' ')
+  if found=$(processes | awk -v seeds="$pids $marked" '
+    # Parents come first, or a shell would go on to its next command when its child ends.
+    function emit(p) { if (p in tree && !seen[p]++) { emit(parent[p]); printf "%s ", p } }
+    $2 !~ /^Z/ { parent[$1] = $3 }
+    END {
+      if (!NR) exit 1
+      for (n = split(seeds, list); n; n--) if (list[n] in parent) tree[list[n]]
+      do {
+        more = 0
+        for (p in parent) if (!(p in tree) && parent[p] in tree) { tree[p]; more = 1 }
+      } while (more)
+      for (p in tree) emit(p)
+    }')
+  then pids=$found
+  else pids=$(for p in $pids $marked; do kill -0 $p && printf '%s ' $p; done); fi
+}
+# A subshell that has only just started can miss a signal.
+cancel() { while [ -n "$timer" ] && kill $timer; do sleep 0.01; done; timer=; }
+after() {
+  cancel
+  (sleep $1 & trap 'kill -KILL $!; wait; exit' TERM; wait $! && kill -$2 $$) &
+  timer=$!
+}
+stop() {
+  trap '' USR1
+  after $grace USR2
+  scan
+  kill -TERM $pids
+  kill -CONT $pids
+  while [ -n "$pids" ] && [ -z "$late" ]; do sleep 0.05; scan; done
+  for round in 1 2 3 4 5 6 7 8 9 10; do
+    [ -n "$pids" ] || break
+    kill -KILL $pids
+    scan
+  done
+  finish 3
+}
+finish() { trap '' USR1; cancel; kill -TERM -$$; exit $1; }
+late=
+trap : TERM INT HUP
+trap 'late=1' USR2
+read -r pids || { pids=; stop; }
+trap stop USR1
+while read -r order seconds; do
+  case $order in
+    in) after $seconds USR1 ;;
+    stop) grace=$seconds; break ;;
+    leave) finish 0 ;;
+  esac
+done
+stop
+`;
+
+const stoppedCode = 3;
+const encoder = new TextEncoder();
+
+/** The watchdog of one command. */
+export class Watchdog {
+  /** Variables that the command must be started with. */
+  readonly env: Readonly<Record<string, string>>;
+  /** Resolves when the watchdog has exited: with true if it has stopped the command. */
+  readonly exited: Promise<boolean>;
+  readonly #process: Deno.ChildProcess;
+  readonly #input: WritableStreamDefaultWriter<Uint8Array>;
+
+  private constructor(graceMs: number) {
+    // The name is unique, so that nested commands carry the marks of all their watchdogs.
+    const mark = `SUPERVISED_BY_ANKYLO_${crypto.randomUUID().replaceAll("-", "")}`;
+    this.env = { [mark]: "1" };
+    this.#process = new Deno.Command("sh", {
+      args: ["-c", script, "ankylo-watchdog", mark, secondsOf(graceMs)],
+      stdin: "piped",
+      stdout: "null",
+      stderr: "null",
+      // Signals for the terminal's foreground group must not reach it.
+      detached: true,
+    }).spawn();
+    this.#input = this.#process.stdin.getWriter();
+    this.exited = this.#process.status.then(({ code }) => code === stoppedCode);
+  }
+
+  /** Starts a watchdog, or returns undefined without a shell or the permission to run it. */
+  static start(graceMs: number): Watchdog | undefined {
+    const { state } = Deno.permissions.querySync({ name: "run", command: "sh" });
+    if (state !== "granted" || Deno.build.os === "windows") return undefined;
+    try {
+      return new Watchdog(graceMs);
+    } catch (error) {
+      if (error instanceof Deno.errors.NotFound) return undefined;
+      throw error;
+    }
+  }
+
+  /** Names the command. This comes first. */
+  watch(pid: number): void {
+    this.#send(`${pid}`);
+  }
+
+  /** Stops the command after a delay, unless this is called again before. */
+  stopIn(delayMs: number): void {
+    this.#send(`in ${secondsOf(delayMs)}`);
+  }
+
+  /** Sends SIGTERM to the command and its descendants, and SIGKILL to those that remain after a time. */
+  stop(graceMs: number): void {
+    this.#send(`stop ${secondsOf(graceMs)}`);
+  }
+
+  /** Cuts the time of `stop` short. */
+  hurry(): void {
+    signalChild(this.#process, "SIGUSR2");
+  }
+
+  /** Ends the watchdog, after any stop that it has begun. @returns As `exited`. */
+  async close(): Promise<boolean> {
+    this.#send("leave");
+    await this.#input.close().catch(() => {});
+    return await this.exited;
+  }
+
+  #send(line: string): void {
+    // It may have exited.
+    this.#input.write(encoder.encode(`${line}\n`)).catch(() => {});
+  }
+}
+
+/** Sends a signal to a child process, unless it has exited. */
+export function signalChild(child: Deno.ChildProcess, signal: Deno.Signal): void {
+  try {
+    child.kill(signal);
+  } catch (error) {
+    if (!(error instanceof TypeError || error instanceof Deno.errors.NotFound)) throw error;
+  }
+}
+
+function secondsOf(durationMs: number): string {
+  return (Math.max(0, durationMs) / 1_000).toFixed(3);
+}

@@ -1,0 +1,149 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { runSupervised } from "../../../../server/cli/keys/supervised_command.ts";
+import { connect } from "../../../../client/mod.ts";
+import { canUse, untilPasses } from "../../../support/installed_programs.ts";
+import { RunningProcess } from "../../../support/running_process.ts";
+import { isLongRun } from "../../../support/share.ts";
+import { withNode } from "../harness.ts";
+
+const isLinux = Deno.build.os === "linux";
+const slow = { ignore: !isLongRun || !isLinux };
+const main = new URL("../../../../server/main.ts", import.meta.url).pathname;
+
+/** A command with a grandchild, an orphan, and a child without environment that ignores SIGTERM. */
+function family() {
+  const folder = Deno.makeTempDirSync();
+  const script = `cd "$0"
+    sh -c 'trap "echo >terminated; exit" TERM; sleep 600 & echo $! >>pids; wait' &
+    (sleep 600 & echo $! >>pids)
+    env -i sh -c 'trap "" TERM; echo $$ >>pids; exec sleep 600' &
+    echo $$ >>pids; wait`;
+  const pids = () => Deno.readTextFileSync(`${folder}/pids`).trim().split("\n").map(Number);
+  const living = () =>
+    pids().filter((pid) => {
+      try {
+        return !/\) Z /.test(Deno.readTextFileSync(`/proc/${pid}/stat`));
+      } catch {
+        return false;
+      }
+    });
+  return {
+    command: ["sh", "-c", script, folder],
+    started: () => untilPasses(() => equal(living().length, 4)),
+    living,
+    wasTerminated: () => existsSync(`${folder}/terminated`),
+    [Symbol.dispose]() {
+      if (existsSync(`${folder}/pids`)) living().forEach((pid) => Deno.kill(pid, "SIGKILL"));
+      Deno.removeSync(folder, { recursive: true });
+    },
+  };
+}
+
+// Guarantee: LCK-2
+Deno.test("a command that loses its lock is stopped with all its descendants", {
+  ignore: !isLinux,
+}, async () => {
+  using tree = family();
+  const loss = new AbortController();
+  const held = { signal: loss.signal, remainingMs: 600_000 };
+  const running = runSupervised(tree.command, held, { ttl: "1h", env: {} });
+  await tree.started();
+  loss.abort();
+  await untilPasses(() => ok(tree.wasTerminated()));
+  held.remainingMs = 0;
+  deepEqual(await running, { code: 143, wasStopped: true });
+  deepEqual(tree.living(), []);
+});
+
+Deno.test(
+  "a command that exits by itself may leave a daemon behind",
+  { ignore: !isLinux },
+  async () => {
+    using tree = family();
+    const command = tree.command.map((word) => word.replace(/wait$/, "exit 4"));
+    const held = { signal: new AbortController().signal, remainingMs: 600_000 };
+    deepEqual(await runSupervised(command, held, { ttl: "1h", env: {} }), {
+      code: 4,
+      wasStopped: false,
+    });
+    await untilPasses(() => equal(tree.living().length, 3));
+  },
+);
+
+for (const signal of ["SIGKILL", "SIGSTOP", "SIGINT"] as const) {
+  Deno.test(
+    `a command and its descendants are stopped if ankylo lock gets ${signal}`,
+    slow,
+    () =>
+      withNode(async (_run, { url }) => {
+        using tree = family();
+        const flags = [
+          "--allow-net",
+          "--allow-read",
+          "--allow-env",
+          "--allow-run=sh",
+          "--no-prompt",
+        ];
+        const args = ["lock", "a", "--url", url, "--lease", "6s", "--", ...tree.command];
+        await using ankylo = new RunningProcess(["run", ...flags, main, ...args]);
+        try {
+          await tree.started();
+          ankylo.signal(signal);
+          await untilPasses(() => deepEqual(tree.living(), []));
+        } finally {
+          ankylo.signal("SIGCONT");
+        }
+        ok(tree.wasTerminated());
+        equal(await ankylo.ended, { SIGKILL: 137, SIGSTOP: 1, SIGINT: 143 }[signal]);
+      }),
+  );
+}
+
+Deno.test(
+  "without the permission to run a shell, ankylo lock still stops its command",
+  slow,
+  () =>
+    withNode(async (_run, { url }) => {
+      const flags = [
+        "--allow-net",
+        "--allow-read",
+        "--allow-env",
+        "--allow-run=sleep",
+        "--no-prompt",
+      ];
+      const args = ["lock", "a", "--url", url, "--lease", "3s", "--", "sleep", "600"];
+      await using ankylo = new RunningProcess(["run", ...flags, main, ...args]);
+      await using db = connect(url);
+      await untilPasses(async () => {
+        await db.delete("lock/a");
+        match(ankylo.lines.join(), /lock_lost/);
+      });
+      equal(await ankylo.ended, 1);
+    }),
+);
+
+Deno.test("a command under ankylo lock reads the terminal and receives Ctrl-C", {
+  ignore: slow.ignore || !canUse("script"),
+}, () =>
+  withNode(async (_run, { url }) => {
+    const command =
+      `trap "" TERM; trap "exit 7" INT; read a; read b </dev/tty; echo got $a $b; read c`;
+    const line = `exec ${Deno.execPath()} run -A ${main} lock a --url ${url} -- sh -c '${command}'`;
+    await using terminal = new Deno.Command("script", {
+      args: ["-qec", line, "/dev/null"],
+      stdin: "piped",
+      stdout: "piped",
+    }).spawn();
+    const keyboard = terminal.stdin.getWriter();
+    const type = (text: string) => keyboard.write(new TextEncoder().encode(text));
+    await type("one\ntwo\n");
+    let screen = "";
+    for await (const text of terminal.stdout.pipeThrough(new TextDecoderStream())) {
+      const wasReady = screen.includes("got one two");
+      screen += text;
+      if (!wasReady && screen.includes("got one two")) await type("\x03");
+    }
+    await keyboard.close();
+    equal((await terminal.status).code, 7, screen);
+  }));
