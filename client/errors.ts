@@ -20,7 +20,7 @@ export type ErrorCode =
   | "denied"
   /** The keys under `problem.prefix` take all the room that they may. Delete some first. */
   | "quota_exceeded"
-  /** That version is not kept any more. */
+  /** That version is not kept any more, or the lease has ended. */
   | "gone"
   /** Nothing was applied, and every try until `timeout` failed. */
   | "unavailable"
@@ -76,6 +76,8 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
   };
   const own = ownCodes.includes(code)
     ? code as ErrorCode
+    : code === "lease_not_found"
+    ? "gone"
     : status < 500 && status !== 408 && status !== 429
     ? finalCodes[status] ?? "invalid"
     : isWrite && !retryable

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { MemoryLeases } from "./memory_leases.ts";
 import { parseDuration } from "./time.ts";
 import { inOrder } from "./wire.ts";
 import { decimalSum, JsonCodec } from "./numbers.ts";
@@ -74,6 +75,11 @@ class MemoryStore {
   readonly #answers = new Map<string, unknown>();
   /** Rests of lists, by cursor. */
   readonly #rests = new Map<string, readonly Fields[]>();
+  readonly #leases = new MemoryLeases({
+    values: this.#values,
+    remove: (keys) => this.#commit(() => keys.map((key) => [key, "delete"])),
+    refusal: (status, code, detail) => new RefusalError(status, code, detail),
+  });
   #lastMicros = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -83,9 +89,11 @@ class MemoryStore {
     const name = headers.get("idempotency-key");
     this.#expire();
     if (pathname === "/v1/watch") return this.#watch(query, signal);
+    const route = `${method} ${pathname}`;
     try {
       const known = name === null ? undefined : this.#answers.get(name);
-      const answer = known ?? this.#run(`${method} ${pathname}`, query, body);
+      const answer = known ?? this.#leases.answer(route, body) ?? this.#run(route, query, body);
+      if (pathname === "/v1/leases") this.#plan();
       if (name !== null) remember(this.#answers, name, answer);
       return new Response(this.#json.stringify(answer), {
         headers: { "content-type": "application/json", "ankylo-session": this.#version },
@@ -171,7 +179,9 @@ class MemoryStore {
         const facts = { key, versionstamp: found };
         throw new RefusalError(412, "precondition_failed", "Cannot write: it has changed", facts);
       }
-      const versionstamp = this.#commit((version) => [[key, changed(operation, before, version)]]);
+      const versionstamp = this.#commit((
+        version,
+      ) => [[key, this.#changed(operation, before, version)]]);
       const value = this.#values.get(key)?.value;
       return op === "delete"
         ? { status: 200, deleted: found !== null, versionstamp }
@@ -202,7 +212,11 @@ class MemoryStore {
       for (const mutation of mutations) {
         const key = String(mutation.key);
         const current = after.get(key) ?? this.#values.get(key);
-        const now = changed(mutation, typeof current === "string" ? undefined : current, version);
+        const now = this.#changed(
+          mutation,
+          typeof current === "string" ? undefined : current,
+          version,
+        );
         after.set(key, now);
         if (mutation.op === "touch") results.push(now !== "delete");
         else if (/^(add|min|max)$/.test(String(mutation.op))) results.push((now as Stored).value);
@@ -211,6 +225,10 @@ class MemoryStore {
     });
     const answer = { ok: true, versionstamp, reads: found };
     return results.length === 0 ? answer : { ...answer, results };
+  }
+
+  #changed(operation: Fields, before: Stored | undefined, version: string): Change[1] {
+    return this.#leases.attach(operation, before, changed(operation, before, version));
   }
 
   /** Applies changes together, and returns their version. */
@@ -240,6 +258,7 @@ class MemoryStore {
 
   /** Removes what has expired. */
   #expire(): void {
+    this.#leases.expire();
     const keys = [...this.#values].filter(([, { expiresAt }]) =>
       expiresAt !== null && Date.parse(expiresAt) <= Date.now()
     ).map(([key]) => key);
@@ -252,7 +271,7 @@ class MemoryStore {
     if (this.#watches.size === 0) return;
     const ends = [...this.#values.values()].flatMap(({ expiresAt }) =>
       expiresAt === null ? [] : [Date.parse(expiresAt)]
-    );
+    ).concat(this.#leases.ends);
     if (ends.length === 0) return;
     const delayMs = Math.max(1, Math.min(...ends) - Date.now());
     this.#timer = setTimeout(() => {

@@ -18,6 +18,7 @@ import { batchPath, CallQueue } from "./call_queue.ts";
 import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { holdLease, leaseIdOf } from "./lease.ts";
 import { holdLock } from "./lock.ts";
 import { ask, countOf, listQueryOf, pagesOf, type Selecting } from "./range.ts";
 import { pauseBefore } from "./time.ts";
@@ -62,6 +63,9 @@ export type {
   Key,
   KeyOf,
   Keys,
+  Lease,
+  LeaseOptions,
+  Lifetime,
   Listing,
   LockOptions,
   Mirror,
@@ -104,7 +108,8 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       const { ttl, ifVersion } = options;
       const ifMatch = ifVersion ?? undefined;
       const ifNoneMatch = ifVersion === null ? "*" : undefined;
-      return (await queue.add({ op: "set", key, given, ttl, ifMatch, ifNoneMatch }, options))
+      const lease = leaseIdOf(options.lease);
+      return (await queue.add({ op: "set", key, given, ttl, lease, ifMatch, ifNoneMatch }, options))
         .versionstamp;
     },
     async delete(key, options = {}) {
@@ -185,6 +190,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     mirror: (range, options) => mirrorOf(connection, range, options),
     atomic: () => changesOver(connection),
     transaction: (run, options) => connection.during(() => transact(connection, run, options)),
+    lease: (ttl, options) => connection.during(() => holdLease(connection, ttl, options)),
     lock: (name, run, options) => holdLock(db, connection, { name, run, options }),
     async [Symbol.asyncDispose]() {
       while (!queue.isIdle || connection.callCount > 0) await pauseBefore(0);

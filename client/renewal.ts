@@ -92,6 +92,11 @@ export class Renewal implements Holding {
     return Math.max(0, this.#options.ttlMs * trustedShare - elapsedMs(this.#since));
   }
 
+  /** True once it has stopped renewing. */
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
   /** Time until the signal aborts, unless a renewal succeeds. */
   get #leftMs(): number {
     return this.remainingMs - this.#options.graceMs;

@@ -5,6 +5,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, isConflict } from "./errors.ts";
+import { leaseIdOf } from "./lease.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { now, sleep } from "./time.ts";
 import type { Atomic, Call, Key, Transaction, Value } from "./types.ts";
@@ -39,7 +40,8 @@ export function changesOver(connection: Connection): Changes {
       checks.push({ key: nameOf(key), versionstamp });
       return changes;
     },
-    set: (key, given, { ttl } = {}) => change({ op: "set", key, given, ttl }),
+    set: (key, given, { ttl, lease } = {}) =>
+      change({ op: "set", key, given, ttl, lease: leaseIdOf(lease) }),
     delete: (key) => change({ op: "delete", key }),
     add: (key, value = 1) => change({ op: "add", key, value }),
     min: (key, value) => change({ op: "min", key, value }),

@@ -201,7 +201,7 @@ export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDispos
 export interface Atomic {
   /** Requires a version of a key; null: no value. */
   check(key: Key, version: string | null): this;
-  set<K extends Key>(key: K, value: Input<K>, options?: { readonly ttl?: Duration }): this;
+  set<K extends Key>(key: K, value: Input<K>, options?: Lifetime): this;
   delete(key: Key): this;
   add(key: Key, n?: number | bigint): this;
   min(key: Key, n: number | bigint): this;
@@ -213,7 +213,7 @@ export interface Atomic {
 /** One run of a transaction. It reads one version, and what it has written itself. */
 export interface Transaction {
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
-  set<K extends Key>(key: K, value: Input<K>, options?: { readonly ttl?: Duration }): this;
+  set<K extends Key>(key: K, value: Input<K>, options?: Lifetime): this;
   delete(key: Key): this;
   add(key: Key, n?: number | bigint): this;
 }
@@ -244,6 +244,26 @@ export interface Holding {
   readonly remainingMs: number;
 }
 
+/** A lease that renews itself. Disposing of it revokes it; if that fails, it expires. */
+export interface Lease extends Holding, AsyncDisposable {
+  readonly id: string;
+  readonly ttlMs: number;
+  /** Ends the lease, which deletes its keys. */
+  revoke(options?: Call): Promise<void>;
+}
+
+/** Options of `lease` and `lock`. */
+export interface LeaseOptions extends Call {
+  /** Time that the holder needs to stop: `signal` aborts this much earlier. At most a third of the TTL. */
+  readonly grace?: Duration;
+}
+
+/** How long a value lasts: for a time, or as long as a lease or the lease with an ID. */
+export interface Lifetime {
+  readonly ttl?: Duration;
+  readonly lease?: Lease | string;
+}
+
 /** A lock that is held. */
 export interface HeldLock extends Holding {
   /** Grows with every holder. */
@@ -253,15 +273,13 @@ export interface HeldLock extends Holding {
 }
 
 /** Options of `lock`. */
-export interface LockOptions extends Call {
+export interface LockOptions extends LeaseOptions {
   /** TTL of the lock; "30s" if left out. */
   readonly lease?: Duration;
   readonly wait?: Duration;
   readonly prefix?: string;
   /** Name that `ankylo locks` and other contenders see. */
   readonly holder?: string;
-  /** Time that the holder needs to stop: `signal` aborts this much earlier. At most a third of the TTL. */
-  readonly grace?: Duration;
 }
 
 /**
@@ -275,7 +293,7 @@ export interface Client extends AsyncDisposable {
   set<K extends Key>(
     key: K,
     value: Input<K>,
-    options?: Call & { readonly ttl?: Duration; readonly ifVersion?: string | null },
+    options?: Call & Lifetime & { readonly ifVersion?: string | null },
   ): Promise<string>;
   /** Tells whether there was a value. */
   delete(key: Key, options?: Call & { readonly ifVersion?: string }): Promise<boolean>;
@@ -335,6 +353,8 @@ export interface Client extends AsyncDisposable {
   atomic(): Atomic;
   /** Runs until nobody else has changed what it read. */
   transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: Call): Promise<T>;
+  /** Grants a lease, or adopts the one with an ID, and renews it until it is disposed of or the client closes. */
+  lease(ttl: Duration | { readonly id: string }, options?: LeaseOptions): Promise<Lease>;
   /** Runs while it holds a lock. Without `wait` it waits as long as it takes. Its key is `prefix` or "lock/", and its name. */
   lock<T>(
     name: string,

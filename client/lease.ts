@@ -1,0 +1,101 @@
+/**
+ * Leases that renew themselves.
+ *
+ * @module
+ */
+import type { Connection, Timed } from "./connection.ts";
+import { AnkyloError } from "./errors.ts";
+import { elapsedMs, graceMsOf, instant, Renewal } from "./renewal.ts";
+import { millisecondsOf } from "./time.ts";
+import type { Call, Duration, Lease, LeaseOptions } from "./types.ts";
+
+/** The response to a grant or a renewal. */
+interface Granted {
+  readonly id: string;
+  readonly ttlMs: number;
+}
+
+/** Late responses after which a lease is given up. */
+const lateCountMax = 20;
+/** Time to revoke a lease that is lost already. It expires anyway. */
+const lostTimeout = "1s";
+
+/** Grants a lease, or adopts an existing one, and renews it until it is revoked or lost. */
+export async function holdLease(
+  connection: Connection,
+  given: Duration | { readonly id: string },
+  { grace, signal, timeout }: LeaseOptions = {},
+): Promise<Lease> {
+  const call = { signal, timeout };
+  const isNew = typeof given !== "object";
+  if (isNew) graceMsOf(grace, millisecondsOf(given));
+  const renew = (id: string, options: Timed) =>
+    connection.send<Granted>({ path: pathOf(id), method: "PUT", options });
+  let since = instant();
+  const { id, ttlMs } = await (isNew ? grant(connection, given, call) : renew(given.id, call));
+  // After a slow response, too little of the TTL may be certain.
+  for (let lateCount = 0; elapsedMs(since) > ttlMs / 2; lateCount++) {
+    if (lateCount === lateCountMax) {
+      throw new AnkyloError(
+        "unavailable",
+        "Cannot hold a lease: responses are too slow for its TTL",
+      );
+    }
+    since = instant();
+    await renew(id, call);
+  }
+  const renewal = new Renewal(connection, {
+    ttlMs,
+    since,
+    graceMs: graceMsOf(grace, ttlMs),
+    signal,
+    renew: (options) => renew(id, options),
+  });
+  let isRevoked = false;
+  const revoke = (options: Call = {}) =>
+    connection.during(async () => {
+      renewal.lose(new AnkyloError("gone", "The lease was revoked", { code: "lease_not_found" }));
+      if (isRevoked) return;
+      await connection.send({ path: pathOf(id), method: "DELETE", isWrite: true, options })
+        .catch((error) => {
+          if (error?.problem?.code !== "lease_not_found") throw error;
+        });
+      isRevoked = true;
+    });
+  return {
+    id,
+    ttlMs,
+    signal: renewal.signal,
+    get remainingMs() {
+      return renewal.remainingMs;
+    },
+    revoke,
+    // If that fails, the lease expires.
+    [Symbol.asyncDispose]: () =>
+      revoke({ timeout: renewal.isStopped ? lostTimeout : timeout }).catch(() => {}),
+  };
+}
+
+/** Returns the `lease` field of a write. */
+export function leaseIdOf(lease: Lease | string | undefined): string | undefined {
+  const id = typeof lease === "object" ? lease?.id : lease;
+  if (lease === undefined || (id && typeof id === "string")) return id;
+  // Leaving the field out would write a key that stays forever.
+  throw new AnkyloError("invalid", "Invalid lease: expected the result of lease() or an ID");
+}
+
+async function grant(connection: Connection, ttl: Duration, options: Call): Promise<Granted> {
+  try {
+    const body = JSON.stringify({ ttl });
+    return await connection.send<Granted>({ path: "/v1/leases", body, isWrite: true, options });
+  } catch (error) {
+    if (error instanceof AnkyloError && error.code === "invalid" && error.problem?.status === 404) {
+      error.message += " (leases need a server of release 0.2.0 or later)";
+    }
+    throw error;
+  }
+}
+
+function pathOf(id: string): string {
+  return `/v1/leases/${encodeURIComponent(id)}`;
+}

@@ -1,0 +1,107 @@
+/**
+ * The leases of the in-memory database.
+ *
+ * @module
+ */
+import { parseDuration } from "./time.ts";
+import { inOrder } from "./wire.ts";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** What leases need of the database. */
+export interface LeaseStore {
+  /** Each write of a key stores a new object. */
+  readonly values: ReadonlyMap<string, object>;
+  /** Deletes keys in one commit. */
+  remove(keys: readonly string[]): void;
+  refusal(status: number, code: string, detail: string): Error;
+}
+
+interface LiveLease {
+  readonly id: string;
+  readonly ttlMs: number;
+  readonly grantedAt: string;
+  endsAt: number;
+}
+
+/** The server's limits. */
+const ttlMsMin = 1_000;
+const ttlMsMax = 86_400_000;
+
+/** Live leases, and the values that are attached to them. */
+export class MemoryLeases {
+  readonly #store: LeaseStore;
+  readonly #leases = new Map<string, LiveLease>();
+  readonly #attachments = new WeakMap<object, LiveLease>();
+
+  constructor(store: LeaseStore) {
+    this.#store = store;
+  }
+
+  /** The times at which the leases expire. */
+  get ends(): number[] {
+    return [...this.#leases.values()].map(({ endsAt }) => endsAt);
+  }
+
+  /** Answers a request such as `PUT /v1/leases/ID`. @returns Undefined for any other route. */
+  answer(route: string, body: string): Fields | undefined {
+    if (route === "POST /v1/leases") return this.#grant(JSON.parse(body).ttl);
+    const [, method, id] = /^(PUT|GET|DELETE) \/v1\/leases\/(.+)/.exec(route) ?? [];
+    if (!id) return undefined;
+    const lease = this.#find(id);
+    const { ttlMs, grantedAt, endsAt } = lease;
+    if (method === "GET") {
+      const keys = this.#keysOf(lease);
+      return { id, ttlMs, token: "", grantedAt, remainingMs: endsAt - Date.now(), keys };
+    }
+    if (method === "PUT") lease.endsAt = Date.now() + ttlMs;
+    else this.#end(lease);
+    return method === "PUT" ? { id, ttlMs } : { id, revoked: true };
+  }
+
+  /** Gives the result of an operation the lease that it names, or the one that it keeps. @returns `after`. */
+  attach<After>(operation: Fields, before: object | undefined, after: After): After {
+    const { op, lease: id, ttl, keepTtl } = operation;
+    if (id !== undefined && (ttl !== undefined || keepTtl)) {
+      throw this.#store.refusal(400, "invalid_request", "Cannot combine a lease with a TTL");
+    }
+    const isKept = ttl === undefined && (op !== "set" || keepTtl === true);
+    const lease = id === undefined
+      ? isKept && before && this.#attachments.get(before)
+      : this.#find(String(id));
+    if (lease && after instanceof Object) this.#attachments.set(after, lease);
+    return after;
+  }
+
+  /** Ends the leases whose time is over. */
+  expire(): void {
+    for (const lease of this.#leases.values()) if (lease.endsAt <= Date.now()) this.#end(lease);
+  }
+
+  #grant(ttl: unknown): Fields {
+    const ttlMs = parseDuration(String(ttl));
+    if (!(ttlMs >= ttlMsMin && ttlMs <= ttlMsMax)) {
+      throw this.#store.refusal(400, "invalid_request", "Cannot read ttl: use 1s to 1d");
+    }
+    const id = crypto.randomUUID().replaceAll("-", "").slice(0, 24);
+    const grantedAt = new Date().toISOString();
+    this.#leases.set(id, { id, ttlMs, grantedAt, endsAt: Date.now() + ttlMs });
+    return { id, ttlMs };
+  }
+
+  #find(id: string): LiveLease {
+    const lease = this.#leases.get(id);
+    if (lease) return lease;
+    throw this.#store.refusal(404, "lease_not_found", "The lease does not exist or has ended");
+  }
+
+  #keysOf(lease: LiveLease): string[] {
+    return [...this.#store.values].filter(([, value]) => this.#attachments.get(value) === lease)
+      .map(([key]) => key).sort(inOrder);
+  }
+
+  #end(lease: LiveLease): void {
+    this.#leases.delete(lease.id);
+    this.#store.remove(this.#keysOf(lease));
+  }
+}
