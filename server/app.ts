@@ -11,6 +11,7 @@ import type { Hono } from "npm:hono@4.13.19";
 import { KeyRotation } from "./access/key_rotation.ts";
 import type { AppContext } from "./http/context.ts";
 import { RequestError } from "./wire/errors.ts";
+import { acceptPatch } from "./wire/forms.ts";
 import type { Exchange } from "./middleware/exchange.ts";
 import type { Route } from "./middleware/route.ts";
 import { honoHandler, PathRouter, routedApp } from "./middleware/router.ts";
@@ -32,6 +33,7 @@ import { hotRoutes } from "./routes/monitoring/hot.ts";
 import { indexRoutes } from "./routes/admin/indexes.ts";
 import { jobRoutes, Jobs } from "./routes/admin/jobs.ts";
 import { keyRoutes } from "./routes/keys/key.ts";
+import { patchRoutes } from "./routes/keys/patch.ts";
 import { linkRoutes } from "./routes/admin/links.ts";
 import { overviewRoutes } from "./routes/monitoring/overview.ts";
 import { partitionRoutes } from "./routes/admin/partitions.ts";
@@ -68,6 +70,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
   const archivers = new Archivers(proxy);
   const built = [
     ...keyRoutes,
+    ...patchRoutes,
     ...rangeRoutes(context, timeouts, server.cursors),
     ...transactionRoutes,
     ...batchRoutes,
@@ -132,5 +135,6 @@ function answerUnknown(exchange: Exchange, samePath: readonly Route[]): Response
     ? exchange.response.empty(204)
     : exchange.problem("method_not_allowed", `This path does not support ${method}`, { allowed });
   response.headers.append("allow", allowed.join(", "));
+  if (methods.includes("PATCH")) response.headers.append("accept-patch", acceptPatch);
   return response;
 }

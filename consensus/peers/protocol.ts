@@ -89,6 +89,8 @@ export const protocolSince = {
   rounds: 15,
   /** A query step computes totals, and groups by several fields. */
   totals: 15,
+  /** Patches, arithmetic on a field, and sets that keep the TTL (`sharding/shard/commands/edit.ts`). */
+  patches: 15,
   /** A transaction can check conditions on a value (`sharding/shard/commands/check.ts`). */
   valueChecks: 15,
 } as const;

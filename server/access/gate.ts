@@ -41,7 +41,7 @@ export function submit(
   const refusalOf = isInDoubt ? undefined : isMove ? quotas.refusalOfMove : quotas.refusalOf;
   const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });
   const isChecked = "checks" in command
-    ? command.checks.length > 0
+    ? command.checks.length > 0 || command.mutations.some((one) => "condition" in one)
     : "condition" in command && command.condition !== undefined;
   if (rights.isAll && !isChecked) return running;
   return running.then((result) => {

@@ -12,7 +12,7 @@ import type { Connection } from "./exchange.ts";
 export type Handler = (request: Request, connection?: Connection) => Response | Promise<Response>;
 
 const allowed = {
-  "access-control-allow-methods": "GET, HEAD, PUT, POST, DELETE",
+  "access-control-allow-methods": "GET, HEAD, PUT, PATCH, POST, DELETE",
   "access-control-allow-headers": [
     "accept",
     "authorization",
@@ -21,6 +21,7 @@ const allowed = {
     "if-none-match",
     "idempotency-key",
     "last-event-id",
+    "prefer",
     "x-request-id",
     "ankylo-explain",
     "ankylo-session",
@@ -30,6 +31,7 @@ const allowed = {
   "access-control-max-age": "7200",
 };
 const shown = [
+  "accept-patch",
   "ankylo-conflicts",
   "ankylo-consistency",
   "ankylo-cut",
@@ -40,6 +42,7 @@ const shown = [
   "ankylo-stored-type",
   "ankylo-warning",
   "etag",
+  "preference-applied",
   "retry-after",
   "x-request-id",
 ].join(", ");

@@ -14,7 +14,7 @@ import type { ResponseHeader, Tag } from "../openapi/vocabulary.ts";
 /** One route. */
 export interface Route<Query extends Fields = Fields> {
   /** `HEAD` comes with `GET`. */
-  readonly method: "GET" | "PUT" | "DELETE" | "POST";
+  readonly method: "GET" | "PUT" | "PATCH" | "DELETE" | "POST";
   /** Exact, or with a name in braces that stands for the rest of the path, up to what follows it. */
   readonly path: string;
   /** Name in metrics, logs and the OpenAPI document. */
@@ -46,6 +46,8 @@ export interface Route<Query extends Fields = Fields> {
   readonly responseHeaders?: readonly ResponseHeader[];
   /** Body of the request. `bytes` are taken as they are. */
   readonly body?: JsonSchema | "bytes";
+  /** The media types that a body of `bytes` must have, with their schemas. The example is of the first. */
+  readonly bodyTypes?: Readonly<Record<string, JsonSchema>>;
   /** Forms of the answer. The client chooses one by `Accept` if there are several. */
   readonly forms: readonly BodyForm[];
   /** Body of the answer. Left out, it is bytes or text. */

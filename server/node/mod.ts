@@ -80,6 +80,22 @@ export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/aban
 export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
 export type { WriterNames } from "../../sharding/shard/model/value.ts";
 export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation.ts";
+export {
+  editSizeOf,
+  type FieldArithmetic,
+  isEdit,
+  type Patch,
+  scanPatch,
+} from "../../sharding/shard/commands/edit.ts";
+export type { PatchFailure } from "../../sharding/shard/model/patch_failure.ts";
+export { parseJsonPatch } from "../../sharding/shard/patches/json_patch.ts";
+export { compacted } from "../../sharding/shard/patches/json_scan.ts";
+export {
+  patchDepthMax,
+  PatchError,
+  patchOperationCountMax,
+  patchWorkBytesMax,
+} from "../../sharding/shard/patches/limits.ts";
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export { footprint } from "../../sharding/shard/commands/command.ts";
@@ -122,6 +138,7 @@ export {
   measureCountMax,
   measureKinds,
   parseCondition,
+  parseField,
   parseGroupFields,
   parseIndexFields,
   parseMeasures,

@@ -126,7 +126,15 @@ function operationOf(route: Route): object {
 }
 
 /** Generators send the first type, so JSON comes first: queries and indexes see no other. */
-function valueContent({ access }: Route, example: unknown): object {
+function valueContent({ access, bodyTypes }: Route, example: unknown): object {
+  if (bodyTypes !== undefined) {
+    return Object.fromEntries(
+      Object.entries(bodyTypes).map((
+        [type, schema],
+        at,
+      ) => [type, { schema, ...at === 0 && { example } }]),
+    );
+  }
   const binary = { "application/octet-stream": { schema: { type: "string", format: "binary" } } };
   // Messages between clusters are no values.
   if (access !== "token") return binary;

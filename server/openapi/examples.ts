@@ -123,6 +123,7 @@ export const examples: Readonly<Record<string, Example>> = {
     },
     response: { ok: true, versionstamp: "0006639c0fb0a6280000", reads: [], results: [1] },
   },
+  patchKey: { url: "/v1/kv/city/vienna", body: { capital: true }, response: { versionstamp } },
   runBatch: {
     url: "/v1/batch",
     body: {

@@ -37,6 +37,7 @@ const descriptions: Readonly<Record<string, string>> = {
   "If-Match": "Proceed only if the key has one of these ETags; * matches any value",
   "If-None-Match": "On a read, return 304 for these ETags; on a write, * requires an absent key",
   "Idempotency-Key": "A retry with the same key within ten minutes returns the first result",
+  "Prefer": "return=representation responds with the new document",
   "Last-Event-ID": "Resume after this event; overrides from and initial",
   "Ankylo-Session":
     "The same header of an earlier response, for read-your-writes and monotonic reads",

@@ -37,6 +37,7 @@ export const responseHeaders = {
   "Ankylo-Stored-Type": "The stored media type, if charset=utf-8 was added to Content-Type",
   "Ankylo-Cut": "true if the results were filtered by the token's permissions",
   "Ankylo-Warning": "A likely mistake, as CODE: TEXT; may be repeated",
+  "Preference-Applied": "return=representation if the body is the new document",
   "Location": "Path at which to poll the job",
   "Retry-After": "Seconds to wait before retrying",
   "WWW-Authenticate": "Authentication scheme: Bearer",

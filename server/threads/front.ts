@@ -29,6 +29,7 @@ import { batchRoutes } from "../routes/keys/batch.ts";
 import { dashboardRoutes } from "../routes/monitoring/dashboard.ts";
 import { historyRoutes } from "../routes/keys/history.ts";
 import { keyRoutes } from "../routes/keys/key.ts";
+import { patchRoutes } from "../routes/keys/patch.ts";
 import { rangeRoutes } from "../routes/keys/range.ts";
 import { transactionRoutes } from "../routes/keys/transaction.ts";
 import { watchRoutes } from "../routes/keys/watch.ts";
@@ -117,6 +118,7 @@ export class Front {
     const server = this.server = new RequestServer(context);
     const dataRoutes = [
       ...keyRoutes,
+      ...patchRoutes,
       ...rangeRoutes(context, server.timeouts, server.cursors),
       ...transactionRoutes,
       ...batchRoutes,

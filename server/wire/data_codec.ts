@@ -16,6 +16,7 @@ const constants: readonly unknown[] = [
     "hasConflicts put delete transaction checks mutations reads get set add operand absent " +
     "exists outcome committed deletedCount numbers result read write id fingerprint entries " +
     "start end deadlineMs writer label request freshness snapshot at limit reverse keysOnly " +
+    "field field_add digits windowMicros merge patch isReturned " +
     "sizeBytesMax hasMore previous where application/json application/octet-stream text/plain")
     .split(" "),
 ];

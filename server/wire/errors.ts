@@ -78,6 +78,11 @@ export const problemKinds = {
     title: "Transaction check failed",
     description: "`failedChecks` lists the failed checks by index. Nothing was applied.",
   },
+  patch_failed: {
+    status: 409,
+    title: "Patch does not apply",
+    description: "`reason` is `test_failed`, `path_not_found` or `not_json`. Nothing was applied.",
+  },
   not_unique: {
     status: 409,
     title: "Unique constraint violation",
@@ -144,6 +149,11 @@ export const problemKinds = {
     status: 422,
     title: "Idempotency key reused",
     description: "The `Idempotency-Key` was already used for a different request.",
+  },
+  patch_too_complex: {
+    status: 422,
+    title: "Patch too complex",
+    description: "Its operations, nesting or work exceed `limit`. Nothing was applied.",
   },
   overloaded: {
     status: 429,

@@ -20,6 +20,11 @@ export const mediaTypes: Readonly<Record<BodyForm, readonly string[]>> = {
   bytes: ["*/*"],
 };
 
+/** Media types of the bodies of `PATCH`. */
+export const mergeType = "application/merge-patch+json";
+export const patchType = "application/json-patch+json";
+export const acceptPatch = `${mergeType}, ${patchType}`;
+
 const rangeCountMax = 64;
 
 /** The last negotiation. Most clients send the same `Accept` with every request. */

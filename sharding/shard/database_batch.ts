@@ -28,6 +28,7 @@ import type {
   SnapshotHolder,
   WriteOptions,
 } from "./api/database.ts";
+import { editSizeOf, isEdit } from "./commands/edit.ts";
 import { readsSizeBytesMax } from "./commands/transaction.ts";
 import { ShardError } from "./model/errors.ts";
 
@@ -40,7 +41,7 @@ const inFlightCountMax = 1_024;
  */
 const inFlightSizeBytesMax = 16_777_216;
 
-/** Size that a touch or a get counts as. Each takes a whole value, whose size is not known here. */
+/** Size that a touch, an edit or a get counts as. Each takes a whole value, whose size is not known here. */
 const unknownSizeBytes = 262_144;
 
 /** Longest time for which the other operations wait for the first. */
@@ -204,6 +205,8 @@ async function runInOrder(
     const operation = operations[index];
     const sizeBytes = operation.op === "set"
       ? operation.value.bytes.length
+      : isEdit(operation)
+      ? Math.max(unknownSizeBytes, editSizeOf(operation))
       : operation.op === "touch" || operation.op === "get"
       ? unknownSizeBytes
       : 0;

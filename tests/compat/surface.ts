@@ -133,7 +133,7 @@ async function* httpEntries(): AsyncGenerator<string> {
     ["GET", "/v1/history/a"],
     ["GET", "/v1/watch?prefix=a"],
     ["POST", "/v1/txn", { mutations: [{ op: "set", key: "b", value: 1 }] }],
-    ["PATCH", "/v1/kv/a"],
+    ["POST", "/v1/kv/a"],
     ["DELETE", "/v1/kv/a"],
   ];
   for (const [method, path, body] of requests) {

@@ -36,6 +36,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/model"],
   ["sharding/shard/rpc"],
   ["sharding/shard/documents"],
+  ["sharding/shard/patches"],
   ["sharding/shard/conflicts"],
   ["sharding/shard/indexes"],
   ["sharding/shard/commands"],

@@ -59,14 +59,14 @@ Deno.test("an unknown path is 404, another method 405 with Allow, OPTIONS 204", 
   for (const path of ["/nowhere", "/v1", "/v1/", "/v1/kvx", "/V1/kv/a", "//v1/kv/a"]) {
     await problem(await h.send("GET", path), 404, "not_found");
   }
-  for (const [method, path] of [["POST", "/v1/kv/a"], ["PATCH", "/v1/kv/a"], ["PUT", "/livez"]]) {
+  for (const [method, path] of [["POST", "/v1/kv/a"], ["QUERY", "/v1/kv/a"], ["PUT", "/livez"]]) {
     const response = await h.send(method, path);
     match(response.headers.get("allow") ?? "", /GET, HEAD/);
     await problem(response, 405, "method_not_allowed");
   }
   const options = await h.send("OPTIONS", "/v1/kv/a");
   equal(options.status, 204);
-  equal(options.headers.get("allow"), "GET, HEAD, PUT, DELETE, OPTIONS");
+  equal(options.headers.get("allow"), "GET, HEAD, PUT, DELETE, PATCH, OPTIONS");
 });
 
 Deno.test("a mistyped route of operators is not found", async () => {

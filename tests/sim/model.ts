@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { isEdit } from "../../sharding/shard/commands/edit.ts";
 import { latin1Decode } from "../../storage/env/mod.ts";
 import type {
   Command,
@@ -262,6 +263,7 @@ function mutated(
   current: ModelValue | undefined,
   version: number,
 ): ModelValue | undefined | "invalid" {
+  if (isEdit(mutation)) throw new Error(`No client here asks for ${mutation.op}`);
   switch (mutation.op) {
     case "delete":
       return undefined;
@@ -330,6 +332,7 @@ export function resultLine(result: CommandResult): string {
     case "invalid":
     case "value_too_large":
     case "no_value":
+    case "patch_failed":
     case "not_unique":
     case "refused":
       return `${result.outcome} ${result.key}`;

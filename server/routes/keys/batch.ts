@@ -11,6 +11,8 @@ import {
   type BatchOperationResult,
   commandOfOperation,
   type Condition,
+  editSizeOf,
+  isEdit,
 } from "../../node/mod.ts";
 import {
   invariant,
@@ -62,13 +64,15 @@ import { freshnessQuery } from "../../wire/parameters.ts";
 import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
+import { checkEditFields, editFields, readPatch } from "./edits.ts";
 import { readArithmetic, readTouch } from "./transaction.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 
 const operationFields = {
-  op: required(word("get", "set", "delete", "add", "min", "max", "touch")),
+  op: required(word("get", "set", "delete", "add", "min", "max", "touch", "merge", "patch")),
   ...keyFields,
   ...valueFields,
+  ...editFields,
   ttl,
   window: ttl,
   ifMatch: textField<Condition>("* or a versionstamp", (given) => {
@@ -183,7 +187,14 @@ function readBatch(exchange: Exchange, body: unknown): Steps<(BatchOperation | R
         throw error;
       }
     },
-    (one) => one instanceof RequestError ? Infinity : one.op === "set" ? one.value.bytes.length : 0,
+    (one) =>
+      one instanceof RequestError
+        ? Infinity
+        : one.op === "set"
+        ? one.value.bytes.length
+        : isEdit(one)
+        ? editSizeOf(one)
+        : 0,
   );
 }
 
@@ -191,7 +202,12 @@ function readOperation(given: unknown, where: string, sizeBytesMax: number): Bat
   const fields = readFields(operationFields, given, where);
   const { op, ttl: ttlMicros, ifMatch, ifNoneMatch } = fields;
   const key = readKey(fields, where);
+  checkEditFields(fields, where);
   switch (op) {
+    case "merge":
+    case "patch":
+      refuseFields(fields, where, ["ifNoneMatch"]);
+      return { ...readPatch({ ...fields, op }, { key, where, sizeBytesMax }), condition: ifMatch };
     case "get":
     case "delete":
       refuseFields(fields, where, [
@@ -211,7 +227,12 @@ function readOperation(given: unknown, where: string, sizeBytesMax: number): Bat
         throw unreadable({ field: `${where}.ifNoneMatch` }, "it cannot be combined with ifMatch");
       }
       const value = { ...readValue(fields, { where, sizeBytesMax }), ttlMicros };
-      return { op, key, value, condition: ifNoneMatch ? { kind: "absent" } : ifMatch };
+      return {
+        op: fields.keepTtl ? "overwrite" : op,
+        key,
+        value,
+        condition: ifNoneMatch ? { kind: "absent" } : ifMatch,
+      };
     }
     case "touch":
       refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);

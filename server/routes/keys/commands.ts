@@ -16,6 +16,7 @@ import { submit } from "../../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
+import { patchProblem } from "../../wire/patch_problems.ts";
 import { oldestDetails, versionstampText } from "../../wire/times.ts";
 
 /** Parts of a request that decide whether it is the same as an earlier one. */
@@ -142,6 +143,8 @@ export function refusalOf(
       const message = `Cannot apply a mutation: ${result.reason}`;
       return refusal("invalid_request", message, keyDetails(result.key));
     }
+    case "patch_failed":
+      return patchProblem(result);
     case "value_too_large": {
       const message = "Cannot apply a mutation: the value would exceed the size limit";
       return refusal("value_too_large", message, keyDetails(result.key));

@@ -4,6 +4,8 @@
  * @module
  */
 import {
+  type Command,
+  commandOfOperation,
   type Condition,
   type GetResult,
   type NewValue,
@@ -28,7 +30,7 @@ import { isDefaultType, servedType, storedTypeHeader } from "../../wire/charset.
 import { contentType as typeField, isMediaRange, parseType } from "../../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../../wire/etags.ts";
 import { appendGenerated } from "../../wire/fast_response.ts";
-import { moment, ruleBroken, ttl, unreadable } from "../../wire/fields.ts";
+import { flag, moment, ruleBroken, ttl, unreadable } from "../../wire/fields.ts";
 import { checkKey, keyDetails } from "../../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../../wire/parameters.ts";
 import { deleted, written } from "../../wire/schemas.ts";
@@ -39,7 +41,7 @@ import { whenNewer } from "./key_wait.ts";
 import { mayBeJsonAsText, warnOfJsonAsText } from "./text_warnings.ts";
 
 /** Beginning of the paths of keys. */
-const keyPathPrefix = "/v1/kv/";
+export const keyPathPrefix = "/v1/kv/";
 
 /** Routes of one key. */
 export const keyRoutes: readonly Route[] = tagged("Keys", [
@@ -105,17 +107,23 @@ export const keyRoutes: readonly Route[] = tagged("Keys", [
     workload: "write",
     access: "token",
     summary: "Set a value",
-    parameters: { ttl: "Time to live, counted from the commit" },
+    parameters: {
+      ttl: "Time to live, counted from the commit",
+      keep_ttl: "Keep the expiration time of the current value",
+    },
     responseHeaders: ["ETag"],
-    query: { ttl },
+    query: { ttl, keep_ttl: flag },
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: "bytes",
     answer: written,
     problems: [...keyWriteProblems, "not_unique"],
-    handle(exchange, { ttl: ttlMicros }) {
+    handle(exchange, { ttl: ttlMicros, keep_ttl: keepsTtl }) {
       const key = keyOfPath(exchange, keyPathPrefix, "write");
       const contentType = typeOfBody(exchange);
-      const put = { key, contentType, ttlMicros, condition: readCondition(exchange) };
+      if (keepsTtl && ttlMicros !== undefined) {
+        throw unreadable({ parameter: "keep_ttl" }, "it cannot be combined with ttl=");
+      }
+      const put = { key, contentType, ttlMicros, keepsTtl, condition: readCondition(exchange) };
       const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
       const body = exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
       return body instanceof Promise
@@ -191,6 +199,11 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
     return exchange.problem("key_not_found", detail, keyDetails(key));
   }
   if (isKnown) return withValidators(exchange.response.empty(304), value);
+  return answerStored(exchange, value);
+}
+
+/** Responds with a value as it is stored. */
+export function answerStored(exchange: Exchange, value: StoredValue): Response {
   const bytes = value.bytes as Uint8Array<ArrayBuffer>;
   const type = servedType(value.contentType, bytes);
   const response = withValidators(exchange.answer(200, type, bytes), value);
@@ -207,6 +220,7 @@ interface Put {
   readonly condition: Condition | undefined;
   readonly contentType: string;
   readonly ttlMicros: number | undefined;
+  readonly keepsTtl: boolean | undefined;
 }
 
 /** Writes the value of a `PUT`. It is not `async`, because each further promise is measurable. */
@@ -216,7 +230,9 @@ function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Respons
   const request = identityOfWrite(exchange, scope);
   const value = { bytes, contentType: typeOfValue(contentType, bytes), ttlMicros };
   const run = (condition: Condition | undefined): Promise<Response> => {
-    const command = { kind: "put", key, value, condition } as const;
+    const command: Command = put.keepsTtl
+      ? commandOfOperation({ op: "overwrite", key, value, condition })
+      : { kind: "put", key, value, condition };
     return submit(exchange, command, { request }).then((result) =>
       answerWritten(exchange, committedOf(exchange, command, result, key).version)
     );

@@ -61,7 +61,8 @@ export function warnOfJsonAsText(
 }
 
 function isSuspect(write: Write): write is SetWrite {
-  return write.op === "set" && mayBeJsonAsText(write.value as NewValue);
+  return (write.op === "set" || write.op === "overwrite") &&
+    mayBeJsonAsText(write.value as NewValue);
 }
 
 async function warn(exchange: Exchange, writes: readonly SetWrite[]): Promise<void> {

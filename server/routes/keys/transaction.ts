@@ -3,7 +3,14 @@
  *
  * @module
  */
-import { type Command, hasNumber, type Mutation } from "../../node/mod.ts";
+import {
+  type Command,
+  editSizeOf,
+  type FieldArithmetic,
+  hasNumber,
+  isEdit,
+  type Mutation,
+} from "../../node/mod.ts";
 import { mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
@@ -48,14 +55,16 @@ import { versionstampText } from "../../wire/times.ts";
 import { checkFields, readCheck } from "./checks.ts";
 import { identityInSteps, runCommand } from "./commands.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
+import { checkEditFields, editFields, readPatch } from "./edits.ts";
 import { numberText, responseNumber } from "../../wire/numbers.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 
 const mutationFields = {
-  op: required(word("set", "delete", "add", "min", "max", "append", "touch")),
+  op: required(word("set", "delete", "add", "min", "max", "append", "touch", "merge", "patch")),
   ...keyFields,
   ...valueFields,
+  ...editFields,
   ttl,
   window: ttl,
 };
@@ -98,7 +107,16 @@ export const transactionRoutes: readonly Route[] = [route({
       "In mutation order: the result of add, min and max, and whether touch found the key",
     ),
   }),
-  problems: [...keyWriteProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
+  problems: [
+    ...keyWriteProblems,
+    "key_too_large",
+    "check_failed",
+    "not_unique",
+    "value_too_large",
+    "key_not_found",
+    "patch_failed",
+    "patch_too_complex",
+  ],
   async handle(exchange) {
     const { form, bytes, value } = await readLargeMessage(exchange, transactionSizeBytesMax);
     const { clock, config } = exchange.context;
@@ -180,7 +198,12 @@ function* readTransaction(
     mutations: yield* mapInSteps(
       mutations,
       (given, index) => readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
-      (mutation) => "value" in mutation ? mutation.value.bytes.length : 0,
+      (mutation) =>
+        isEdit(mutation)
+          ? editSizeOf(mutation)
+          : "value" in mutation
+          ? mutation.value.bytes.length
+          : 0,
     ),
     reads: reads.map((given, index) => readRead(given, `reads[${index}]`)),
   };
@@ -204,11 +227,19 @@ function readMutation(given: unknown, where: string, sizeBytesMax: number): Muta
   const fields = readFields(mutationFields, given, where);
   const { op, ttl: ttlMicros } = fields;
   const key = readKey(fields, where);
+  checkEditFields(fields, where);
   switch (op) {
+    case "merge":
+    case "patch":
+      return readPatch({ ...fields, op }, { key, where, sizeBytesMax });
     case "set":
     case "append":
       refuseFields(fields, where, ["window"]);
-      return { op, key, value: { ...readValue(fields, { where, sizeBytesMax }), ttlMicros } };
+      return {
+        op: fields.keepTtl ? "overwrite" : op,
+        key,
+        value: { ...readValue(fields, { where, sizeBytesMax }), ttlMicros },
+      };
     case "delete":
       refuseFields(fields, where, ["value", "valueBase64", "contentType", "ttl", "window"]);
       return { op, key };
@@ -236,21 +267,26 @@ export function readTouch(
 
 type Arithmetic = Extract<Mutation, { readonly op: "add" | "min" | "max" }>;
 
+const fieldOps = { add: "field_add", min: "field_min", max: "field_max" } as const;
+
 /** Reads a change of a number. @throws {RequestError} `invalid_request`. */
 export function readArithmetic(
   fields: Omit<ValuesOf<typeof mutationFields>, "op"> & Pick<Arithmetic, "op">,
   { key, where }: { readonly key: string; readonly where: string },
-): Arithmetic {
-  const { op, value, ttl: ttlMicros, window: windowMicros } = fields;
+): Arithmetic | FieldArithmetic {
+  const { op, field, value, ttl: ttlMicros, window: windowMicros } = fields;
   refuseFields(fields, where, ["valueBase64", "contentType"]);
   const digits = numberText(value);
   if (digits === undefined) {
     throw unreadable({ field: `${where}.value` }, "it must be a number");
   }
+  if (ttlMicros !== undefined && windowMicros !== undefined) {
+    throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
+  }
+  if (field !== undefined) return { op: fieldOps[op], key, field, digits, ttlMicros, windowMicros };
   const operand = typeof value === "number"
     ? { operand: value }
     : { operand: Number(digits), digits };
   if (windowMicros === undefined) return { op, key, ...operand, ttlMicros };
-  if (ttlMicros === undefined) return { op, key, ...operand, windowMicros };
-  throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
+  return { op, key, ...operand, windowMicros };
 }

@@ -14,6 +14,7 @@ import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { Command } from "../commands/command.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import type { Condition } from "../commands/kind.ts";
+import type { Edit } from "../commands/edit.ts";
 import type { Mutation } from "../commands/mutation.ts";
 import type { KeyRange } from "../model/key_codec.ts";
 import type { ConflictPage, ConflictQuestion } from "../conflicts/conflicts.ts";
@@ -278,7 +279,8 @@ export type BatchOperation =
   }
   | { readonly op: "delete"; readonly key: string; readonly condition?: Condition }
   /** The result has the new number, or 1 or 0 for a `touch`. */
-  | Extract<Mutation, { readonly op: "add" | "min" | "max" | "touch" }>;
+  | Extract<Mutation, { readonly op: "add" | "min" | "max" | "touch" }>
+  | Edit;
 
 /** Result of one operation of a batch. */
 export type BatchOperationResult =

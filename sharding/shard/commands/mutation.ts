@@ -3,7 +3,7 @@
  *
  * ```
  * u8 1 set, 2 delete, 3 append, 4 add, 5 min, 6 max, 7 touch, 8 kv_sum, 9 kv_min, 10 kv_max,
- *    11 set_stamped; of 4 to 6 bit 4: a time to live follows the operand, bit 5: a window does,
+ *    11 set_stamped, 12 see edit.ts; of 4 to 6 bit 4: a time to live follows the operand, bit 5: a window does,
  *    bit 6: the arithmetic is exact;
  *    of 8 bits 4 and 5: a lowest and a highest sum follow, bit 6: other sums are clamped to them
  * varint length, tree key
@@ -56,6 +56,15 @@ import {
   valueBodyStart,
   valueContentType,
 } from "../model/value.ts";
+import {
+  decodeEdit,
+  type Edit,
+  editCode,
+  editRefusal,
+  encodeEdit,
+  isEdit,
+  isFieldArithmetic,
+} from "./edit.ts";
 import { ttlRefusal, valueRefusal } from "./kind.ts";
 import { changedNumber, type SumBounds } from "../model/kv_number.ts";
 
@@ -71,6 +80,7 @@ export type Mutation<Value = NewValue> =
   | { readonly op: "touch"; readonly key: string; readonly ttlMicros: number }
   | Arithmetic
   | KvArithmetic<Value>
+  | Edit<Value>
   /** Gives a value to the key that ends in the versionstamp of this very commit (`stampedKey`). */
   | { readonly op: "set_stamped"; readonly key: string; readonly value: Value };
 
@@ -131,12 +141,14 @@ const sumFlags = flagLowest | flagHighest | flagClamped;
 
 /** Returns the protocol feature that all members need for some mutations, if any. */
 export function featureFor(mutations: readonly Pick<Mutation, "op">[]): Feature | undefined {
+  if (mutations.some(isEdit)) return "patches";
   return mutations.every(({ op }) => basicOps.includes(op)) ? undefined : "extendedMutations";
 }
 
 /** Tells whether the answer to a transaction has a number for a mutation. */
 export function hasNumber({ op }: Pick<Mutation, "op">): boolean {
-  return op === "add" || op === "min" || op === "max" || op === "touch";
+  return op === "add" || op === "min" || op === "max" || op === "touch" ||
+    isFieldArithmetic({ op });
 }
 
 /** Returns the operand with all its digits. */
@@ -149,6 +161,7 @@ export function mutationRefusal(
   mutation: Mutation,
   valueSizeBytesMax: number,
 ): CommandResult | undefined {
+  if (isEdit(mutation)) return editRefusal(mutation, valueSizeBytesMax);
   const { op, key } = mutation;
   switch (op) {
     case "set_stamped":
@@ -184,6 +197,7 @@ export function encodeMutation(
   mutation: Mutation,
   writer: string | undefined,
 ): void {
+  if (isEdit(mutation)) return encodeEdit(out, mutation);
   if (mutation.op === "touch") {
     out.u8(operationCodes.touch);
     encodeUserKey(out, mutation.key);
@@ -217,6 +231,7 @@ export function encodeMutation(
 /** Reads a mutation. Its value is a view. @throws {MalformedBytesError} */
 export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
   const first = reader.u8();
+  if (first === editCode) return decodeEdit(reader);
   const code = first & operationMask;
   const isExact = (first & flagExact) !== 0 && code in operationNames;
   const flag = first & ~operationMask & ~(isExact ? flagExact : 0);
@@ -305,12 +320,12 @@ export interface MutationContext {
 }
 
 /**
- * Evaluates a mutation.
+ * Evaluates a mutation other than an edit.
  *
  * @param current The key's envelope before the mutation; undefined without a value.
  */
 export function evaluateMutation(
-  mutation: Mutation<Uint8Array>,
+  mutation: Exclude<Mutation<Uint8Array>, Edit<Uint8Array>>,
   current: Uint8Array | undefined,
   context: MutationContext,
 ): MutationOutcome {

@@ -121,14 +121,20 @@ export function cutTransaction(
   const cuts = new Map<number, Cut>();
   const valueSizeBytesMax = reader.u32();
   let numberCount = 0;
+  /** The values that patches return come before the reads. */
+  let readCount = 0;
   const cutEach = (
-    decode: () => { readonly key: string; readonly op?: Mutation["op"] },
+    decode: () => {
+      readonly key: string;
+      readonly op?: Mutation["op"];
+      readonly isReturned?: boolean;
+    },
     list: "checks" | "mutations" | "reads",
   ) => {
     const count = reader.varint();
     for (let place = 0; place < count; place++) {
       const start = reader.position;
-      const { key, op } = decode();
+      const { key, op, isReturned } = decode();
       const shard = shardOf(key);
       let cut = cuts.get(shard);
       if (cut === undefined) {
@@ -138,7 +144,8 @@ export function cutTransaction(
       const sizeBytes = reader.position - start;
       reader.position = start;
       cut[list].push(reader.bytes(sizeBytes));
-      if (list !== "mutations") cut.places[list].push(place);
+      if (list === "checks") cut.places.checks.push(place);
+      else if (list === "reads" || isReturned) cut.places.reads.push(readCount++);
       else if (op !== undefined && hasNumber({ op })) cut.places.numbers.push(numberCount++);
     }
   };

@@ -27,6 +27,8 @@ import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
+import { evaluateEdit, isEdit } from "./edit.ts";
+import { PatchBudget } from "../patches/limits.ts";
 import { type CommandKind, type Effects, type Evaluating, neverExpires } from "./kind.ts";
 import {
   AppendBuffers,
@@ -121,7 +123,8 @@ export const transaction:
       if (answer.outcome !== "committed") return { result: answer, writes: noWrites };
       const overlay: Overlay = new Map();
       const numbers: ExactNumber[] = [];
-      const refusal = yield* evaluateMutations(command, { overlay, numbers }, commit);
+      const returned: StoredValue[] = [];
+      const refusal = yield* evaluateMutations(command, { overlay, numbers, returned }, commit);
       if (refusal !== undefined) return { result: refusal, writes: noWrites };
       // A delete of a key without a value would only be a tombstone to carry along.
       for (const [key, envelope] of overlay) {
@@ -140,7 +143,10 @@ export const transaction:
           `the old and new values under the policy merge come to more than ${mergedBytesMax} bytes`;
         return { result: { outcome: "invalid", key: merged, reason }, writes: noWrites };
       }
-      const result = numbers.length === 0 ? answer : { ...answer, numbers };
+      const shown = returned.length === 0
+        ? answer
+        : { ...answer, reads: [...returned, ...answer.reads] };
+      const result = numbers.length === 0 ? shown : { ...shown, numbers };
       if (commit.links === undefined) return { result, writes: overlay };
       return {
         result,
@@ -226,14 +232,26 @@ function stepOf(mutation: Mutation<Uint8Array>): Intent | undefined {
 /** Envelopes that mutations leave behind, by key; undefined for a deleted key. */
 type Overlay = Map<string, Uint8Array | undefined>;
 
-/** Fills the overlay and the numbers. Returns the answer if a mutation fails. */
+/** Fills the overlay, the numbers and the values that patches return. Returns the answer if a mutation fails. */
 function* evaluateMutations(
   { mutations, valueSizeBytesMax }: LoggedTransaction,
-  { overlay, numbers }: { readonly overlay: Overlay; readonly numbers: ExactNumber[] },
+  { overlay, numbers, returned }: {
+    readonly overlay: Overlay;
+    readonly numbers: ExactNumber[];
+    readonly returned: StoredValue[];
+  },
   commit: Commit,
 ): Steps<CommandResult | undefined> {
   const { version, writer, links } = commit;
-  const context = { version, writer, links, valueSizeBytesMax, buffers: new AppendBuffers() };
+  const context = {
+    version,
+    writer,
+    links,
+    valueSizeBytesMax,
+    buffers: new AppendBuffers(),
+    budget: new PatchBudget(),
+    before: commit,
+  };
   let sizeBytes = 0;
   for (const mutation of mutations) {
     const { op } = mutation;
@@ -245,13 +263,20 @@ function* evaluateMutations(
       ? overlay.get(key)
       : commit.get(key)?.bytes;
     if (commit.meter.isDue(current?.length)) yield;
-    const outcome = evaluateMutation(mutation, current, context);
+    const outcome = isEdit(mutation)
+      ? yield* evaluateEdit(mutation, current, context)
+      : evaluateMutation(mutation, current, context);
     sizeBytes -= overlay.get(key)?.length ?? 0;
     switch (outcome.kind) {
       case "value":
         overlay.set(key, outcome.envelope);
         sizeBytes += outcome.envelope.length;
+        if ("patch" in mutation && mutation.isReturned) {
+          returned.push(decodeValue(outcome.envelope, version));
+        }
         break;
+      case "failed":
+        return outcome.result;
       case "deleted":
         overlay.set(key, undefined);
         break;
@@ -275,7 +300,8 @@ function estimatedSizeOf(mutations: readonly Mutation[], writer = ""): number {
   let sizeBytes = 0;
   for (const mutation of mutations) {
     sizeBytes += overheadBytes + mutation.key.length;
-    if (mutation.op === "set" || mutation.op === "append") {
+    if ("patch" in mutation) sizeBytes += mutation.patch.length;
+    if (mutation.op === "set" || mutation.op === "append" || mutation.op === "overwrite") {
       sizeBytes += mutation.value.bytes.length + mutation.value.contentType.length;
     }
   }

@@ -152,6 +152,13 @@ export function parseMeasures(kind: Measure["kind"], text: string): Measure[] {
   return [...fields.values()].map((field) => ({ kind, field }));
 }
 
+/** Reads one field. @throws {QuerySyntaxError} */
+export function parseField(text: string): FieldPath {
+  const [{ field, isFalling }, ...others] = fieldsIn(text);
+  if (!isFalling && others.length === 0) return field;
+  throw new QuerySyntaxError("it takes one field, without a sign");
+}
+
 /** Reads the fields of an index. @param bytes UTF-8, one character a byte. @throws {QuerySyntaxError} */
 export function parseIndexFields(bytes: string): FieldPath[] {
   const text = utf8Text(latin1Bytes(bytes));

@@ -22,6 +22,7 @@
  *  15 refused:           u8 reason | varint length, key | varint length, home | varint length, its address
  *  16 prepared_round:    answers, to the end: u64 version | varint length, indexes needed | varint length, result
  *  17 deferred:          nothing
+ *  18 patch_failed:      see patch_failure.ts
  * ```
  *
  * A mismatch is never remembered and has no bytes. On disk since format 1: never renumber.
@@ -39,6 +40,7 @@ import { type Declaration, decodeDeclaration, encodeDeclaration } from "./declar
 import { type ClaimNote, decodeClaimNotes, encodeClaimNotes } from "./claim_plan.ts";
 import { decodeValue, encodeSizedValue, type StoredValue } from "./value.ts";
 import { type ExactNumber, exactNumberOf } from "./numbers.ts";
+import { decodePatchFailure, encodePatchFailure, type PatchFailure } from "./patch_failure.ts";
 
 /** Result of a command. Unless it is `committed`, nothing was applied. */
 export type CommandResult =
@@ -64,6 +66,7 @@ export type CommandResult =
    * stored in idempotency records, which must be identical on replicas of different releases.
    */
   | { readonly outcome: "invalid"; readonly key: string; readonly reason: string }
+  | PatchFailure
   /** A value would have grown past the limit. */
   | { readonly outcome: "value_too_large"; readonly key: string }
   /** The version to revert to is not kept any more; `oldestVersion` is the oldest that is. */
@@ -156,6 +159,7 @@ const outcomeCodes = {
   refused: 15,
   prepared_round: 16,
   deferred: 17,
+  patch_failed: 18,
 } as const;
 
 const refusalReasons = [
@@ -214,6 +218,9 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
     case "invalid":
       out.latin1Prefixed(result.key);
       out.bytesPrefixed(new TextEncoder().encode(result.reason));
+      break;
+    case "patch_failed":
+      encodePatchFailure(out, result);
       break;
     case "value_too_large":
     case "no_value":
@@ -334,6 +341,8 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
       const reason = new TextDecoder().decode(reader.bytesPrefixed());
       return { outcome: "invalid", key, reason };
     }
+    case outcomeCodes.patch_failed:
+      return decodePatchFailure(reader);
     case outcomeCodes.value_too_large:
       return { outcome: "value_too_large", key: reader.latin1Prefixed() };
     case outcomeCodes.too_many_keys:

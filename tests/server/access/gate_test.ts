@@ -79,7 +79,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     "GET /dashboard/{file}",
   ],
   token: [
-    ...["GET", "PUT", "DELETE"].map((method) => `${method} /v1/kv/{key}`),
+    ...["GET", "PUT", "PATCH", "DELETE"].map((method) => `${method} /v1/kv/{key}`),
     ...["GET /v1/kv", "DELETE /v1/kv", "GET /v1/watch", "POST /v1/txn", "POST /v1/batch"],
     ...["GET /v1/history/{key}", "POST /v1/history/{key}"],
     ...["GET /v1/conflicts", "POST /v1/conflicts/{id}"],
@@ -153,6 +153,7 @@ Deno.test("a key outside is refused in the same way whether it exists or not", a
     ["read", "GET", "/v1/history/KEY"],
     ["write", "PUT", "/v1/kv/KEY", "new", { "if-none-match": "*" }],
     ["write", "DELETE", "/v1/kv/KEY", undefined, { "if-match": never }],
+    ["write", "PATCH", "/v1/kv/KEY", [], { "content-type": "application/json-patch+json" }],
     ["write", "POST", "/v1/history/KEY", { revertTo: "2001-01-01T00:00:00Z" }],
   ];
   for (const [needs, method, path, body, given] of requests) {

@@ -104,7 +104,11 @@ Deno.test("a node accepts the example requests, and responds with the documented
         headers: {
           authorization: `Bearer ${accessToken}`,
           "ankylo-explain": "1",
-          "content-type": typeof body === "object" ? "application/json" : "text/plain",
+          "content-type": method === "PATCH"
+            ? "application/merge-patch+json"
+            : typeof body === "object"
+            ? "application/json"
+            : "text/plain",
         },
         body: typeof body === "object" ? substituted(JSON.stringify(body)) : body,
       });
@@ -115,7 +119,7 @@ Deno.test("a node accepts the example requests, and responds with the documented
     for (const [id, example] of Object.entries(examples)) {
       if (needsAnotherCluster.test(id)) continue;
       const [{ method, responses }] = operations.filter(({ operationId }) => operationId === id);
-      const response = await send(method, example);
+      const response = await send(method.toUpperCase(), example);
       ok(response.ok, `${id}: ${response.ok || await response.text()}`);
       const { headers = {}, content } = responses[response.status];
       const documented = Object.keys(headers).map((name) => name.toLowerCase());

@@ -117,7 +117,7 @@ Deno.test(
     const h = harness();
     const foreign = new Request("http://evil.example/v1/status");
     await problem(await h.handle(foreign), 403, "forbidden");
-    await problem(await h.send("PATCH", "/v1/kv/a", { body: "1" }), 405, "method_not_allowed");
+    await problem(await h.send("POST", "/v1/kv/a", { body: "1" }), 405, "method_not_allowed");
     const leaving = new AbortController();
     const taking = h.send("POST", "/v1/queue/q/take?wait=1m", { signal: leaving.signal });
     await settled();

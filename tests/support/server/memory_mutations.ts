@@ -3,7 +3,13 @@
  *
  * @module
  */
-import type { Condition, Mutation, NewValue, StoredValue } from "../../../server/node/mod.ts";
+import {
+  type Condition,
+  isEdit,
+  type Mutation,
+  type NewValue,
+  type StoredValue,
+} from "../../../server/node/mod.ts";
 import type { Draft } from "./memory_versions.ts";
 
 const encoder = new TextEncoder();
@@ -38,6 +44,7 @@ export function mutate(
   before: Draft | undefined,
   version: number,
 ): Draft | "delete" | { readonly reason: string } {
+  if (isEdit(mutation)) throw new Error(`Use a real node for ${mutation.op}`);
   switch (mutation.op) {
     case "set":
       return draftOf(mutation.value, version);

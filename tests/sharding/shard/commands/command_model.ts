@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { isEdit } from "../../../../sharding/shard/commands/edit.ts";
 import type { UpkeepCommand } from "../../../../sharding/shard/commands/command.ts";
 import type {
   Command,
@@ -195,6 +196,7 @@ function mutate(
   mutation: Mutation,
   version: number,
 ): CommandResult | undefined {
+  if (isEdit(mutation)) throw new Error(`The model has no ${mutation.op}`);
   const { key } = mutation;
   const before = values.get(key);
   if (mutation.op === "delete") {

@@ -1,4 +1,5 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { isEdit } from "../../../../sharding/shard/commands/edit.ts";
 import {
   AppendBuffers,
   evaluateMutation,
@@ -22,6 +23,7 @@ function evaluate(
   buffers = new AppendBuffers(),
 ): MutationOutcome {
   const context = { version: 100, writer: "n/now", valueSizeBytesMax, buffers };
+  ok(!isEdit(mutation));
   return evaluateMutation(mutation, current, context);
 }
 

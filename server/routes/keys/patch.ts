@@ -1,0 +1,109 @@
+/**
+ * `PATCH /v1/kv/{key}` (RFC 5789): changes part of a JSON document.
+ *
+ * @module
+ */
+import { runSteps } from "../../../storage/env/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { commandOfOperation, type Patch } from "../../node/mod.ts";
+import { unreadable } from "../../wire/fields.ts";
+import { acceptPatch, mergeType, patchType } from "../../wire/forms.ts";
+import { written } from "../../wire/schemas.ts";
+import { identityOf, runCommand } from "./commands.ts";
+import { checkedPatch } from "./edits.ts";
+import {
+  answerStored,
+  answerWritten,
+  dateCondition,
+  keyOfPath,
+  keyPathPrefix,
+  readCondition,
+} from "./key.ts";
+
+const representation = /(?:^|,)\s*return\s*=\s*("?)representation\1\s*(?:[;,]|$)/i;
+
+/** Route of patches. */
+export const patchRoutes: readonly Route[] = [route({
+  method: "PATCH",
+  path: "/v1/kv/{key}",
+  operation: "patchKey",
+  traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
+  workload: "write",
+  access: "token",
+  tag: "Keys",
+  summary: "Change part of a JSON document",
+  responseHeaders: ["ETag", "Preference-Applied"],
+  headers: ["If-Match", "Idempotency-Key", "Prefer"],
+  body: "bytes",
+  bodyTypes: {
+    [mergeType]: { type: "object", additionalProperties: true },
+    [patchType]: {
+      type: "array",
+      items: {
+        type: "object",
+        properties: {
+          op: { type: "string", enum: ["add", "remove", "replace", "move", "copy", "test"] },
+          path: { type: "string" },
+          from: { type: "string" },
+          value: {},
+        },
+        required: ["op", "path"],
+      },
+    },
+  },
+  answer: {
+    anyOf: [written, { description: "The new document, with Prefer: return=representation" }],
+  },
+  problems: [
+    ...keyWriteProblems,
+    "key_not_found",
+    "not_unique",
+    "patch_failed",
+    "patch_too_complex",
+  ],
+  async handle(exchange) {
+    const { clock, config: { valueSizeBytesMax: sizeBytesMax } } = exchange.context;
+    const key = keyOfPath(exchange, keyPathPrefix, "write");
+    const op = opOf(exchange);
+    if (op === undefined) return answerUnsupported(exchange);
+    const given = readCondition(exchange);
+    if (given?.kind === "absent") {
+      throw unreadable({ header: "If-None-Match" }, "PATCH never creates a key; use PUT");
+    }
+    const isReturned = representation.test(exchange.header("prefer") ?? "");
+    const body = await exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
+    const patch = await runSteps(checkedPatch({ op, key, patch: body, isReturned }), clock);
+    // The stored result has the document only if the first attempt asked for it.
+    const request = identityOf(exchange, () => ({
+      scope: ["PATCH", keyPathPrefix, key],
+      content: [op, exchange.header("if-match") ?? "", String(isReturned)],
+      body,
+    }));
+    if (isReturned) exchange.resources.admitAnswer();
+    const dated = given === undefined ? await dateCondition(exchange, key) : undefined;
+    const command = commandOfOperation({ ...patch, condition: given ?? dated });
+    const { version, reads: [value] } = await runCommand(exchange, command, { key, request });
+    if (value === undefined) return answerWritten(exchange, version);
+    const response = answerStored(exchange, { ...value, version });
+    response.headers.append("preference-applied", "return=representation");
+    return response;
+  },
+})];
+
+function opOf(exchange: Exchange): Patch["op"] | undefined {
+  const type = (exchange.header("content-type") ?? "").split(";", 1)[0].trim().toLowerCase();
+  if (type === mergeType) return "merge";
+  return type === patchType ? "patch" : undefined;
+}
+
+function answerUnsupported(exchange: Exchange): Response {
+  const response = exchange.problem(
+    "unsupported_media_type",
+    `Cannot read the patch: its Content-Type must be ${mergeType} or ${patchType}`,
+    { header: "Content-Type" },
+  );
+  response.headers.append("accept-patch", acceptPatch);
+  return response;
+}

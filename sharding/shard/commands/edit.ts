@@ -1,0 +1,336 @@
+/**
+ * Edits: the mutations that change a value and keep its time to live. They need the protocol feature `patches`.
+ *
+ * ```
+ * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max
+ *         bit 4: a condition follows the key, bit 5: the new value is returned
+ * varint length, tree key | [condition]
+ * merge, patch: varint length, JSON text
+ * overwrite:    varint length, value envelope
+ * field_…:      varint count of names: varint length, UTF-8 | varint length, operand as JSON text
+ *               | varint time to live, or 0 | varint window, or 0
+ * ```
+ *
+ * On disk: never renumber.
+ *
+ * @module
+ */
+import {
+  type ByteReader,
+  ByteWriter,
+  latin1Bytes,
+  type Steps,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+import { bytesOfText, documentForm, utf8Text } from "../documents/fields.ts";
+import { fieldText } from "../documents/language.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import { decodeUserKey } from "../model/key_codec.ts";
+import { type ExactNumber, exactNumberOf } from "../model/numbers.ts";
+import {
+  contentTypeJson,
+  encodeHead,
+  encodeSizedValue,
+  type EnvelopeHead,
+  expiresAtOf,
+  expiryOf,
+  type NewValue,
+  valueBodyStart,
+  valueContentType,
+} from "../model/value.ts";
+import { changedField } from "../patches/field_arithmetic.ts";
+import { parseJsonPatch, patched } from "../patches/json_patch.ts";
+import { scanJson, type Span } from "../patches/json_scan.ts";
+import { type JsonNode, print, sizeOf, spanOf } from "../patches/json_tree.ts";
+import {
+  checkSize,
+  type PatchBudget,
+  patchDepthMax,
+  PatchError,
+  tooDeep,
+} from "../patches/limits.ts";
+import { merged } from "../patches/merge_patch.ts";
+import type { Commit } from "./commit.ts";
+import {
+  decodeCondition,
+  encodeKeyed,
+  isMet,
+  type KeyedCommand,
+  ttlRefusal,
+  valueRefusal,
+} from "./kind.ts";
+
+/** A mutation of this file. A `condition` is about the state before the transaction. */
+export type Edit<Value = NewValue> = Patch | Overwrite<Value> | FieldArithmetic;
+
+/** A JSON Merge Patch or a JSON Patch of a document that exists. */
+export interface Patch extends KeyedCommand {
+  readonly op: "merge" | "patch";
+  readonly patch: Uint8Array;
+  /** Puts the new value among the `reads` of the result, before those of the transaction. */
+  readonly isReturned?: boolean;
+}
+
+/** A `set` that keeps the time to live. */
+export interface Overwrite<Value = NewValue> extends KeyedCommand {
+  readonly op: "overwrite";
+  readonly value: Value;
+}
+
+/** `add`, `min` or `max` on a field. It creates the document if the key has no value. */
+export interface FieldArithmetic extends KeyedCommand {
+  readonly op: keyof typeof arithmeticOps;
+  readonly field: readonly string[];
+  /** The operand as JSON. */
+  readonly digits: string;
+  readonly ttlMicros?: number;
+  /** Time to live of a new document only. */
+  readonly windowMicros?: number;
+}
+
+/** The commit that an edit is part of. */
+export interface EditContext {
+  readonly version: number;
+  readonly writer: string;
+  readonly valueSizeBytesMax: number;
+  /** Shared by the mutations of one transaction. */
+  readonly budget: PatchBudget;
+  /** The state before the transaction. */
+  readonly before: Pick<Commit, "get">;
+}
+
+/** A new envelope, or the result of the whole command. */
+export type EditOutcome =
+  | { readonly kind: "value"; readonly envelope: Uint8Array; readonly number?: ExactNumber }
+  | { readonly kind: "failed"; readonly result: CommandResult };
+
+/** The first byte of every edit. */
+export const editCode = 12;
+
+const ops = ["merge", "patch", "overwrite", "field_add", "field_min", "field_max"] as const;
+const opSet: ReadonlySet<string> = new Set(ops);
+const arithmeticOps = { field_add: "add", field_min: "min", field_max: "max" } as const;
+const flagCondition = 0x10;
+const flagReturned = 0x20;
+const emptyObject = spanOf("{}").bytes;
+/** Reused: a new writer costs as much as a small edit. */
+const headOut = new ByteWriter();
+
+/** Returns whether a mutation is an edit. */
+export function isEdit<Given extends { readonly op: string }>(
+  mutation: Given,
+): mutation is Extract<Given, { readonly op: Edit["op"] }> {
+  return opSet.has(mutation.op);
+}
+
+/** Returns whether a mutation is arithmetic on a field. */
+export function isFieldArithmetic({ op }: { readonly op: string }): boolean {
+  return op === "field_add" || op === "field_min" || op === "field_max";
+}
+
+/** Returns the size of the patch or the value in an edit. */
+export function editSizeOf(edit: Edit): number {
+  return "patch" in edit ? edit.patch.length : "value" in edit ? edit.value.bytes.length : 0;
+}
+
+/** Returns the result of an edit that no replica would accept; undefined for all others. */
+export function editRefusal(edit: Edit, valueSizeBytesMax: number): CommandResult | undefined {
+  if (edit.op === "overwrite") return valueRefusal(edit.key, edit.value, valueSizeBytesMax);
+  return "field" in edit ? ttlRefusal(edit.key, edit.ttlMicros ?? edit.windowMicros) : undefined;
+}
+
+/** Appends an edit. */
+export function encodeEdit(out: ByteWriter, edit: Edit): void {
+  out.u8(editCode);
+  out.u8(
+    ops.indexOf(edit.op) | (edit.condition === undefined ? 0 : flagCondition) |
+      ("patch" in edit && edit.isReturned ? flagReturned : 0),
+  );
+  encodeKeyed(out, edit);
+  if ("patch" in edit) return out.bytesPrefixed(edit.patch);
+  if (edit.op === "overwrite") {
+    return encodeSizedValue(out, edit.value.bytes, { contentType: edit.value.contentType });
+  }
+  out.varint(edit.field.length);
+  for (const name of edit.field) out.latin1Prefixed(bytesOfText(name));
+  out.latin1Prefixed(edit.digits);
+  out.varint(edit.ttlMicros ?? 0);
+  out.varint(edit.windowMicros ?? 0);
+}
+
+/** Reads an edit after its first byte. Its bytes are views. @throws {MalformedBytesError} */
+export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
+  const form = reader.u8();
+  const op = ops.at(form & ~(flagCondition | flagReturned));
+  if (op === undefined) {
+    throw new UnknownFormatError(`An edit has form ${form}, which requires a newer release`);
+  }
+  const key = decodeUserKey(reader);
+  const condition = (form & flagCondition) === 0 ? undefined : decodeCondition(reader);
+  if (op === "merge" || op === "patch") {
+    const isReturned = (form & flagReturned) !== 0;
+    return { op, key, condition, patch: reader.bytesPrefixed(), isReturned };
+  }
+  if (op === "overwrite") {
+    const value = reader.bytesPrefixed();
+    // Throws unless it is an envelope.
+    valueBodyStart(value, 0, value.length);
+    return { op, key, condition, value };
+  }
+  const field: string[] = [];
+  for (let count = reader.varint(); count > 0; count--) {
+    field.push(utf8Text(reader.bytesPrefixed()) ?? "");
+  }
+  const digits = reader.latin1Prefixed();
+  const ttlMicros = reader.varint() || undefined;
+  return {
+    op,
+    key,
+    condition,
+    field,
+    digits,
+    ttlMicros,
+    windowMicros: reader.varint() || undefined,
+  };
+}
+
+/**
+ * Evaluates an edit.
+ *
+ * @param current The key's envelope after the earlier mutations; undefined without a value.
+ */
+export function* evaluateEdit(
+  edit: Edit<Uint8Array>,
+  current: Uint8Array | undefined,
+  context: EditContext,
+): Steps<EditOutcome> {
+  const { key, condition } = edit;
+  const version = condition && context.before.get(key)?.version;
+  if (condition !== undefined && !isMet(condition, version)) {
+    return { kind: "failed", result: { outcome: "condition_failed", current: version } };
+  }
+  if (edit.op === "overwrite") return overwritten(edit, current, context);
+  try {
+    if ("field" in edit) return calculated(edit, current, context);
+    return { kind: "value", envelope: yield* patchedEnvelope(edit, current, context) };
+  } catch (error) {
+    if (!(error instanceof PatchError)) throw error;
+    const { reason, message, operation } = error;
+    const result = { outcome: "patch_failed", key, reason, message } as const;
+    return { kind: "failed", result: operation ? { ...result, operation } : result };
+  }
+}
+
+/** Returns the JSON value of a patch. @throws {PatchError} */
+export function scanPatch({ op, patch }: Pick<Patch, "op" | "patch">): Span {
+  // A JSON Patch has its values in an array of objects.
+  const found = scanJson(patch, patchDepthMax + (op === "patch" ? 2 : 0));
+  if (found === "invalid") throw new PatchError("malformed", "it is not valid JSON in UTF-8");
+  if (found !== "too_deep") return found;
+  throw new PatchError("too_deep", `a value in it nests deeper than ${patchDepthMax}`);
+}
+
+function overwritten(
+  { key, value }: Overwrite<Uint8Array>,
+  current: Uint8Array | undefined,
+  { writer, valueSizeBytesMax }: EditContext,
+): EditOutcome {
+  const bytes = bodyOf(value);
+  if (bytes.length > valueSizeBytesMax) {
+    return { kind: "failed", result: { outcome: "value_too_large", key } };
+  }
+  const contentType = valueContentType(value, 0, value.length);
+  const envelope = envelopeFor({ ...keptHead(current, writer), contentType }, bytes.length);
+  envelope.set(bytes, envelope.length - bytes.length);
+  return { kind: "value", envelope };
+}
+
+function* patchedEnvelope(
+  edit: Patch,
+  current: Uint8Array | undefined,
+  context: EditContext,
+): Steps<Uint8Array> {
+  if (current === undefined) throw new PatchError("absent", "the key does not exist");
+  const { budget, writer, valueSizeBytesMax: sizeBytesMax } = context;
+  const head = keptHead(current, writer);
+  const root = rootOf(bodyOf(current), head, budget);
+  budget.spend(edit.patch.length);
+  const patch = scanPatch(edit);
+  const by = edit.op === "merge"
+    ? merged(root, patch, budget)
+    : yield* patched(root, yield* parseJsonPatch(patch), { budget, sizeBytesMax });
+  return spliced({ replaced: root, by }, head, context);
+}
+
+function calculated(
+  edit: FieldArithmetic,
+  current: Uint8Array | undefined,
+  context: EditContext,
+): EditOutcome {
+  const { key, field, digits, ttlMicros, windowMicros } = edit;
+  const { version, writer, budget } = context;
+  const op = arithmeticOps[edit.op];
+  const lifeMicros = current === undefined ? ttlMicros ?? windowMicros : ttlMicros;
+  const kept = keptHead(current, writer);
+  const head = lifeMicros === undefined ? kept : { ...kept, expiry: expiryOf(version, lifeMicros) };
+  const root = rootOf(current === undefined ? emptyObject : bodyOf(current), head, budget);
+  const changed = changedField(root, { op, field, digits }, budget);
+  if (typeof changed === "string") {
+    const reason = `Cannot ${op} ${fieldText(field)}: ${changed}`;
+    return { kind: "failed", result: { outcome: "invalid", key, reason } };
+  }
+  const number = exactNumberOf(changed.number);
+  return { kind: "value", envelope: spliced(changed, head, context), number };
+}
+
+/** Returns the head of a value that takes the place of `current`. */
+function keptHead(current: Uint8Array | undefined, writer: string): EnvelopeHead {
+  if (current === undefined) return { contentType: contentTypeJson, writer };
+  return {
+    contentType: valueContentType(current, 0, current.length),
+    expiry: expiresAtOf(current, 0, current.length),
+    writer,
+  };
+}
+
+/** Deno KV values are refused too: a round trip through JSON would change their dates, maps and bigints. */
+function rootOf(body: Uint8Array, { contentType }: EnvelopeHead, budget: PatchBudget): Span {
+  const form = documentForm(contentType);
+  if (form !== "json" && form !== "+json") {
+    throw new PatchError("not_json", `the value is ${contentType}, not JSON`);
+  }
+  budget.spend(body.length);
+  const root = scanJson(body, patchDepthMax);
+  if (root === "invalid") throw new PatchError("not_json", "the value is not valid JSON in UTF-8");
+  if (root === "too_deep") throw tooDeep();
+  return root;
+}
+
+/** Returns the envelope of a document in which one value is replaced. All other bytes stay. */
+function spliced(
+  { replaced, by }: { readonly replaced: Span; readonly by: JsonNode | string },
+  head: EnvelopeHead,
+  { valueSizeBytesMax }: EditContext,
+): Uint8Array {
+  const { bytes, start, end } = replaced;
+  const node = typeof by === "string" ? { bytes: latin1Bytes(by), start: 0, end: by.length } : by;
+  const sizeBytes = bytes.length - sizeOf(replaced) + sizeOf(node);
+  checkSize(sizeBytes, valueSizeBytesMax);
+  const envelope = envelopeFor(head, sizeBytes);
+  const at = print({ bytes, start: 0, end: start }, envelope, envelope.length - sizeBytes);
+  print({ bytes, start: end, end: bytes.length }, envelope, print(node, envelope, at));
+  return envelope;
+}
+
+/** Returns an envelope whose last `sizeBytes` are still to be written. */
+function envelopeFor(head: EnvelopeHead, sizeBytes: number): Uint8Array {
+  headOut.clear();
+  encodeHead(headOut, head);
+  const envelope = new Uint8Array(headOut.length + sizeBytes);
+  envelope.set(headOut.view());
+  return envelope;
+}
+
+function bodyOf(envelope: Uint8Array): Uint8Array {
+  return envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
+}
