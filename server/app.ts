@@ -77,7 +77,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...historyRoutes,
     ...conflictRoutes,
     ...watchRoutes(context, timeouts),
-    ...queueRoutes(context),
+    ...queueRoutes(context, server.queues),
     ...retentionRoutes,
     ...quotaRoutes(server.quotas),
     ...indexRoutes(context, jobs),

@@ -93,6 +93,8 @@ export const protocolSince = {
   patches: 15,
   /** A transaction can check conditions on a value (`sharding/shard/commands/check.ts`). */
   valueChecks: 15,
+  /** A node can extend a queue item's last attempt, which is stored in the dead-letter queue. */
+  lastAttempts: 15,
 } as const;
 
 /** The name of a protocol feature. */

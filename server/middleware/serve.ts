@@ -11,6 +11,7 @@ import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
 import { Audit, rankOf } from "../access/audit.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
 import { Quotas } from "../access/quotas.ts";
+import { QueueCounts } from "../telemetry/queue_counts.ts";
 import { Rates } from "../access/rates.ts";
 import {
   AdmissionController,
@@ -84,6 +85,7 @@ export class RequestServer implements ExchangeHost {
   readonly cursors: Shares;
   readonly rates: Rates;
   readonly quotas: Quotas;
+  readonly queues: QueueCounts = new QueueCounts();
   readonly hotKeys = new HotKeys();
   readonly dataCounts = { readCount: 0, writeCount: 0 };
   /** Set in the main thread of a node with fronts. */

@@ -78,6 +78,15 @@ function startedJob(kind: string, parameters: object): object {
   };
 }
 
+const queueStats = {
+  ready: 120,
+  delayed: 3,
+  leased: 8,
+  dead: 2,
+  oldestAgeMs: 1_450,
+  countedAt: "2026-12-27T11:43:09.601809Z",
+};
+
 /** The examples by operation. Long arrays and the node's statistics are abridged. */
 export const examples: Readonly<Record<string, Example>> = {
   putKey: { url: "/v1/kv/greeting?ttl=1h", body: "hello", response: { versionstamp } },
@@ -168,9 +177,28 @@ export const examples: Readonly<Record<string, Example>> = {
       versionstamp: "0006639c0fb18af70000",
     },
   },
+  releaseItem: {
+    url: "/v1/queues/mail/release",
+    body: { id: "0006639c134695bf-3c58b014-01", reason: "mailbox full", delay: "1m" },
+    response: {
+      id: "0006639c13468a11-3c58b014-01",
+      dead: false,
+      due: "2026-12-27T11:44:09.601809Z",
+      versionstamp: "0006639c0fb303120000",
+    },
+  },
   endItem: {
-    url: "/v1/queue/mail/0006639c134695bf-3c58b014-01",
+    url: "/v1/queue/mail/0006639c13468a11-3c58b014-01",
     response: { deleted: true, versionstamp: "0006639c0fb201830000" },
+  },
+  redriveItems: {
+    url: "/v1/queues/mail/redrive",
+    response: { redriven: 2, more: false, before: "0006639c0fb303120000" },
+  },
+  getQueue: { url: "/v1/queue/mail", response: queueStats },
+  listQueues: {
+    url: "/v1/queues",
+    response: { queues: [{ name: "mail", ...queueStats }], more: false, complete: true },
   },
   createIndex: {
     url: "/v1/admin/indexes?prefix=city/&fields=country",

@@ -48,6 +48,16 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   quotas_exceeded: ["gauge", "Prefixes whose writes are refused because of their quota"],
   quota_used_ratio_max: ["gauge", "Highest ratio of usage to quota; above 1 when exceeded"],
 
+  queue_takes: ["counter", "Queue items leased to workers through this node"],
+  queue_retakes: ["counter", "Leases of queue items after their first attempt"],
+  queue_last_attempts: [
+    "counter",
+    "Leases after which a failed item goes to the dead-letter queue",
+  ],
+  queue_releases: ["counter", "Queue items that workers released"],
+  queue_redrives: ["counter", "Items moved back from a dead-letter queue"],
+  queue_wait_seconds: ["counter", "Time that leased items had been waiting for a worker"],
+
   audit_lines: ["counter", "Audit records accepted, excluding seals"],
   audit_losts: [
     "counter",

@@ -97,6 +97,14 @@ export const queueHoldMsMax = dayMs;
 export const queuePauseCountMax = 10;
 /** Longest pause in the terms of an item. */
 export const queuePauseMsMax = 3_600_000;
+/** Most delivery attempts of an item. Its name has two digits for them. */
+export const queueAttemptCountMax = 99;
+/** Longest backoff between two attempts. */
+export const queueBackoffMsMax = dayMs;
+/** Longest stored reason of a release, in UTF-16 code units. */
+export const queueReasonLengthMax = 1_000;
+/** Most items that one request takes, shows or redrives. */
+export const queueItemCountMax = 1_000;
 /** Most keys that get the value of an item after its last try. */
 export const queueUndeliveredCountMax = 10;
 /** Staleness of a bounded read that names none. */

@@ -207,6 +207,8 @@ async function runInOrder(
       ? operation.value.bytes.length
       : isEdit(operation)
       ? Math.max(unknownSizeBytes, editSizeOf(operation))
+      : operation.op === "transaction"
+      ? valueSizeOf(operation.command)
       : operation.op === "touch" || operation.op === "get"
       ? unknownSizeBytes
       : 0;
@@ -260,9 +262,16 @@ export function commandOfOperation(operation: BatchOperation): Command {
     }
     case "delete":
       return { kind: "delete", key: operation.key, condition: operation.condition };
+    case "transaction":
+      return operation.command;
     default:
       return { kind: "transaction", checks: [], mutations: [operation], reads: [] };
   }
+}
+
+function valueSizeOf(command: Command): number {
+  const mutations = command.kind === "transaction" ? command.mutations : [];
+  return mutations.reduce((sum, one) => sum + (one.op === "set" ? one.value.bytes.length : 0), 0);
 }
 
 function readResultOf(result: CommandResult): BatchOperationResult {

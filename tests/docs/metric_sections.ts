@@ -26,6 +26,12 @@ export const metricSections: readonly MetricSection[] = [
     note: "Prefixes are omitted because metrics may be public. `ankylo quota` lists them.",
   },
   {
+    title: "Queues",
+    paths: /^queue_/,
+    note: "Queue names are omitted because metrics may be public. `GET /v1/queues` has the depth " +
+      "of each. The rate of `wait_seconds` over that of `takes` is the mean wait.",
+  },
+  {
     title: "Process",
     paths: /^(build|uptime|certificate|encryption|process)_/,
     note: "Heap, garbage collection and event loop metrics cover the main thread only. " +

@@ -65,8 +65,19 @@ import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { checkEditFields, editFields, readPatch } from "./edits.ts";
+import {
+  type BatchEnqueue,
+  type Enqueue,
+  enqueuedId,
+  enqueueSchema,
+  isEnqueue,
+  readEnqueue,
+  withBatchEnqueues,
+} from "./queue_enqueue.ts";
 import { readArithmetic, readTouch } from "./transaction.ts";
 import { responseNumber } from "../../wire/numbers.ts";
+
+type Asked = readonly (BatchOperation | RequestError)[];
 
 const operationFields = {
   op: required(word("get", "set", "delete", "add", "min", "max", "touch", "merge", "patch")),
@@ -83,7 +94,9 @@ const operationFields = {
   ifNoneMatch: word("*"),
 };
 const batchFields = {
-  operations: required(list(schemaOf(operationFields), batchOperationCountMax)),
+  operations: required(
+    list({ anyOf: [schemaOf(operationFields), enqueueSchema] }, batchOperationCountMax),
+  ),
 };
 const status = { const: 200 };
 const result = {
@@ -93,6 +106,7 @@ const result = {
       status,
       "deleted?": "boolean",
       "value?": described("number", "Result of add, min or max"),
+      "id?": described("string", "ID of an enqueued item"),
       "touched?": described("boolean", "False if the key did not exist"),
       versionstamp,
     }),
@@ -122,18 +136,21 @@ export const batchRoutes: readonly Route[] = [route({
   async handle(exchange, query) {
     const { deadlineMs, caller, context: { clock, database } } = exchange;
     const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax);
-    const asked = await runSteps(readBatch(exchange, value), clock);
-    exchange.touched = { asked };
-    exchange.resources.countOperations(asked.length);
-    const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
+    const given = await runSteps(readBatch(exchange, value), clock);
+    exchange.touched = { asked: given as Asked };
+    exchange.resources.countOperations(given.length);
     const request = await runSteps(
       identityInSteps(exchange, () => ({
-        scope: ["POST", "/v1/batch", operations[0]?.key ?? ""],
+        scope: ["POST", "/v1/batch", given.find(isOperation)?.key ?? ""],
         content: [form],
         body: bytes,
       })),
       clock,
     );
+    const asked = given.some(isEnqueue)
+      ? await withBatchEnqueues(exchange, given, request)
+      : given as Asked;
+    const operations = asked.filter(isOperation);
     await warnOfJsonAsText(exchange, operations);
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
@@ -173,13 +190,16 @@ export const batchRoutes: readonly Route[] = [route({
  *
  * @throws {RequestError} without a list of operations, or for one that is too long.
  */
-function readBatch(exchange: Exchange, body: unknown): Steps<(BatchOperation | RequestError)[]> {
+function readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | Enqueue)[]> {
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
   return mapInSteps(
     readFields(batchFields, body).operations,
     (given, index) => {
       try {
-        const operation = readOperation(given, `operations[${index}]`, sizeBytesMax);
+        const where = `operations[${index}]`;
+        const enqueue = readEnqueue(exchange, given, where);
+        if (enqueue !== undefined) return enqueue;
+        const operation = readOperation(given, where, sizeBytesMax);
         admitCommand(exchange, commandOfOperation(operation));
         return operation;
       } catch (error) {
@@ -190,7 +210,7 @@ function readBatch(exchange: Exchange, body: unknown): Steps<(BatchOperation | R
     (one) =>
       one instanceof RequestError
         ? Infinity
-        : one.op === "set"
+        : one.op === "set" || one.op === "enqueue"
         ? one.value.bytes.length
         : isEdit(one)
         ? editSizeOf(one)
@@ -241,6 +261,10 @@ function readOperation(given: unknown, where: string, sizeBytesMax: number): Bat
       refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);
       return readArithmetic({ ...fields, op }, { key, where });
   }
+}
+
+function isOperation<One>(one: One | RequestError): one is One {
+  return !(one instanceof RequestError);
 }
 
 function isMismatch(result: BatchOperationResult): boolean {
@@ -316,9 +340,10 @@ function* buildResults(
 
 function writeResult(
   exchange: Exchange,
-  { op, key }: BatchOperation,
+  operation: BatchOperation,
   result: Exclude<BatchOperationResult, { kind: "read" }>,
 ): object {
+  const { op, key } = operation;
   if (result.kind === "failed") {
     const { problem } = problemOf(result.error);
     // The node that has passed the batch on does not look into its answer.
@@ -335,6 +360,9 @@ function writeResult(
   exchange.wroteKey(version, key);
   const versionstamp = versionstampText(version);
   if (op === "delete") return { status: 200, deleted: deletedCount > 0, versionstamp };
+  if (op === "transaction") {
+    return { status: 200, id: enqueuedId(operation as BatchEnqueue, result.result), versionstamp };
+  }
   if (op === "touch") return { status: 200, touched: numbers?.[0] === 1, versionstamp };
   return numbers === undefined
     ? { status: 200, versionstamp }

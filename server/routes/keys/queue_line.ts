@@ -2,15 +2,7 @@
  * The workers that wait on this node for the items of one queue.
  *
  * An item is an ordinary key (`queue_item.ts`). Its name says when it is due, so the next item is the first
- * key:
- *
- * ```
- * put  ─▶ due now, or after its delay
- * take ─▶ renamed: due again once the worker's time is over, and a pause that grows with each try
- * keep ─▶ renamed: due later
- * end  ─▶ deleted: the name that a worker was given is gone once another one has the item
- * after the last try ─▶ QUEUE/dead/…, a queue of its own
- * ```
+ * key. `queue_moves.ts` renames it.
  *
  * One look at the keys serves all who wait, first come, first served. So workers of one node never take each
  * other's items. Those of different nodes may: one of them then gets the next item.
@@ -18,48 +10,28 @@
  * @module
  */
 import { Slices } from "../../../storage/env/mod.ts";
-import {
-  type KeyRange,
-  type Mutation,
-  ShardError,
-  type StoredEntry,
-  type StoredValue,
-  type Watch,
-} from "../../node/mod.ts";
-import { submit } from "../../access/gate.ts";
-import type { AppContext, AppDatabase } from "../../http/context.ts";
+import type { Watch } from "../../node/mod.ts";
+import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { refusalOf } from "./commands.ts";
-import { type ItemName, itemName, openItem, parseItemName } from "../../wire/queue_item.ts";
-import { timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
-
-/** An item that a worker has for some time. */
-export interface TakenItem {
-  /** Names it for as long as nobody else has it. */
-  readonly id: string;
-  readonly value: StoredValue;
-  /** Version at which the worker got it. */
-  readonly version: number;
-  readonly tryCount: number;
-  /** Version from which on another worker may get it. */
-  readonly until: number;
-}
+import type { QueueCounts } from "../../telemetry/queue_counts.ts";
+import { parseItemName } from "../../wire/queue_item.ts";
+import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
+import { canFileLastAttempts, type Item, leaseItem, type TakenItem } from "./queue_moves.ts";
+import { ageMicrosMax, itemsOf, moveOn } from "./queue_time.ts";
 
 /** A worker that waits. */
 export interface Taker {
   /** Time for which it wants an item. */
   readonly heldMicros: number;
+  /** Most items that it wants. */
+  readonly countMax: number;
   /** Its request. */
   readonly exchange: Exchange;
   /** False if it wants to know at once that there is nothing. */
   readonly isPatient: boolean;
-  resolve(item: TakenItem | undefined): void;
+  resolve(items: readonly TakenItem[]): void;
   reject(error: unknown): void;
-}
-
-interface Item extends ItemName {
-  readonly entry: StoredEntry;
 }
 
 /** The state of a queue at one version. */
@@ -70,13 +42,10 @@ interface Look {
   readonly nextDue: number | undefined;
 }
 
-const deadFolder = "dead/";
 /** A put that is on its way may still bring an item that was due earlier. */
 const lateMicros = 10_000_000;
 /** After that time all keys are looked at again: a write of an old leader may have come late. */
 const wholeMs = 30_000;
-/** A version that is older does not count as the time. */
-const ageMicrosMax = 50_000;
 /** Shortest wait for an item: the time of this node may be ahead of the leader's. */
 const dueMsMin = 5;
 /** Share of a request's timeout that is reserved for the commit and the response. */
@@ -84,56 +53,10 @@ const reservedShare = 0.1;
 /** Lets a read with about the same deadline report its own failure first, such as a missing leader. */
 const graceMs = 100;
 
-/** Returns a version that tells the time in a queue. That of a read stands still while nobody writes. */
-export async function presentVersion(
-  database: AppDatabase,
-  { prefix, deadlineMs }: { readonly prefix: string; readonly deadlineMs: number },
-): Promise<number> {
-  const options = { deadlineMs, range: itemsOf(prefix) };
-  const version = await database.fresh(options);
-  if (database.versionNow - version <= ageMicrosMax) return version;
-  await moveOn(database, version, options);
-  return await database.fresh(options);
-}
-
-/**
- * Gives a worker more time for its item, which gets another id by that.
- *
- * @returns Undefined if the item is not the worker's any more.
- */
-export async function keepItem(
-  exchange: Exchange,
-  key: string,
-  heldMicros: number,
-): Promise<Pick<TakenItem, "id" | "version" | "until"> | undefined> {
-  const { clock, database } = exchange.context;
-  const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
-  const range = { start: key, end: `${key}\0` };
-  const { entries: [entry] } = await database.scan(range, { deadlineMs, limit: 1 });
-  const prefix = key.slice(0, key.lastIndexOf("/") + 1);
-  const name = parseItemName(key.slice(prefix.length));
-  if (entry === undefined || name === undefined) return undefined;
-  const { pausesMs } = openItem(entry).terms;
-  const until = await presentVersion(database, { prefix, deadlineMs }) + heldMicros;
-  const id = itemName({ ...name, due: until + (pausesMs[name.tryCount - 1] ?? 0) * 1_000 });
-  const { bytes, contentType } = entry;
-  const result = await submit(exchange, {
-    kind: "transaction",
-    checks: [{ key, version: entry.version }],
-    mutations: [
-      { op: "delete", key },
-      { op: "set", key: prefix + id, value: { bytes, contentType } },
-    ],
-    reads: [],
-  }, { deadlineMs, isMove: true });
-  if (result.outcome === "check_failed") return undefined;
-  if (result.outcome !== "committed") throw refusalOf(result, { key });
-  return { id, version: result.version, until };
-}
-
 /** Serves the workers of one queue. */
 export class QueueLine {
-  readonly #context: Pick<AppContext, "clock" | "database">;
+  readonly #context: AppContext;
+  readonly #counts: QueueCounts;
   readonly #prefix: string;
   #takers: Taker[] = [];
   readonly #gone = new WeakSet<Taker>();
@@ -147,8 +70,9 @@ export class QueueLine {
   #watching: { readonly watch: Watch; readonly next: Promise<unknown> } | undefined;
 
   /** @param prefix That of the items, with its slash. */
-  constructor(context: Pick<AppContext, "clock" | "database">, prefix: string) {
+  constructor(context: AppContext, prefix: string, counts: QueueCounts) {
     this.#context = context;
+    this.#counts = counts;
     this.#prefix = prefix;
   }
 
@@ -168,7 +92,7 @@ export class QueueLine {
     this.#gone.add(taker);
     if (!this.#takers.includes(taker)) return;
     this.#takers = this.#takers.filter((other) => other !== taker);
-    taker.resolve(undefined);
+    taker.resolve([]);
     this.#call.resolve();
   }
 
@@ -245,7 +169,7 @@ export class QueueLine {
     return await this.#look();
   }
 
-  /** Reads the items that are due, up to as many as there are workers. */
+  /** Reads the items that are due, up to as many as the workers want. */
   async #look(): Promise<Look> {
     const { clock, database } = this.#context;
     const nowMs = clock.monotonicMs();
@@ -258,7 +182,8 @@ export class QueueLine {
     let start = this.#prefix + this.#start;
     const slices = new Slices(clock);
     for (;;) {
-      const limit = this.#takers.length + 1;
+      const wantedCount = this.#takers.reduce((sum, { countMax }) => sum + countMax, 0);
+      const limit = Math.min(wantedCount, Math.max(queueItemCountMax, this.#takers.length)) + 1;
       const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
       const { entries, hasMore, version } = await database.scan({ start, end }, options);
       for (const entry of entries) {
@@ -288,14 +213,13 @@ export class QueueLine {
   /** Gives items to the first workers. Who does not get one goes back to the beginning of the line. */
   async #give({ items, version }: Look): Promise<void> {
     this.#shedLate();
-    const takers = this.#takers.splice(0, items.length);
+    const shares: (readonly Item[])[] = [];
+    for (let at = 0; at < items.length && shares.length < this.#takers.length;) {
+      shares.push(items.slice(at, at += this.#takers[shares.length].countMax));
+    }
+    const takers = this.#takers.splice(0, shares.length);
     const isServed = await Promise.all(
-      takers.map((taker, at) =>
-        this.#move(items[at], { taker, version }).catch((error) => {
-          taker.reject(error);
-          return true;
-        })
-      ),
+      takers.map((taker, at) => this.#lease(shares[at], { taker, version })),
     );
     const others = takers.filter((_, at) => !isServed[at]);
     this.#takers.unshift(...others);
@@ -303,44 +227,22 @@ export class QueueLine {
     this.#shedLate();
   }
 
-  /** Renames an item. Returns false if the worker has not got it: another node was faster, or it was the last try. */
-  async #move(
-    { entry, serial, tryCount: before }: Item,
+  /** Returns false if the worker still waits: another node was faster, or the items had no attempts left. */
+  async #lease(
+    items: readonly Item[],
     { taker, version }: { readonly taker: Taker; readonly version: number },
   ): Promise<boolean> {
-    const { clock } = this.#context;
-    const { heldMicros, exchange } = taker;
-    const { value, terms: { pausesMs, undelivered } } = openItem(entry);
-    const isDead = before > pausesMs.length;
-    const tryCount = before + 1;
+    const { exchange, heldMicros } = taker;
     const until = version + heldMicros;
-    const due = until + (pausesMs[before] ?? 0) * 1_000;
-    const id = itemName({ due, serial, tryCount });
-    const dead = this.#prefix + deadFolder + itemName({ due: version, serial, tryCount: 0 });
-    const { key: from, bytes, contentType } = entry;
-    const { rights } = exchange.caller;
-    const isSent = undelivered.length > 0 && undelivered.every((key) => rights.has("write", key));
-    const sets = isDead
-      ? (isSent ? undelivered : [dead]).map((key) => ({ key, value }))
-      : [{ key: this.#prefix + id, value: { bytes, contentType } }];
-    const mutations: Mutation[] = [
-      { op: "delete", key: from },
-      ...sets.map((set) => ({ op: "set" as const, ...set })),
-    ];
-    const checks = [{ key: from, version: entry.version }];
-    const options = { deadlineMs: clock.monotonicMs() + timeoutMsDefault, isMove: true };
-    const command = { kind: "transaction", checks, mutations, reads: [] } as const;
-    let result = await submit(exchange, command, options);
-    if ((result.outcome === "not_unique" || result.outcome === "refused") && isDead) {
-      // Else it would stand in the way of all other items for ever.
-      const aside = [mutations[0], { op: "set", key: dead, value }] as const;
-      result = await submit(exchange, { ...command, mutations: aside }, options);
-    }
-    if (result.outcome === "check_failed") return false;
-    if (result.outcome !== "committed") throw refusalOf(result, { key: from });
-    if (isDead) return false;
-    taker.resolve({ id, value: { ...entry, ...value }, version: result.version, tryCount, until });
-    return true;
+    const canFile = canFileLastAttempts(this.#context);
+    const lease = { prefix: this.#prefix, now: version, until, canFile, counts: this.#counts };
+    const results = await Promise.allSettled(items.map((item) => leaseItem(exchange, item, lease)));
+    const taken = results.flatMap((one) => one.status === "fulfilled" && one.value || []);
+    const failure = results.find((one) => one.status === "rejected");
+    // A failure must not strand the items that were leased.
+    if (taken.length > 0) taker.resolve(taken);
+    else if (failure !== undefined) taker.reject(failure.reason);
+    return taken.length > 0 || failure !== undefined;
   }
 
   /** Waits until something may be due, or another worker comes. */
@@ -367,11 +269,6 @@ export class QueueLine {
   }
 }
 
-/** Returns the range of the items of a queue. Only its shards are asked. */
-export function itemsOf(prefix: string): KeyRange {
-  return { start: `${prefix}0`, end: `${prefix}1` };
-}
-
 /** Returns the error for a worker whose deadline passed in line. */
 function lateError({ context: { cluster } }: Exchange, prefix: string): RequestError {
   const leaders = cluster.shardLeaders();
@@ -382,18 +279,4 @@ function lateError({ context: { cluster } }: Exchange, prefix: string): RequestE
     isLeaderless ? "no_leader" : "overloaded",
     `Cannot take an item in time: ${cause}; nothing was taken`,
   );
-}
-
-/** Has reads follow the leader's time again, if they stand still at a version. */
-async function moveOn(
-  database: AppDatabase,
-  version: number,
-  options: { readonly deadlineMs: number; readonly range: KeyRange },
-): Promise<void> {
-  try {
-    await database.reach(version + 1, options);
-  } catch (error) {
-    // Then it is the leader's time already.
-    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
-  }
 }

@@ -9,7 +9,7 @@
 import type { Exchange } from "../../middleware/exchange.ts";
 import { ShardError, type ShardMap } from "../../node/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { itemsOf } from "./queue_line.ts";
+import { itemsOf } from "./queue_time.ts";
 
 /** Returns a rejection handler that adds the remedy to such a failure, and rethrows. */
 export function explainOutage(exchange: Exchange, prefix: string): (error: unknown) => never {

@@ -4,7 +4,6 @@
  * @module
  */
 import {
-  type Command,
   editSizeOf,
   type FieldArithmetic,
   hasNumber,
@@ -53,12 +52,18 @@ import {
 } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { checkFields, readCheck } from "./checks.ts";
-import { identityInSteps, runCommand } from "./commands.ts";
+import { identityInSteps, type runCommand } from "./commands.ts";
+import {
+  enqueueSchema,
+  type EnqueuingTransaction,
+  readEnqueue,
+  runEnqueuing,
+} from "./queue_enqueue.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { checkEditFields, editFields, readPatch } from "./edits.ts";
 import { numberText, responseNumber } from "../../wire/numbers.ts";
 
-type Transaction = Extract<Command, { kind: "transaction" }>;
+type Transaction = EnqueuingTransaction;
 
 const mutationFields = {
   op: required(word("set", "delete", "add", "min", "max", "append", "touch", "merge", "patch")),
@@ -77,7 +82,10 @@ const labelField: Field<string> = {
 };
 const transactionFields = {
   checks: list(schemaOf(checkFields), transactionCheckCountMax),
-  mutations: list(schemaOf(mutationFields), transactionMutationCountMax),
+  mutations: list(
+    { anyOf: [schemaOf(mutationFields), enqueueSchema] },
+    transactionMutationCountMax,
+  ),
   reads: list(readSchema, transactionReadCountMax),
   label: labelField,
 };
@@ -119,9 +127,9 @@ export const transactionRoutes: readonly Route[] = [route({
   ],
   async handle(exchange) {
     const { form, bytes, value } = await readLargeMessage(exchange, transactionSizeBytesMax);
-    const { clock, config } = exchange.context;
+    const { clock } = exchange.context;
     const fields = readFields(transactionFields, value);
-    const command = await runSteps(readTransaction(fields, config.valueSizeBytesMax), clock);
+    const command = await runSteps(readTransaction(fields, exchange), clock);
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
     await warnOfJsonAsText(exchange, command.mutations);
     if (command.reads.length > 0) exchange.resources.admitAnswer();
@@ -139,7 +147,7 @@ export const transactionRoutes: readonly Route[] = [route({
         answerCommitted(
           exchange,
           command,
-          await runCommand(exchange, command, { request, label: fields.label }),
+          await runEnqueuing(exchange, command, { request, label: fields.label }),
         ),
     );
   },
@@ -180,24 +188,27 @@ function answerCommitted(
 
 /** Returns the results of the mutations that have one: a touch tells if there was a value. */
 function resultsOf(
-  mutations: readonly Mutation[],
+  mutations: Transaction["mutations"],
   numbers: readonly unknown[],
 ): readonly unknown[] {
-  const answered = mutations.filter(hasNumber);
+  const answered = mutations.filter((one) => one.op !== "enqueue" && hasNumber(one));
   return numbers.map((number, at) => answered[at].op === "touch" ? number === 1 : number);
 }
 
 /** @throws {RequestError} for the first field that is wrong, by its path. */
 function* readTransaction(
   { checks = [], mutations = [], reads = [] }: ValuesOf<typeof transactionFields>,
-  valueSizeBytesMax: number,
+  exchange: Exchange,
 ): Steps<Transaction> {
+  const { valueSizeBytesMax } = exchange.context.config;
   return {
     kind: "transaction",
     checks: checks.map((given, index) => readCheck(given, `checks[${index}]`)),
     mutations: yield* mapInSteps(
       mutations,
-      (given, index) => readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
+      (given, index) =>
+        readEnqueue(exchange, given, `mutations[${index}]`) ??
+          readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
       (mutation) =>
         isEdit(mutation)
           ? editSizeOf(mutation)

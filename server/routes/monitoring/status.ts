@@ -196,6 +196,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     admission: server.admissionStatus(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),
+    queue: server.queues,
     forwarding: server.proxy.counts,
     archive: archiveStatistics(node.archives),
     process: { ...sampler.statistics(), coreCount: load.cores.count },

@@ -278,6 +278,8 @@ export type BatchOperation =
     readonly condition?: Condition;
   }
   | { readonly op: "delete"; readonly key: string; readonly condition?: Condition }
+  /** Writes `key`, and no key of another operation. */
+  | { readonly op: "transaction"; readonly key: string; readonly command: Command }
   /** The result has the new number, or 1 or 0 for a `touch`. */
   | Extract<Mutation, { readonly op: "add" | "min" | "max" | "touch" }>
   | Edit;

@@ -84,7 +84,8 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["GET /v1/history/{key}", "POST /v1/history/{key}"],
     ...["GET /v1/conflicts", "POST /v1/conflicts/{id}"],
     ...["POST", "PUT", "DELETE"].map((method) => `${method} /v1/queue/{queue}`),
-    "POST /v1/queue/{queue}/take",
+    ...["POST /v1/queue/{queue}/take", "GET /v1/queue/{queue}", "GET /v1/queues"],
+    ...["POST /v1/queues/{queue}/release", "POST /v1/queues/{queue}/redrive"],
     "GET /v1/admin/quotas",
     ...["POST /", "POST /db/{name}"],
     ...["snapshot_read", "atomic_write", "watch"].flatMap((call) =>
@@ -292,6 +293,23 @@ Deno.test("a queue needs write, also to learn that it is empty", async () => {
   equal((await (await send("DELETE", `/v1/queue/shop/jobs/${kept.id}`)).json()).deleted, true);
 });
 
+// Guarantee: SEC-1
+Deno.test("enqueue, release and redrive need write, and the depth of a queue needs read", async () => {
+  const { send, asRoot } = await tenancy();
+  const enqueue = { op: "enqueue", queue: "news", value: 1 };
+  await lacks(send("POST", "/v1/txn", { mutations: [enqueue] }), "write", "news/");
+  const operations = [enqueue, { ...enqueue, queue: "shop/jobs" }];
+  const { results } = await (await send("POST", "/v1/batch", { operations })).json();
+  deepEqual([results[0].code, results[1].status], ["forbidden", 200]);
+  await lacks(send("POST", "/v1/queues/news/release", { id: "x" }), "write", "news/");
+  await lacks(send("POST", "/v1/queues/news/redrive"), "write", "news/");
+  await lacks(send("GET", "/v1/queue/secret"), "read", "secret/");
+  for (const name of ["news", "secret"]) await asRoot("POST", `/v1/queue/${name}`, "job");
+  await asRoot("POST", "/v1/queue/secret/take");
+  const { queues } = await (await send("GET", "/v1/queues")).json();
+  deepEqual(queues.map(({ name }: { name: string }) => name), ["news", "shop/jobs"]);
+});
+
 const job = { bytes: new Uint8Array([1]), contentType: "text/plain" };
 const asItem = { "content-type": itemType };
 
@@ -305,6 +323,10 @@ Deno.test("an item cannot have a worker write a key that its sender may not", as
   await lacks(send("POST", "/v1/txn", { mutations }), "write", "secret/1");
   const batch = await send("POST", "/v1/batch", { operations: [{ op: "set", ...set }] });
   equal((await batch.json()).results[0].key, "secret/1");
+  const enqueue = { op: "enqueue", queue: "shop/jobs", ...set, key: undefined };
+  await lacks(send("POST", "/v1/txn", { mutations: [enqueue] }), "write", "secret/1");
+  const enqueued = await send("POST", "/v1/batch", { operations: [enqueue] });
+  equal((await enqueued.json()).results[0].key, "secret/1");
   const wrapped = withTerms(forged, { pausesMs: [], undelivered: [] });
   for (const hidden of [wrapped.bytes, forged.bytes.subarray(0, 5)]) {
     await problem(await send("PUT", "/v1/kv/shop/2", hidden, asItem), 403, "forbidden");

@@ -4,6 +4,8 @@ import {
   newSerial,
   openItem,
   parseItemName,
+  pausesOf,
+  termsOf,
   withTerms,
 } from "../../../server/wire/queue_item.ts";
 
@@ -40,6 +42,9 @@ Deno.test("openItem() follows no terms beyond the limits, which anybody may have
     { pausesMs: null },
     { pausesMs: Array(11).fill(1) },
     ...[-1, 0.0001, 1e300, "x"].map((pauseMs) => ({ pausesMs: [pauseMs] })),
+    { retry: null },
+    ...[0, 100, 1.5].map((attempts) => ({ retry: { attempts, backoffMs: [1] } })),
+    ...[[], [-1], [1e9], "x"].map((backoffMs) => ({ retry: { attempts: 2, backoffMs } })),
     { contentType: 7 },
     { contentType: "a/b\r\nc: d" },
   ];
@@ -49,4 +54,12 @@ Deno.test("openItem() follows no terms beyond the limits, which anybody may have
     const item = withTerms(given, given);
     deepEqual(openItem(item).value, item, `case ${wrong.indexOf(change)}`);
   }
+});
+
+Deno.test("termsOf() keeps a long retry policy, and a schedule that older releases accept", () => {
+  const value = { bytes: Uint8Array.of(1), contentType: "a/b" };
+  const policy = termsOf({ attempts: 99, backoffMs: [5, 86_400_000] });
+  const { terms } = openItem(withTerms(value, { ...policy, reason: "voll \u{1f4ec}" }));
+  deepEqual(pausesOf(terms), [5, ...Array(97).fill(86_400_000)]);
+  deepEqual([terms.pausesMs, terms.reason], [[5, ...Array(9).fill(3_600_000)], "voll \u{1f4ec}"]);
 });

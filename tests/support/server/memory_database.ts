@@ -199,6 +199,9 @@ export class MemoryDatabase implements Database {
             result: this.#apply({ kind: "transaction", ...change }, options),
           };
         }
+        if (operation.op === "transaction") {
+          return { kind: "write", result: this.#apply(operation.command, options) };
+        }
         if (operation.op === "get") {
           const version = this.#close();
           return { kind: "read", result: { value: this.#now(operation.key), version } };

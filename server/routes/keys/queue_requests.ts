@@ -1,0 +1,94 @@
+/**
+ * What the routes of queues share: queue names in requests, and items in responses.
+ *
+ * @module
+ */
+import type { NewValue, RightLevel } from "../../node/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { contentJson, contentObject, type EntryShape } from "../../wire/entries.ts";
+import { RequestError } from "../../wire/errors.ts";
+import type { JsonSchema } from "../../wire/fields.ts";
+import { keySizeBytesMax } from "../../wire/limits.ts";
+import { deadFolder, itemName } from "../../wire/queue_item.ts";
+import { described, valueProperties } from "../../wire/schemas.ts";
+import { percentDecode } from "../../wire/url.ts";
+
+/** An item in a response. */
+export interface ShownItem {
+  readonly id: string;
+  readonly value: NewValue;
+  /** Those that are undefined are left out. */
+  readonly fields: Readonly<Record<string, string | number | undefined>>;
+}
+
+/** Schema of an item's ID. */
+export const id: JsonSchema = described("string", "Item ID; changes with each lease");
+
+/** Properties of every item in a response. */
+export const itemProperties = {
+  id,
+  ...valueProperties,
+  contentType: "string",
+  "reason?": described("string", "Why a worker last released the item"),
+} as const;
+
+/** The longest end that the key of an item has. */
+const nameSizeBytesMax = deadFolder.length +
+  itemName({ due: 0, serial: "00000000", tryCount: 0 }).length;
+
+/** Returns the beginning of the keys of a queue. @throws {RequestError} `invalid_request`, `forbidden`, `key_too_large`. */
+export function prefixOf({ caller }: Exchange, queue: string, level: RightLevel = "write"): string {
+  const name = queue.replace(/\/$/, "");
+  if (name === "") throw new RequestError("invalid_request", "Cannot use a queue without a name");
+  caller.rights.checkKey(level, `${name}/`);
+  const sizeBytesMax = keySizeBytesMax - nameSizeBytesMax - 1;
+  if (name.length <= sizeBytesMax) return `${name}/`;
+  const message = `Cannot use a queue of ${name.length} bytes: the limit is ${sizeBytesMax}`;
+  throw new RequestError("key_too_large", message, { limit: sizeBytesMax });
+}
+
+/** As `prefixOf`, for the queue that follows the first two segments of the path. */
+export function prefixInPath(
+  exchange: Exchange,
+  { ending = "", level }: { readonly ending?: string; readonly level?: RightLevel } = {},
+): string {
+  const { path } = exchange;
+  const name = path.slice(path.indexOf("/", "/v1/".length) + 1, path.length - ending.length);
+  return prefixOf(exchange, percentDecode(name, "the queue"), level);
+}
+
+/** Responds with one item. */
+export function answerItem(exchange: Exchange, item: ShownItem, shape: EntryShape): Response {
+  return exchange.form === "msgpack"
+    ? exchange.answerObject(itemObject(item, shape))
+    : exchange.answerJson(itemJson(item, shape));
+}
+
+/** Responds with the list `items`, after the fields of `head`. */
+export function answerItems(
+  exchange: Exchange,
+  items: readonly ShownItem[],
+  { head, ...shape }: EntryShape & { readonly head?: object },
+): Response {
+  if (exchange.form === "msgpack") {
+    return exchange.answerObject({ ...head, items: items.map((one) => itemObject(one, shape)) });
+  }
+  const start = JSON.stringify({ ...head, items: [] }).slice(0, -"]}".length);
+  return exchange.answerJson(`${start}${items.map((one) => itemJson(one, shape))}]}`);
+}
+
+const unversioned = { version: 0, expiresAt: undefined };
+
+function itemObject({ id, value, fields }: ShownItem, shape: EntryShape): object {
+  const given = Object.entries(fields).filter(([, field]) => field !== undefined);
+  return {
+    id,
+    ...contentObject({ ...value, ...unversioned }, shape),
+    ...Object.fromEntries(given),
+  };
+}
+
+function itemJson({ id, value, fields }: ShownItem, shape: EntryShape): string {
+  const content = contentJson({ ...value, ...unversioned }, shape);
+  return `{"id":"${id}",${content},${JSON.stringify(fields).slice(1)}`;
+}

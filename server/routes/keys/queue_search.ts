@@ -1,0 +1,79 @@
+/**
+ * Finds the queues among the keys. Nothing registers a queue: it is any prefix with an item.
+ *
+ * The search reads a bounded number of pages and leaps over items. Where a page does not exhaust a prefix, it splits
+ * the rest by the next byte. The parts share the priority of their prefix, so millions of similar keys cannot hide a
+ * queue with a different name.
+ *
+ * @module
+ */
+import { Slices } from "../../../storage/env/mod.ts";
+import { prefixRange } from "../../node/mod.ts";
+import { readsOf } from "../../access/cut.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
+
+/** The keys under a prefix, from `start` on. */
+interface Part {
+  readonly prefix: string;
+  readonly start: string;
+  readonly priority: number;
+}
+
+const pageKeyCount = 128;
+const pageCountMax = 400;
+
+/** Returns the prefixes of the queues that the caller may read, and whether every key was considered. */
+export async function findQueues(
+  exchange: Exchange,
+  within: string,
+): Promise<{ readonly prefixes: Set<string>; readonly isComplete: boolean }> {
+  const { deadlineMs, context: { clock } } = exchange;
+  const reads = readsOf(exchange);
+  const slices = new Slices(clock);
+  // The statistics need the rest of the time.
+  const endMs = (clock.monotonicMs() + deadlineMs) / 2;
+  const prefixes = new Set<string>();
+  const parts: Part[] = [{ prefix: within, start: within, priority: 1 }];
+  let pageCount = 0;
+  for (let part = parts.pop(); part !== undefined; part = parts.pop()) {
+    const { end } = prefixRange(part.prefix);
+    const large: Omit<Part, "priority">[] = [];
+    let start: string | undefined = part.start;
+    while (start !== undefined && (end === undefined || start < end)) {
+      if (pageCount++ >= pageCountMax || clock.monotonicMs() > endMs) {
+        return { prefixes, isComplete: false };
+      }
+      const options = { deadlineMs, limit: pageKeyCount, keysOnly: true };
+      const { entries, hasMore } = await reads.scan({ start, end }, options);
+      const folders = entries.map(({ key }) => folderOfItem(key));
+      for (const folder of folders) if (folder !== undefined) prefixes.add(queueOf(folder));
+      if (!hasMore) break;
+      const [last, folder] = [entries[entries.length - 1].key, folders.at(-1)];
+      if (folder !== undefined) start = `${folder}1`;
+      else {
+        const prefix = last.slice(0, part.prefix.length + 1);
+        large.push({ prefix, start: `${last}\0` });
+        start = prefixRange(prefix).end;
+      }
+      await slices.next();
+    }
+    const priority = part.priority / large.length;
+    parts.push(...large.map((one) => ({ ...one, priority })));
+    parts.sort((left, right) => left.priority - right.priority);
+  }
+  return { prefixes, isComplete: true };
+}
+
+/** Returns the queue to which a dead-letter queue belongs; any other prefix as it is. */
+export function queueOf(prefix: string): string {
+  const isDead = prefix.endsWith(`/${deadFolder}`) && prefix.length > deadFolder.length + 1;
+  return isDead ? prefix.slice(0, -deadFolder.length) : prefix;
+}
+
+function folderOfItem(key: string): string | undefined {
+  const length = key.lastIndexOf("/") + 1;
+  const isItem = length > 1 && key[length] === "0" &&
+    parseItemName(key.slice(length)) !== undefined;
+  return isItem ? key.slice(0, length) : undefined;
+}

@@ -1,0 +1,130 @@
+/**
+ * `GET /v1/queue/{queue}` and `GET /v1/queues`: the depth and the first items of queues.
+ *
+ * @module
+ */
+import { prefixRange } from "../../node/mod.ts";
+import { cutRange } from "../../access/cut.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { readProblems, type Route, route } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { flag, integerText, text } from "../../wire/fields.ts";
+import { keyText } from "../../wire/keys.ts";
+import { pageSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
+import { openItem, parseItemName } from "../../wire/queue_item.ts";
+import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
+import { timeText } from "../../wire/times.ts";
+import { oldestAgeMs, QueueDepths } from "./queue_depth.ts";
+import { explainOutage } from "./queue_outage.ts";
+import { answerItems, itemProperties, prefixInPath, type ShownItem } from "./queue_requests.ts";
+import { findQueues, queueOf } from "./queue_search.ts";
+import { itemsOf } from "./queue_time.ts";
+
+const queueCountDefault = 100;
+const queueCountMax = 1_000;
+
+const statsProperties = {
+  ready: described("integer", "Items that a worker can take now"),
+  delayed: described("integer", "Items that wait for their delay, or for a retry after a release"),
+  leased: described("integer", "Items that are leased, or in the backoff after an expired lease"),
+  dead: described("integer", "Items in the dead-letter queue"),
+  oldestAgeMs: described("integer|null", "Time for which the first item has been ready"),
+  countedAt: described("string", "Time of the counts; those of a large queue are cached"),
+};
+const listedItem = objectSchema("QueueItem", {
+  ...itemProperties,
+  tries: described("integer", "Delivery attempts so far"),
+  due: described("string", "When the item becomes available"),
+});
+
+/** Returns the routes. @param served Returns the prefixes of queues that workers have used on this node. */
+export function queueStatsRoutes(served: () => Iterable<string>): readonly Route[] {
+  const depths = new QueueDepths();
+  const statsOf = async (exchange: Exchange, prefix: string, isFresh?: boolean) => {
+    const { countedAt, ...counts } = await depths.of(exchange, prefix, isFresh);
+    const ageMs = await oldestAgeMs(exchange, prefix);
+    return { ...counts, oldestAgeMs: ageMs, countedAt: timeText(countedAt) };
+  };
+  const reading = {
+    method: "GET",
+    traits: traits.dataRead,
+    workload: "scan",
+    access: "token",
+  } as const;
+
+  return [
+    route({
+      ...reading,
+      path: "/v1/queue/{queue}",
+      operation: "getQueue",
+      summary: "Get the depth of a queue and the age of its oldest item",
+      parameters: {
+        peek: "Also return this many items in delivery order, without leasing them",
+        fresh: "Count now, even if the queue is large",
+      },
+      query: { peek: integerText(1, queueItemCountMax), fresh: flag, exact: flag },
+      answer: objectSchema("QueueStats", { ...statsProperties, "items?": listSchema(listedItem) }),
+      problems: [...readProblems, "key_too_large"],
+      async handle(exchange, { peek: limit, fresh: isFresh, exact: isExact }) {
+        const prefix = prefixInPath(exchange, { level: "read" });
+        const head = await statsOf(exchange, prefix, isFresh).catch(
+          explainOutage(exchange, prefix),
+        );
+        if (limit === undefined) return exchange.answerObject(head);
+        exchange.resources.admitAnswer();
+        return await exchange.resources.inTurn(
+          { count: limit, sizeBytesMax: pageSizeBytesMax },
+          async () => answerItems(exchange, await peek(exchange, prefix, limit), { head, isExact }),
+        );
+      },
+    }),
+    route({
+      ...reading,
+      path: "/v1/queues",
+      operation: "listQueues",
+      summary: "List queues with their depth",
+      parameters: {
+        prefix: "Only queues whose name starts with this",
+        after: "Only queues whose name sorts after this",
+        limit: `Most queues to return; ${queueCountDefault} by default`,
+      },
+      query: { prefix: text, after: text, limit: integerText(1, queueCountMax) },
+      answer: objectSchema("Queues", {
+        queues: listSchema(objectSchema("Queue", { name: "string", ...statsProperties })),
+        more: described("boolean", "True if further queues follow the last name"),
+        complete: described(
+          "boolean",
+          "False if there were too many other keys to search them all",
+        ),
+      }),
+      problems: readProblems,
+      async handle(exchange, { prefix: within = "", after = "", limit = queueCountDefault }) {
+        cutRange(exchange, prefixRange(within));
+        const { prefixes, isComplete } = await findQueues(exchange, within);
+        for (const prefix of served()) prefixes.add(queueOf(prefix));
+        const names = [...prefixes].filter((prefix) =>
+          prefix.startsWith(within) && exchange.caller.rights.has("read", prefix)
+        ).map((prefix) => prefix.slice(0, -1))
+          .filter((name) => name > after && keyText(name) !== undefined).sort();
+        const queues = [];
+        for (const name of names.slice(0, limit)) {
+          queues.push({ name: keyText(name), ...await statsOf(exchange, `${name}/`) });
+        }
+        return exchange.answerObject({ queues, more: names.length > limit, complete: isComplete });
+      },
+    }),
+  ];
+}
+
+async function peek(exchange: Exchange, prefix: string, limit: number): Promise<ShownItem[]> {
+  const { deadlineMs, context: { database } } = exchange;
+  const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax };
+  const { entries } = await database.scan(itemsOf(prefix), options);
+  return entries.flatMap((entry) => {
+    const id = entry.key.slice(prefix.length);
+    const name = parseItemName(id);
+    if (name === undefined) return [];
+    const { value, terms: { reason } } = openItem(entry);
+    return { id, value, fields: { tries: name.tryCount, due: timeText(name.due), reason } };
+  });
+}

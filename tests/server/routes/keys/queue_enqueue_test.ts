@@ -1,0 +1,111 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
+import { fetchOf } from "../../../support/server/cluster_client.ts";
+import { type Harness, harness, problem } from "../../../support/server/harness.ts";
+import { add, depth, end, json, takeAll } from "../../../support/server/queue_client.ts";
+
+const enqueue = (value: unknown, more: object = {}) => ({
+  op: "enqueue",
+  queue: "jobs",
+  value,
+  ...more,
+});
+const valuesOf = async (h: Pick<Harness, "send">) => (await takeAll(h)).map(({ value }) => value);
+
+// Guarantee: QUE-1
+Deno.test("an enqueue commits with its transaction or not at all", async () => {
+  const h = harness();
+  const body = {
+    checks: [{ key: "order", versionstamp: null }],
+    mutations: [enqueue({ order: 1 }), { op: "add", key: "order", value: 5 }],
+  };
+  deepEqual((await json(h, "POST /v1/txn", { body, key: "first" })).results, [5]);
+  const { failedChecks } = await problem(await h.post("/v1/txn", body), 409, "check_failed");
+  deepEqual([failedChecks, await valuesOf(h)], [[0], [{ order: 1 }]]);
+});
+
+Deno.test("items keep the order of their mutations and requests, and wait for their delay", async () => {
+  const h = harness();
+  const many = Array.from({ length: 300 }, (_, at) => at);
+  await add(h, "first");
+  const mutations = [enqueue("late", { delay: "5s" }), ...many.map((at) => enqueue(at))];
+  await json(h, "POST /v1/txn", { body: { mutations } });
+  await json(h, "POST /v1/batch", { body: { operations: many.map((at) => enqueue(-at - 1)) } });
+  await add(h, "last");
+  deepEqual(await valuesOf(h), ["first", ...many, ...many.map((at) => -at - 1), "last"]);
+  h.clock.advance(5_001);
+  deepEqual(await valuesOf(h), ["late"]);
+});
+
+// Guarantee: QUE-1
+Deno.test("a retry through another node enqueues nothing again, and learns the same IDs", async () => {
+  await using cluster = await unplacedCluster();
+  const [a, b] = ["a", "b"].map((name): Pick<Harness, "send"> => {
+    const { node: { database }, clock } = cluster.member(name);
+    const fetch = fetchOf(cluster, { database, clock });
+    return {
+      send: (method, path, init) =>
+        cluster.world.scheduler.until(fetch(`http://127.0.0.1${path}`, { ...init, method })),
+    };
+  });
+  const set = { op: "set", key: "order", value: 1 };
+  for (
+    const [request, body] of [
+      ["POST /v1/txn", { mutations: [enqueue(1), enqueue(2), set] }],
+      ["POST /v1/txn", { mutations: [set, enqueue(3)] }],
+      ["POST /v1/batch", { operations: [enqueue(4), set, enqueue(5), enqueue(6)] }],
+    ] as const
+  ) {
+    const first = await json(a, request, { body, key: "once" });
+    await cluster.run(200);
+    deepEqual(await json(b, request, { body, key: "once" }), first);
+  }
+  deepEqual(await valuesOf(b), [1, 2, 3, 4, 5, 6]);
+  equal((await json(a, "GET /v1/kv?count_only")).count, 7);
+});
+
+Deno.test("a batch returns the IDs of its items, and refuses bad ones alone", async () => {
+  const h = harness();
+  const operations = [enqueue(1), enqueue(2, { queue: "" }), enqueue(3, { delay: "1m" })];
+  const { results } = await json(h, "POST /v1/batch", { body: { operations } });
+  equal(results[1].code, "invalid_request");
+  equal(await end(h, results[2].id), true);
+  deepEqual(await depth(h), [1, 0, 0, 0]);
+});
+
+Deno.test("an enqueue never overwrites an item that has drawn the same ID", async () => {
+  const h = harness();
+  const run = h.database.run.bind(h.database);
+  h.database.run = async (command, options) => {
+    const last = command.kind === "transaction" ? command.mutations.at(-1) : undefined;
+    const value = { bytes: new TextEncoder().encode("other"), contentType: "text/plain" };
+    await run({ kind: "put", key: last?.key ?? "", value }, options);
+    return run(command, options);
+  };
+  const refused = await h.post("/v1/txn", { mutations: [enqueue(1)] });
+  deepEqual((await problem(refused, 409, "check_failed")).failedChecks, []);
+  h.database.run = run;
+  deepEqual(await valuesOf(h), ["other"]);
+});
+
+Deno.test("an invalid enqueue names its field", async () => {
+  const h = harness({ valueSizeBytesMax: 200 });
+  const cases: readonly (readonly [string, unknown])[] = [
+    ["queue", undefined],
+    ["value", undefined],
+    ["key", "a"],
+    ["ttl", "1m"],
+    ["delay", "31d"],
+    ...[0, 100, "3"].map((given) => ["attempts", given] as const),
+    ...["", [], "1,5", "2d", ["1s", null], Array(11).fill(1)].map((given) =>
+      ["backoff", given] as const
+    ),
+  ];
+  for (const [name, given] of cases) {
+    const answer = await h.post("/v1/txn", { mutations: [enqueue(1, { [name]: given })] });
+    equal((await problem(answer, 400, "invalid_request")).field, `mutations[0].${name}`);
+  }
+  const large = enqueue("x".repeat(190), { attempts: 2 });
+  await problem(await h.post("/v1/txn", { mutations: [large] }), 413, "value_too_large");
+  deepEqual(await depth(h), [0, 0, 0, 0]);
+});
