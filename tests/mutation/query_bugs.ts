@@ -81,4 +81,18 @@ export const queryBugs: readonly PlantedBug[] = [
     replace: "",
     tests: routes,
   },
+  {
+    name: "totals: long numbers are added as doubles",
+    file: "sharding/shard/query/totals_input.ts",
+    find: "const texts = spelled && gatherItems(field, spelled, same);",
+    replace: "const texts = spelled && items;",
+    tests: ["tests/server/routes/keys/totals_test.ts"],
+  },
+  {
+    name: "totals: an index that meets the conditions skips the values",
+    file: "sharding/shard/query/planner.ts",
+    find: "totals === undefined",
+    replace: "true",
+    tests: ["tests/server/routes/keys/totals_test.ts"],
+  },
 ];
