@@ -91,6 +91,8 @@ export const protocolSince = {
   totals: 15,
   /** Patches, arithmetic on a field, and sets that keep the TTL (`sharding/shard/commands/edit.ts`). */
   patches: 15,
+  /** A unique index may have several fields. */
+  compoundUnique: 15,
   /** A transaction can check conditions on a value (`sharding/shard/commands/check.ts`). */
   valueChecks: 15,
   /** A node can extend a queue item's last attempt, which is stored in the dead-letter queue. */

@@ -62,10 +62,10 @@ export function admitCommand(
   if (!rights.isAll) checkRights(rights, command, isMove);
 }
 
-/** Returns a result without the name of another key, if that may not be read. */
+/** Returns a result without the name and values of another key, if that may not be read. */
 export function shownResult<Result extends CommandResult>(rights: Rights, result: Result): Result {
   const isHidden = result.outcome === "not_unique" && !rights.has("read", result.key);
-  return isHidden ? { ...result, key: "" } : result;
+  return isHidden ? { ...result, key: "", values: undefined } : result;
 }
 
 /** All other kinds are orders. */

@@ -27,6 +27,7 @@ import {
   EntryKind,
   type FollowedRoute,
   followRoute,
+  hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
   isFull,
@@ -372,7 +373,9 @@ export class ArchiveFollower {
       replica.horizons.catalog !== undefined
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
-    const [feature, lack]: [Feature, string] = hasExactIndexes(changes)
+    const [feature, lack]: [Feature, string] = hasCompoundUnique(changes)
+      ? ["compoundUnique", "unique indexes with several fields"]
+      : hasExactIndexes(changes)
       ? ["exactJson", "links or indexes with exact numbers"]
       : hasLinks(changes)
       ? ["links", "links"]

@@ -157,6 +157,7 @@ export type {
   TotalsRow,
 } from "../../sharding/shard/api/totals_state.ts";
 export { decimalPlaceCountMax, ExactSum, exactText } from "../../sharding/shard/query/exact_sum.ts";
+export { combinationCountMax } from "../../sharding/shard/indexes/unique_values.ts";
 export { groupCountMax, isSumState } from "../../sharding/shard/query/totals.ts";
 export { jsonDepthMax, jsonOfV8, v8OfJson } from "../../sharding/shard/documents/v8_values.ts";
 export { type FieldStatistics, fieldTypes } from "../../sharding/shard/statistics/summary.ts";

@@ -15,6 +15,7 @@
 import {
   archiveKeyIdOf,
   type CheckProgress,
+  hasCompoundUnique,
   StorageError,
   type VacuumReport,
 } from "../../storage/mod.ts";
@@ -127,6 +128,11 @@ export class Node {
       identify: (touched) => router.identify(touched),
       knownOlderMember: (feature) => knownOlderMember(parts, feature),
       whyInexact,
+      // Once there is one, an unreachable member needs the feature anyway.
+      whyNoCompoundUnique: () =>
+        hasCompoundUnique(replica.horizons.catalog)
+          ? undefined
+          : whyUnconfirmed(parts, "compoundUnique"),
       retentionMode: () => {
         if (parts.control.shardMap.count === 1) return "one_shard";
         return whyUnconfirmed(parts, "reconciliation") === undefined ? "atomic" : "shard_by_shard";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { hasLinks } from "../../storage/mod.ts";
+import { hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
 import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "./admin/control.ts";
@@ -242,6 +242,8 @@ function openControl(
     hints: hintsOf(config.cluster ?? {}),
     whyStaysAlone: config.cluster?.whyStaysAlone,
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
+    // With placed shards, `mayHaveRounds` keeps older nodes out even where this is unknown.
+    hasCompoundUnique: () => hasCompoundUnique(router.replica.horizons.catalog),
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     usesExactJson: (): boolean =>
       router.placed.usesExactJson ||

@@ -157,9 +157,13 @@ export function planReconciliation(
 /** Describes the result of the rebuild of a unique index. */
 export function validationResult(index: DeclaredIndex): string {
   if (index.clash === undefined) return `${indexName(index)}: valid`;
-  const keys = index.clash.map(quoted).join(" and ");
-  return `${indexName(index)}: FAILED and not enforced, because ${keys} have the same value; ` +
-    "change one of them and create the index again";
+  const [one, other] = index.clash.map(quoted);
+  const reason = index.clash[1] === ""
+    ? `${one} has too many combinations of values; change it`
+    : `${one} and ${other} have the same value; change one of them`;
+  return `${
+    indexName(index)
+  }: FAILED and not enforced, because ${reason} and create the index again`;
 }
 
 /** Returns the drops of user keys that some shard lacks, unless it has applied and since forgotten them. */

@@ -86,7 +86,8 @@ export const problemKinds = {
   not_unique: {
     status: 409,
     title: "Unique constraint violation",
-    description: "Another `key` has the same value in the unique `field`.",
+    description:
+      "Another `key` has the same value in the unique `field`. For several fields, `values` lists them, with integers beyond 2^53 as strings.",
   },
   not_home: {
     status: 409,

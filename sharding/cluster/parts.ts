@@ -93,6 +93,8 @@ export interface ClusterParts {
   hasCatalog?(): boolean;
   /** Returns whether this node has seen exact arithmetic or an exact index in its shards. */
   usesExactJson?(): boolean;
+  /** Returns whether the shards of this node know of a unique index with several fields. */
+  hasCompoundUnique?(): boolean;
   /** Tells whether the cluster has had a link. */
   hasLinks?(): boolean;
   /** Tells whether the logs may hold a `set_retention` declaration. */

@@ -81,7 +81,7 @@ import { countRead, scanRead } from "./reads/scan.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
 import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
-import { isExactDeclaration } from "./model/declarations.ts";
+import { declaresCompoundUnique, isExactDeclaration } from "./model/declarations.ts";
 import { sortedDocument } from "./query/step.ts";
 
 const scanSizeBytesDefault = 16_777_216;
@@ -109,6 +109,8 @@ export interface LocalDatabaseConfig {
   knownOlderMember?(feature: Feature): string | undefined;
   /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
   whyInexact?(): string | undefined;
+  /** The same for unique indexes with several fields. */
+  whyNoCompoundUnique?(): string | undefined;
   /** Tells whether there are several shards, and whether all members are known to support `set_retention`. */
   retentionMode?(): "one_shard" | "atomic" | "shard_by_shard";
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
@@ -470,6 +472,12 @@ export class LocalDatabase implements Database, ShardReader {
         `Cannot write: ${older} runs an older version that does not support this operation; upgrade it first`;
       return Promise.reject(new ShardError("upgrading", message));
     }
+    const unconfirmed = feature === "compoundUnique" && this.#config.whyNoCompoundUnique?.();
+    if (unconfirmed) {
+      const message =
+        `Cannot create a unique index with several fields until all members support it: ${unconfirmed}`;
+      return Promise.reject(new ShardError("upgrading", message));
+    }
     const touched = footprint(command);
     const { past } = touched;
     const { deadlineMs } = options;
@@ -680,6 +688,7 @@ export class LocalDatabase implements Database, ShardReader {
 function featureOf(command: Command): Feature | undefined {
   if (command.kind === "link" || command.kind === "resolve") return "links";
   if (command.kind === "declare") {
+    if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
     if (isExactDeclaration(command.declaration)) return "exactJson";
     return command.declaration.action === "set_links" ? "links" : "catalog";
   }

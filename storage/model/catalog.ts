@@ -29,7 +29,10 @@ export interface DeclaredIndex {
   readonly isUnique: boolean;
   /** Absent in a **legacy** index, which rounds numbers to doubles and ignores JSON with a BOM or a `+json` type. */
   readonly isExact?: true;
-  /** Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then. */
+  /**
+   * Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then.
+   * The second is empty if the first has too many combinations of values.
+   */
   readonly clash?: readonly [string, string];
   /** Bit n is set once a key has had several values in field n. */
   readonly arrayFields: number;
@@ -96,6 +99,26 @@ export function hasExactIndexes(catalog: Partial<Catalog> | undefined): boolean 
   const { indexes = [], declarations = [] } = catalog ?? {};
   return indexes.some(({ isExact }) => isExact) ||
     declarations.some(({ text }) => (text.charCodeAt(0) & exactIndexFlag) !== 0);
+}
+
+/**
+ * Marks the first byte of a declaration of a unique index with several fields. Releases before peer protocol 15 would
+ * enforce only its first field, and reject the flag. On disk: never change.
+ */
+export const compoundUniqueFlag = 0x20;
+
+/** Returns whether an index is unique and has several fields. */
+export function isCompoundUnique(
+  { isUnique, fields }: Pick<DeclaredIndex, "isUnique" | "fields">,
+): boolean {
+  return isUnique && fields.replace(/"(?:[^"\\]|\\.)*"/gs, "").includes(",");
+}
+
+/** Returns whether a catalog or its journal has such an index. */
+export function hasCompoundUnique(catalog: Partial<Catalog> | undefined): boolean {
+  const { indexes = [], declarations = [] } = catalog ?? {};
+  return indexes.some(isCompoundUnique) ||
+    declarations.some(({ text }) => (text.charCodeAt(0) & compoundUniqueFlag) !== 0);
 }
 
 /** Appends a catalog. */

@@ -15,7 +15,13 @@
  *
  * @module
  */
-import { decodeCatalog, encodeCatalog, hasExactIndexes, hasLinks } from "../model/catalog.ts";
+import {
+  decodeCatalog,
+  encodeCatalog,
+  hasCompoundUnique,
+  hasExactIndexes,
+  hasLinks,
+} from "../model/catalog.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { invariant, MalformedBytesError, UnknownFormatError } from "../env/mod.ts";
 import { type Horizons, type RetentionRule, userSpace } from "../model/key_space.ts";
@@ -53,6 +59,7 @@ const formCatalog = 3;
 /** The same bytes. A program from before links reads no journal, and would write keys without their records. */
 const formCatalogWithLinks = 4;
 const formCatalogWithExactIndexes = 5;
+const formCatalogWithCompoundUnique = 6;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   invariant(
@@ -95,7 +102,8 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   if (catalog === undefined) return;
   // So an older program says that it does not know the form.
   out.latin1Prefixed("");
-  if (hasExactIndexes(catalog)) out.u8(formCatalogWithExactIndexes);
+  if (hasCompoundUnique(catalog)) out.u8(formCatalogWithCompoundUnique);
+  else if (hasExactIndexes(catalog)) out.u8(formCatalogWithExactIndexes);
   else out.u8(hasLinks(catalog) ? formCatalogWithLinks : formCatalog);
   out.varint(0);
   encodeCatalog(catalog, out);
@@ -126,7 +134,12 @@ export function decodeHorizons(reader: ByteReader): Horizons {
   for (let count = reader.varint(); count > 0; count--) {
     const head = { prefix: reader.latin1Prefixed(), form: reader.u8(), version: reader.varint() };
     const isCatalog = count === 1 && head.prefix === "" &&
-      [formCatalog, formCatalogWithLinks, formCatalogWithExactIndexes].includes(head.form);
+      [
+        formCatalog,
+        formCatalogWithLinks,
+        formCatalogWithExactIndexes,
+        formCatalogWithCompoundUnique,
+      ].includes(head.form);
     if (isCatalog) return { ...horizons, catalog: decodeCatalog(reader) };
     const rule = decodeRule(reader, head);
     const isOrdered = rules.length === 0 || rules[rules.length - 1].prefix < rule.prefix;

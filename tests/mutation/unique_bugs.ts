@@ -56,7 +56,7 @@ export const uniqueBugs: readonly PlantedBug[] = [
   },
   {
     name: "unique: a number and its text are one value",
-    file: claims,
+    file: "sharding/shard/indexes/unique_values.ts",
     find: " ${typeof value} ${value}`",
     replace: " string ${value}`",
     tests: inShard,
@@ -137,5 +137,19 @@ export const uniqueBugs: readonly PlantedBug[] = [
     find: "claimsIn(this.#whole,",
     replace: "claimsIn([],",
     tests: ["tests/server/backup/restored_catalog_test.ts"],
+  },
+  {
+    name: "unique: strings in a combination run into each other",
+    file: "sharding/shard/indexes/unique_values.ts",
+    find: "? JSON.stringify(value)",
+    replace: "? value",
+    tests: ["tests/sharding/shard/indexes/unique_values_test.ts"],
+  },
+  {
+    name: "unique: a build passes a key with too many combinations",
+    file: claims,
+    find: "index !== undefined && isOversized(index, name)",
+    replace: "index !== undefined && false",
+    tests: ["tests/sharding/shard/indexes/unique_values_test.ts"],
   },
 ];

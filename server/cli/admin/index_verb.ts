@@ -70,12 +70,13 @@ export function addIndex(program: Command, io: CliIo): void {
       "<fields...>",
       "1 to 4 fields: equality fields first, then the range or sort field",
     )
-    .option("--unique", "reject duplicate values; requires a single field")
+    .option("--unique", "reject duplicate values, or combinations of the fields")
     .option("--no-wait", "do not wait for the build")
     .option("--key-base64", prefixBase64Help);
   withServer(create, [
     "index create city/ country lat",
     "index create user/ email --unique",
+    "index create seat/ flight row letter --unique",
   ]);
   create.action((prefix: string, fields: string[], options: IndexOptions) =>
     runCreate(io, pathOf(prefix, fields, options), options)
@@ -145,6 +146,7 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
 
 function stateOf({ state, progress, holders }: Index): string {
   const keys = holders?.map(({ key, keyBase64 }) => shownKey({ key, keyBase64 }));
+  if (keys?.length === 1) return `${state}: ${keys[0]} has too many combinations`;
   if (keys !== undefined) return `${state}: ${keys.join(" = ")}`;
   if (!progress?.totalBytes) return state;
   return `${state} ${Math.floor(100 * progress.doneBytes / progress.totalBytes)} %`;

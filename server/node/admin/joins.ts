@@ -77,6 +77,11 @@ const requirements: readonly Requirement[] = [
     "which does not support data threads",
   ],
   [
+    "compoundUnique",
+    (parts) => parts.hasCompoundUnique?.(),
+    "which cannot enforce the unique indexes with several fields in this cluster",
+  ],
+  [
     "rounds",
     (parts) => parts.mayHaveRounds?.(),
     "which cannot apply the cross-shard transactions of this cluster",

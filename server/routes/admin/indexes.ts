@@ -7,13 +7,13 @@
  * @module
  */
 import {
+  combinationCountMax,
   type DeclaredIndex,
   findIndex,
   type IndexCheckReport,
   type IndexFigures,
   joinedIndexFigures,
   listedIndexes,
-  parseIndexFields,
   pause,
   type ReplicaIndexFigures,
   ShardError,
@@ -27,14 +27,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { checkMachineIndexes } from "../../http/machine.ts";
-import {
-  boolean,
-  readFields,
-  schemaOf,
-  text,
-  unreadable,
-  type ValuesOf,
-} from "../../wire/fields.ts";
+import { boolean, readFields, schemaOf, text, type ValuesOf } from "../../wire/fields.ts";
 import { keyDetails, keyShown, keyText, prefixDetails } from "../../wire/keys.ts";
 import { timeoutMsDefault } from "../../wire/limits.ts";
 import {
@@ -142,9 +135,6 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
         const name = readName(query);
         const { value } = await exchange.readMessage({ isOptional: true });
         const { unique: isUnique = false } = readFields(termFields, value);
-        if (isUnique && parseIndexFields(name.fields).length > 1) {
-          throw unreadable({ parameter: "fields" }, "a unique index has one field");
-        }
         const find = async () =>
           findIndex(await database.catalog({ deadlineMs: exchange.deadlineMs }), name);
         let known = await find();
@@ -230,9 +220,11 @@ async function follow(
     if (catalog !== undefined && index === undefined) throw new Error("The index was dropped");
     if (index?.clash !== undefined) {
       const [one, other] = index.clash.map(keyShown);
-      throw new Error(
-        `Cannot build the unique index: ${one} and ${other} have the same ${keyText(index.fields)}`,
-      );
+      const fields = keyText(index.fields);
+      const reason = index.clash[1] === ""
+        ? `the arrays of ${one} form more than ${combinationCountMax} combinations of ${fields}`
+        : `${one} and ${other} have the same ${fields}`;
+      throw new Error(`Cannot build the unique index: ${reason}`);
     }
     if (index !== undefined) {
       const [figures] = await measure([index], deadlineMs);
@@ -255,7 +247,7 @@ function indexObject(index: DeclaredIndex, figures: IndexFigures): object {
   return {
     ...nameObject(index),
     state,
-    holders: clash?.map((key) => keyDetails(key)) ?? null,
+    holders: clash?.filter((key) => key !== "").map((key) => keyDetails(key)) ?? null,
     progress: state === "building" ? { doneBytes, totalBytes } : null,
     entries: entryCount,
     sizeBytes,

@@ -11,7 +11,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Command, CommandResult, Declaration, RequestIdentity } from "../../node/mod.ts";
-import { finishSteps, type Steps } from "../../../storage/env/mod.ts";
+import { finishSteps, latin1Bytes, readValidJson, type Steps } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -29,6 +29,7 @@ export interface RememberedParts {
 type Committed = Extract<CommandResult, { outcome: "committed" }>;
 
 const idempotencyKeyPattern = /^[\x20-\x7e]{1,255}$/;
+const lenientDecoder = new TextDecoder();
 const identitySizeBytes = 16;
 const hashedBytesPerStep = 1_048_576;
 
@@ -169,8 +170,14 @@ export function refusalOf(
       // Empty for a key that the client may not read.
       const isNamed = result.key !== "";
       const other = isNamed ? keyShown(result.key) : "another key";
-      const message = `Cannot write: ${other} has the same ${field}, which is unique`;
-      return refusal("not_unique", message, { ...isNamed && keyDetails(result.key), field });
+      // A key segment need not be UTF-8.
+      const json = result.values && lenientDecoder.decode(latin1Bytes(result.values));
+      const same = json === undefined ? field : `(${field}) = (${json.slice(1, -1)})`;
+      return refusal("not_unique", `Cannot write: ${other} has the same ${same}, which is unique`, {
+        ...isNamed && keyDetails(result.key),
+        field,
+        ...json !== undefined && { values: readValidJson(json, String) },
+      });
     }
     case "refused":
       return refusalByLinks(result);

@@ -192,8 +192,8 @@ export function whyInvalid(declaration: Declaration): string | undefined {
     return undefined;
   }
   try {
-    const { length } = parseIndexFields(declaration.fields);
-    return declaration.isUnique && length > 1 ? "a unique index has one field" : undefined;
+    parseIndexFields(declaration.fields);
+    return undefined;
   } catch (error) {
     if (error instanceof QuerySyntaxError) return error.message;
     throw error;

@@ -23,10 +23,12 @@
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import {
   type Catalog,
+  compoundUniqueFlag,
   decodeCatalog,
   encodeCatalog,
   EntryKind,
   exactIndexFlag,
+  hasCompoundUnique,
   hasExactIndexes,
   joinedChanges,
   linkSpace,
@@ -95,7 +97,8 @@ export const importing: CommandKind<Import> = {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);
     out.u8(
       ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag) |
-        (hasExactIndexes(catalog) ? exactIndexFlag : 0),
+        (hasExactIndexes(catalog) ? exactIndexFlag : 0) |
+        (hasCompoundUnique(catalog) ? compoundUniqueFlag : 0),
     );
     if (catalog !== undefined) encodeCatalog(catalog, out);
     for (const { key, entry, version, kind, value } of writes) {
@@ -113,7 +116,7 @@ export const importing: CommandKind<Import> = {
     const from = reader.u64();
     const to = reader.u64();
     const code = reader.u8();
-    const end = ends[code & ~catalogFlag & ~exactIndexFlag];
+    const end = ends[code & ~catalogFlag & ~exactIndexFlag & ~compoundUniqueFlag];
     if (end === undefined) throw new MalformedBytesError("An import has an invalid end marker");
     const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];

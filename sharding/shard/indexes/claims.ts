@@ -1,5 +1,5 @@
 /**
- * Claims keep the values of a unique index apart. Each value has one, which names its **owner**: the key that has
+ * Claims keep the values of a unique index (`unique_values.ts`) apart. Each value has one, which names its **owner**: the key that has
  * taken it last. It counts only while that key holds the value. So deletes, expiry and drops leave it alone.
  *
  * ```
@@ -12,7 +12,7 @@
  * writes nothing, and answers `unclaimed`. A shard without others does all of that within the command.
  *
  * A commit that would leave two keys with one value is refused. While the index is being built, the commit first makes the build
- * fail, and then succeeds.
+ * fail, and then succeeds. A key with too many combinations of values has the same effect as a duplicate.
  *
  * Invariants:
  *
@@ -37,11 +37,17 @@ import {
 import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { endOfBuild, isBuiltFor } from "../model/declarations.ts";
-import { treeKeyOf, withoutStamp } from "../model/key_codec.ts";
-import { type Document, valuesInSteps } from "../documents/fields.ts";
+import { treeKeyOf } from "../model/key_codec.ts";
+import type { Document } from "../documents/fields.ts";
 import type { ReadStore, StoreValue } from "../model/replica_store.ts";
 import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "../model/claim_plan.ts";
-import { documentFor, documentIn, fieldsOf } from "./entries.ts";
+import { documentIn, fieldsOf } from "./entries.ts";
+import {
+  combinationCountMax,
+  findCombination,
+  oversizedText,
+  uniqueTexts,
+} from "./unique_values.ts";
 import { lockCountMax } from "../model/lock_limit.ts";
 
 /** A shard as a commit finds it. */
@@ -86,7 +92,7 @@ export function mayClaim({ indexes }: Catalog, keys: readonly string[]): boolean
   return indexes.some((index) => index.isUnique && keys.some((key) => isClaiming(index, key)));
 }
 
-/** Returns the claims that a key needs with a value: one for each value of each field that compares. */
+/** Returns the claims that a key needs with a value: one for each value or combination in each index. */
 export function claimsOf(
   indexes: readonly DeclaredIndex[],
   key: string,
@@ -120,10 +126,8 @@ function* heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Docu
   const meter = new StepMeter();
   const held = new Map<string, DeclaredIndex>();
   for (const index of indexes.filter((one) => isClaiming(one, key))) {
-    const seen = documentFor(index, document);
-    // The name must be known before the version of the commit.
-    for (const value of yield* valuesInSteps(fieldsOf(index)[0], withoutStamp(key), seen)) {
-      if (value !== null) held.set(`${index.version} ${typeof value} ${value}`, index);
+    for (const text of yield* uniqueTexts(index, key, document)) {
+      held.set(text, index);
       if (meter.isDue()) yield;
     }
   }
@@ -160,6 +164,8 @@ export class ClaimJudge {
   readonly #state: ClaimState;
   readonly #meter = new StepMeter();
   readonly #after = new Map<string, Claims>();
+  /** The keys with too many combinations of values, among those that are written. */
+  readonly #oversized: (readonly [DeclaredIndex, Claimant])[] = [];
   /** The claims that the writes have to take. They end after the first that is too much for a commit. */
   readonly needs: ClaimNote[] = [];
 
@@ -190,6 +196,7 @@ export class ClaimJudge {
         if (this.#meter.isDue()) yield;
         if (before.has(text) && isBuiltFor(index, key)) continue;
         const claimant = claimantOf(key, state.version);
+        if (text === oversizedText(index)) this.#oversized.push([index, claimant]);
         if (this.needs.push({ role: "taker", name: nameOf(text), claimant }) > lockCountMax) return;
       }
     }
@@ -209,7 +216,8 @@ export class ClaimJudge {
       if (this.#meter.isDue()) yield;
     }
     const owners = new Map<string, Claimant>();
-    let refusal: Extract<ClaimVerdict, { outcome: "not_unique" }> | undefined;
+    const oversized = [...this.#oversized];
+    let clash: { index: DeclaredIndex; name: string; claimants: [Claimant, Claimant] } | undefined;
     for (const { role, name, claimant, taker = "" } of checks) {
       if (this.#meter.isDue()) yield;
       if (role === "owner") {
@@ -228,11 +236,14 @@ export class ClaimJudge {
       }
       if (role === "taker" && needed.has(name + claimant)) continue;
       const index = (yield* this.#claimsAfter(keyOfClaimant(claimant, version))).get(name);
+      if (role === "taker" && index !== undefined && isOversized(index, name)) {
+        oversized.push([index, claimant]);
+      }
       if ((role === "taker") === (index !== undefined)) continue;
       if (index === undefined || taker === "") notes.push({ role: "leaver", name, claimant });
       // A refusal goes before the end of another index's build.
-      else if (refusal === undefined || refusal.failure) {
-        refusal = clashOf(index, [claimant, taker]);
+      else if (clash === undefined || clash.index.wholeVersion === 0) {
+        clash = { index, name, claimants: [claimant, taker] };
       }
     }
     if (notes.length > 0) return { outcome: "unclaimed", notes };
@@ -241,7 +252,34 @@ export class ClaimJudge {
       const reason = `a commit takes up to ${lockCountMax} new values of unique indexes`;
       return { outcome: "invalid", key: excess.claimant.slice(1), reason };
     }
-    return refusal ?? { outcome: "claimed", owners };
+    const refused = oversized.find(([index]) => index.wholeVersion !== 0);
+    if (refused !== undefined) {
+      const reason =
+        `the arrays of a key may form up to ${combinationCountMax} combinations in a unique index`;
+      return { outcome: "invalid", key: refused[1].slice(1), reason };
+    }
+    // The commit fails one build in each attempt.
+    if (oversized.length > 0 && !clash?.index.wholeVersion) {
+      return clashOf(oversized[0][0], [oversized[0][1], ""]);
+    }
+    if (clash !== undefined) {
+      const { index, name, claimants } = clash;
+      const values = yield* this.#valuesOf(index, keyOfClaimant(claimants[0], version), name);
+      return { ...clashOf(index, claimants), ...values !== undefined && { values } };
+    }
+    return { outcome: "claimed", owners };
+  }
+
+  /** Returns the combination that a key holds under the name of a claim; undefined in an index of one field. */
+  *#valuesOf(index: DeclaredIndex, key: string, name: string): Steps<string | undefined> {
+    const envelope = fieldsOf(index).length > 1 ? this.#envelopeAfter(key) : undefined;
+    if (envelope === undefined) return undefined;
+    const holder = { key, document: documentIn(envelope) };
+    return yield* findCombination(index, holder, (text) => nameOf(text) === name);
+  }
+
+  #envelopeAfter(key: string): Uint8Array | undefined {
+    return this.#writes.has(key) ? this.#writes.get(key) : this.#before(key);
   }
 
   #before(key: string): Uint8Array | undefined {
@@ -250,10 +288,7 @@ export class ClaimJudge {
 
   *#claimsAfter(key: string): Steps<Claims> {
     const claims = this.#after.get(key) ??
-      (yield* this.#claimsOf(
-        key,
-        this.#writes.has(key) ? this.#writes.get(key) : this.#before(key),
-      ));
+      (yield* this.#claimsOf(key, this.#envelopeAfter(key)));
     this.#after.set(key, claims);
     return claims;
   }
@@ -270,6 +305,10 @@ export class ClaimJudge {
     }
     return claims;
   }
+}
+
+function isOversized(index: DeclaredIndex, name: string): boolean {
+  return fieldsOf(index).length > 1 && name === nameOf(oversizedText(index));
 }
 
 function clashOf(index: DeclaredIndex, claimants: readonly [Claimant, Claimant]) {

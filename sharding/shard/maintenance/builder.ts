@@ -57,6 +57,8 @@ export interface IndexBuilderConfig {
 /** Bytes of values in a step. Each step waits for a log sync, so it is larger while it delays no client. */
 const busyStepSizeBytes = 65_536;
 const idleStepSizeBytes = 262_144;
+/** Arrays in several fields give a small value many claims. */
+const stepTakerCountMax = 16 * stepClaimCountMax;
 /** A step ends after this many deleted keys in a row. */
 const passedPerLook = 64;
 const looksPerTurn = 32;
@@ -193,7 +195,7 @@ export class IndexBuilder {
       let end = limit;
       let sizeBytes = 0;
       for (let count = 0; count < keyCountMax && sizeBytes < stepSizeBytesMax; count++) {
-        if (!cursor.isValid) break;
+        if (!cursor.isValid || takers.length >= stepTakerCountMax) break;
         end = `${cursor.key}\0`;
         sizeBytes += cursor.valueEnd - cursor.valueStart;
         if (index.isUnique) {

@@ -17,7 +17,7 @@
  *  10 prepared:          u64 version before which it has to commit, or 0 | result, to the end
  *  11 blocked:           nothing
  *  12 decided:           u8 1 by this attempt, 0 by another | result, to the end
- *  13 not_unique:        varint length, key | varint length, field | [declaration, to the end]
+ *  13 not_unique:        varint length, key | varint length, field [0, values] | [declaration, to the end]
  *  14 unclaimed:         notes (index/claim_plan.ts) | [declaration, to the end]
  *  15 refused:           u8 reason | varint length, key | varint length, home | varint length, its address
  *  16 prepared_round:    answers, to the end: u64 version | varint length, indexes needed | varint length, result
@@ -82,6 +82,8 @@ export type CommandResult =
     readonly outcome: "not_unique";
     readonly key: string;
     readonly field: string;
+    /** Of an index with several fields: their values as a JSON array, one character a byte. */
+    readonly values?: string;
     /** Only between shards: the index is being built, and this ends it. */
     readonly failure?: Declaration;
   }
@@ -228,7 +230,8 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
       break;
     case "not_unique":
       out.latin1Prefixed(result.key);
-      out.latin1Prefixed(result.field);
+      // The text of fields has no zero byte.
+      out.latin1Prefixed(result.field + (result.values === undefined ? "" : `\0${result.values}`));
       if (result.failure !== undefined) encodeDeclaration(out, result.failure);
       break;
     case "unclaimed":
@@ -354,7 +357,9 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
     case outcomeCodes.too_many_rules:
       return { outcome: "too_many_rules", limit: reader.varint() };
     case outcomeCodes.not_unique: {
-      const named = { key: reader.latin1Prefixed(), field: reader.latin1Prefixed() };
+      const key = reader.latin1Prefixed();
+      const [field, values] = reader.latin1Prefixed().split("\0");
+      const named = { key, field, ...values !== undefined && { values } };
       return { outcome: "not_unique", ...named, ...decodeFailure(reader) };
     }
     case outcomeCodes.unclaimed:

@@ -2,7 +2,8 @@
  * Declarations: the changes of a catalog (`storage/model/catalog.ts`) that operators order. All functions are pure.
  *
  * ```
- * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) or exact links (6)
+ * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) or exact links (6),
+ *    + 32 for a unique index with several fields (0 and 8)
  *    | varint length, prefix of tree keys
  * 0 create_index:     varint length, fields | u8 1 if unique
  * 1 drop_index:       varint length, fields
@@ -28,12 +29,14 @@ import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../../s
 import {
   byPrefix,
   type Catalog,
+  compoundUniqueFlag,
   type DeclaredIndex,
   decodePartitionUnit,
   type Drop,
   emptyCatalog,
   exactIndexFlag,
   indexPrefix,
+  isCompoundUnique,
   joinedChanges,
   type LocalPartition,
   localPartitionEndMs,
@@ -116,10 +119,17 @@ export function isExactDeclaration(declaration: Declaration): boolean {
     ("isExact" in declaration && declaration.isExact === true);
 }
 
+/** Returns whether a declaration creates a unique index with several fields. */
+export function declaresCompoundUnique(declaration: Declaration): boolean {
+  return (declaration.action === "create_index" || declaration.action === "rebuild_index") &&
+    isCompoundUnique(declaration);
+}
+
 /** Appends a declaration. */
 export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
   out.u8(
-    actions.indexOf(declaration.action) | (isExactDeclaration(declaration) ? exactIndexFlag : 0),
+    actions.indexOf(declaration.action) | (isExactDeclaration(declaration) ? exactIndexFlag : 0) |
+      (declaresCompoundUnique(declaration) ? compoundUniqueFlag : 0),
   );
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
@@ -150,8 +160,9 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
 /** Reads a declaration. @throws {MalformedBytesError} */
 export function decodeDeclaration(reader: ByteReader): Declaration {
   const code = reader.u8();
-  const action = actions.at(code & ~exactIndexFlag);
-  if (action === undefined) {
+  const action = actions.at(code & ~exactIndexFlag & ~compoundUniqueFlag);
+  const mayBeCompound = action === "create_index" || action === "rebuild_index";
+  if (action === undefined || ((code & compoundUniqueFlag) !== 0 && !mayBeCompound)) {
     throw new UnknownFormatError(
       `A declaration has action ${code}, which requires a newer release`,
     );

@@ -91,6 +91,8 @@ export class CatalogClients {
   readonly #stage: ClusterStage;
   readonly #random: Random;
   readonly #questions: readonly Question[];
+  /** The fields of the users' unique index. */
+  readonly #uniqueFields: "name" | "name,tags";
   /** Versions of the keys that are written once, and never deleted. */
   readonly #lasting = new Map<string, number>();
   readonly #drops: { readonly prefix: string; readonly version: number }[] = [];
@@ -104,6 +106,9 @@ export class CatalogClients {
     this.#random = stage.random.fork("catalog");
     const { previousProtocol = Infinity } = stage.members()[0].world;
     this.#questions = questions.filter(({ protocolMin = 0 }) => protocolMin <= previousProtocol);
+    const isCompound = previousProtocol >= protocolSince.compoundUnique &&
+      stage.random.fork("unique fields").below(3) === 0;
+    this.#uniqueFields = isCompound ? "name,tags" : "name";
   }
 
   /** Drops of partitions that were acknowledged. */
@@ -245,7 +250,7 @@ export class CatalogClients {
   async #declare(member: SimMember, count: number): Promise<void> {
     const { thinkMsMax } = this.#stage.kind;
     const fields = this.#one(indexFields);
-    const unique = { prefix: userPrefix, fields: "name" };
+    const unique = { prefix: userPrefix, fields: this.#uniqueFields };
     const hasFailed = (await this.#catalog(member))?.indexes.some(({ clash }) => clash);
     // Legacy indexes are upgraded while the faults continue.
     const declaration = this.#one<Declaration>([
@@ -255,7 +260,7 @@ export class CatalogClients {
       { action: "drop_index", prefix: rowPrefix, fields },
       { action: "drop", prefix: this.#one(partitions) },
       { action: "drop", prefix: this.#one([...partitions, userPrefix]) },
-      { action: "create_index", ...unique, isUnique: true, isExact: false },
+      { action: "create_index", ...unique, isUnique: true, isExact: unique.fields !== "name" },
       { action: hasFailed ? "drop_index" : "create_index", ...unique, isUnique: true },
     ]);
     let isUnknown = false;
@@ -360,7 +365,8 @@ export class CatalogClients {
   /** A unique index counts in a list if it was whole before, and is still there afterwards. */
   async #readUsers(member: SimMember): Promise<void> {
     const catalog = await this.#catalog(member);
-    const unique = catalog && findIndex(catalog, { prefix: userPrefix, fields: "name" });
+    const unique = catalog &&
+      findIndex(catalog, { prefix: userPrefix, fields: this.#uniqueFields });
     const list = await this.#list(member, userPrefix);
     const isThere = (await this.#catalog(member))?.indexes.some((one) =>
       one.version === unique?.version
@@ -368,7 +374,9 @@ export class CatalogClients {
     const { wholeVersion = 0 } = unique ?? {};
     if (list === undefined || !isThere || wholeVersion === 0 || wholeVersion > list.at) return;
     this.uniqueReadCount++;
-    const names = list.entries.map(({ row }) => row.name);
+    const names = list.entries.flatMap(({ row: { name, tags } }) =>
+      this.#uniqueFields === "name" ? [name] : tags.map((tag) => `${name} ${tag}`)
+    );
     if (new Set(names).size === names.length) return;
     this.#stage.notes.wrongs.push(`${member.name} shows a name twice: ${JSON.stringify(list)}`);
   }

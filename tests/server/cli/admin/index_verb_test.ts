@@ -48,6 +48,25 @@ Deno.test("A unique index names two holders, is built again, and refuses in ever
   });
 });
 
+Deno.test("A unique index takes several fields, and names a key with too many combinations", async () => {
+  await withNode(async (run) => {
+    const put = (key: string, a: unknown, b: unknown) =>
+      run(["put", key, JSON.stringify({ a, b }), "-t", "application/json"]);
+    const create = () => run(["index", "create", "u/", "a", "b", "--unique"]);
+    const many = Array.from({ length: 40 }, (_, n) => n);
+    await put("u/1", many, many);
+    match(
+      (await create()).stderr,
+      /build_failed: .*"u\/1" form more than 1024 combinations of a,b/,
+    );
+    match((await run(["index"])).stdout, /a,b \(unique\) │ failed: u\/1 has too many/);
+    await put("u/1", 1, "x");
+    match((await create()).stdout, /^ready/);
+    match((await put("u/2", 1, "x")).stderr, /not_unique: .*"u\/1" .*\(a,b\) = \(1,"x"\)/);
+    match((await put("u/2", many, many)).stderr, /1024 combinations/);
+  });
+});
+
 Deno.test("index passes --unique on, and shows the part that is built", async () => {
   const progress = { doneBytes: 1, totalBytes: 4 };
   const index = { prefix: "u/", fields: "email", unique: true, state: "building", progress };

@@ -162,7 +162,7 @@ Deno.test("a name that cannot be read is refused with its parameter", async () =
       for (const method of ["PUT", "DELETE"]) equal(await refused(method, query), parameter, query);
     }
   }
-  equal(await refused("PUT", "prefix=p&fields=a,b", unique), "fields");
+  equal(await refused("PUT", "prefix=p&fields=a,b,c,d,e", unique), "fields");
 });
 
 Deno.test("a second holder is 409 with the key of the first, in every route that writes", async () => {

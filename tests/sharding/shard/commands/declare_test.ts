@@ -33,7 +33,6 @@ Deno.test("An index that no replica could keep is refused in front of the log", 
       [createIndex("c/", "-a"), /without a sign/],
       [createIndex("c/", ""), /not a list of fields/],
       [createIndex("c/", "\xff"), /UTF-8/],
-      [createIndex("c/", "a,b", true), /one field/],
       [createIndex("c".repeat(257), "a"), /256 bytes/],
     ] as const
   ) {

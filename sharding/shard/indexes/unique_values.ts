@@ -1,0 +1,122 @@
+/**
+ * The values that a key holds in a unique index, as the texts from which the names of its claims are hashed.
+ *
+ * With several fields, a key holds each combination of their values. It holds none if a field has no comparable
+ * value, as with PostgreSQL's `NULLS DISTINCT`. A key with too many combinations holds only a marker, which
+ * `claims.ts` never grants.
+ *
+ * On disk: never change the texts or the limit.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
+import type { DeclaredIndex } from "../../../storage/mod.ts";
+import { type Document, type Scalar, valuesInSteps } from "../documents/fields.ts";
+import { withoutStamp } from "../model/key_codec.ts";
+import { documentFor, fieldsOf } from "./entries.ts";
+
+/** Most combinations of one key, if more than one of the fields has several values. */
+export const combinationCountMax = 1_024;
+
+/** A longer string is hashed once, instead of in each combination, and is shortened in errors. */
+const plainLengthMax = 128;
+
+/** Returns the texts of a key's values. They may repeat. */
+export function* uniqueTexts(
+  index: DeclaredIndex,
+  key: string,
+  document: Document | undefined,
+): Steps<string[]> {
+  const meter = new StepMeter();
+  const lists = yield* valuesByField(index, key, document);
+  if (lists.length === 1) {
+    const texts: string[] = [];
+    for (const value of lists[0]) {
+      texts.push(`${index.version} ${typeof value} ${value}`);
+      if (meter.isDue()) yield;
+    }
+    return texts;
+  }
+  const count = lists.reduce((product, { length }) => product * length, 1);
+  if (count === 0) return [];
+  if (count > combinationCountMax && lists.every(({ length }) => length < count)) {
+    return [oversizedText(index)];
+  }
+  let texts = [`${index.version} tuple`];
+  for (const values of lists) {
+    const longer: string[] = [];
+    for (const value of values) {
+      const part = partOf(value);
+      for (const text of texts) {
+        longer.push(`${text} ${part}`);
+        if (meter.isDue()) yield;
+      }
+    }
+    texts = longer;
+  }
+  return texts;
+}
+
+/** Returns the text that stands for too many combinations. */
+export function oversizedText({ version }: DeclaredIndex): string {
+  return `${version} oversized`;
+}
+
+/** Returns the first combination of a key whose text passes a test, as a JSON array with one character a byte. */
+export function* findCombination(
+  index: DeclaredIndex,
+  { key, document }: { readonly key: string; readonly document: Document | undefined },
+  isWanted: (text: string) => boolean,
+): Steps<string | undefined> {
+  const meter = new StepMeter();
+  const lists = yield* valuesByField(index, key, document);
+  for (const [number, text] of (yield* uniqueTexts(index, key, document)).entries()) {
+    if (meter.isDue()) yield;
+    if (!isWanted(text)) continue;
+    // The first field varies fastest.
+    let rest = number;
+    const shown = lists.map((values) => {
+      const value = values[rest % values.length];
+      rest = Math.floor(rest / values.length);
+      return typeof value === "string" ? JSON.stringify(shortened(value)) : String(value);
+    });
+    return `[${shown}]`;
+  }
+  return undefined;
+}
+
+/** Returns the distinct comparable values of each field. */
+function* valuesByField(
+  index: DeclaredIndex,
+  key: string,
+  document: Document | undefined,
+): Steps<Scalar[][]> {
+  const meter = new StepMeter();
+  const seen = documentFor(index, document);
+  const lists: Scalar[][] = [];
+  for (const field of fieldsOf(index)) {
+    const values = new Set<Scalar>();
+    // The name of a claim must be known before the version of the commit.
+    for (const value of yield* valuesInSteps(field, withoutStamp(key), seen)) {
+      if (value !== null) values.add(value);
+      if (meter.isDue()) yield;
+    }
+    lists.push([...values]);
+  }
+  return lists;
+}
+
+/** Spells a value so that a sequence of them is unambiguous. */
+function partOf(value: Scalar): string {
+  if (typeof value !== "string") return String(value);
+  return value.length <= plainLengthMax
+    ? JSON.stringify(value)
+    : `#${createHash("sha256").update(value).digest("base64url")}`;
+}
+
+/** Cuts UTF-8 between two characters. */
+function shortened(bytes: string): string {
+  if (bytes.length <= plainLengthMax) return bytes;
+  return `${bytes.slice(0, plainLengthMax).replace(/[\xc0-\xff][\x80-\xbf]*$/, "")}...`;
+}
