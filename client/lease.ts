@@ -17,7 +17,7 @@ interface Granted {
 
 /** Late responses after which a lease is given up. */
 const lateCountMax = 20;
-/** Time to revoke a lease that is lost already. It expires anyway. */
+/** Time to revoke a lease that could not be renewed. It expires anyway. */
 const lostTimeout = "1s";
 
 /** Grants a lease, or adopts an existing one, and renews it until it is revoked or lost. */
@@ -44,13 +44,17 @@ export async function holdLease(
     since = instant();
     await renew(id, call);
   }
+  // Cancels the renewal in flight, which would keep the process alive.
+  const ending = new AbortController();
   const renewal = new Renewal(connection, {
     ttlMs,
     since,
     graceMs: graceMsOf(grace, ttlMs),
     signal,
-    renew: (options) => renew(id, options),
+    outlastsDeadline: true,
+    renew: (options) => renew(id, { ...options, signal: ending.signal }),
   });
+  const ended = renewal.ended.then((reason) => (ending.abort(reason), reason));
   let isRevoked = false;
   const revoke = (options: Call = {}) =>
     connection.during(async () => {
@@ -69,10 +73,11 @@ export async function holdLease(
     get remainingMs() {
       return renewal.remainingMs;
     },
+    ended,
     revoke,
     // If that fails, the lease expires.
     [Symbol.asyncDispose]: () =>
-      revoke({ timeout: renewal.isStopped ? lostTimeout : timeout }).catch(() => {}),
+      revoke({ timeout: renewal.remainingMs === 0 ? lostTimeout : timeout }).catch(() => {}),
   };
 }
 

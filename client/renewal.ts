@@ -25,6 +25,8 @@ export interface RenewalOptions {
   readonly graceMs: number;
   /** Aborts the holder's signal. Renewals continue until `stop`, because the holder may still be working. */
   readonly signal?: AbortSignal;
+  /** Keeps renewing after the deadline has aborted the signal: a server that was down has ended nothing. */
+  readonly outlastsDeadline?: boolean;
   renew(options: Timed): Promise<unknown>;
 }
 
@@ -58,6 +60,9 @@ export function graceMsOf(grace: Duration | undefined, ttlMs: number): number {
 /** Renews after each third of a TTL, until it is stopped or the TTL may have run out. */
 export class Renewal implements Holding {
   readonly signal: AbortSignal;
+  /** Resolves with the reason once renewals have ended for good, other than by `stop`. */
+  readonly ended: Promise<unknown>;
+  #end: (reason: unknown) => void = () => {};
   readonly #options: RenewalOptions;
   readonly #siblings: Set<Renewal>;
   readonly #lost: ReturnType<typeof alarm>;
@@ -66,10 +71,12 @@ export class Renewal implements Holding {
   #renewing: Promise<void> | undefined;
   #lastFailure: unknown;
   #isStopped = false;
+  #wasLate = false;
 
   constructor(connection: Connection, options: RenewalOptions) {
     this.#options = options;
     this.#since = options.since;
+    this.ended = new Promise((resolve) => this.#end = resolve);
     this.#lost = alarm(Infinity, options.signal);
     this.signal = checkedOnRead(this.#lost.signal, () => this.#checkDeadline());
     this.#siblings = Renewal.#runningOf(connection).add(this);
@@ -92,14 +99,10 @@ export class Renewal implements Holding {
     return Math.max(0, this.#options.ttlMs * trustedShare - elapsedMs(this.#since));
   }
 
-  /** True once it has stopped renewing. */
-  get isStopped(): boolean {
-    return this.#isStopped;
-  }
-
-  /** Time until the signal aborts, unless a renewal succeeds. */
+  /** Time for a renewal: until the signal aborts, unless it has already. */
   get #leftMs(): number {
-    return this.remainingMs - this.#options.graceMs;
+    const { ttlMs, graceMs } = this.#options;
+    return this.#wasLate ? ttlMs : this.remainingMs - graceMs;
   }
 
   /** Stops renewing. The result resolves once no renewal is in flight. */
@@ -115,12 +118,21 @@ export class Renewal implements Holding {
   lose(reason: unknown): void {
     this.stop();
     this.#lost.abort(reason);
+    this.#end(reason);
   }
 
   #checkDeadline(): void {
     if (this.#isStopped || this.#leftMs > 0) return;
     const message = "Cannot renew in time: the server may end the lease";
-    this.lose(new AnkyloError("unavailable", message, { code: "not_renewed" }, this.#lastFailure));
+    const error = new AnkyloError(
+      "unavailable",
+      message,
+      { code: "not_renewed" },
+      this.#lastFailure,
+    );
+    if (!this.#options.outlastsDeadline) return this.lose(error);
+    this.#wasLate = true;
+    this.#lost.abort(error);
   }
 
   #tick(): void {

@@ -248,6 +248,11 @@ export interface Holding {
 export interface Lease extends Holding, AsyncDisposable {
   readonly id: string;
   readonly ttlMs: number;
+  /**
+   * Resolves with the reason once renewals have stopped for good. They continue after `signal` has aborted for lack of
+   * a response, because leases outlast an outage of the cluster.
+   */
+  readonly ended: Promise<unknown>;
   /** Ends the lease, which deletes its keys. */
   revoke(options?: Call): Promise<void>;
 }

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { sleep } from "../../client/time.ts";
 import { noResponse } from "./silent_nodes.ts";
 import { abortOf, inVirtualWorld, unreachable } from "./virtual_world.ts";
@@ -101,4 +101,29 @@ Deno.test("closing a client aborts the signals of its leases, and lets them expi
     await lease[Symbol.asyncDispose]();
     await sleep(10_000);
     equal(await join().db.get("a"), undefined);
+  }));
+
+Deno.test("a lease is renewed after its signal has aborted, until the server says that it has ended", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    // The server's grace period after an outage: the lease lasts longer than its holder was told.
+    let isDown = false;
+    member.network = async (input, init) => {
+      if (isDown) return await unreachable(input);
+      const answer = await store(input, init);
+      if (!answer.ok || !String(input).includes("/leases")) return answer;
+      return Response.json({ ...await answer.json(), ttlMs: 10_000 });
+    };
+    await using lease = await member.db.lease("1m");
+    await member.db.set("a", 1, { lease });
+    const outage = async (durationMs: number) => {
+      isDown = true;
+      await sleep(durationMs);
+      isDown = false;
+    };
+    await outage(30_000);
+    await sleep(120_000);
+    deepEqual([lease.signal.aborted, await member.db.get("a")], [true, 1]);
+    await outage(70_000);
+    match(String(await lease.ended), /does not exist/);
   }));

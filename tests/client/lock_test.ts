@@ -1,6 +1,9 @@
-import { equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
-import { connect } from "../../client/mod.ts";
+import { type Client, connect } from "../../client/mod.ts";
+import { withNode } from "../server/cli/harness.ts";
+import { untilPasses } from "../support/installed_programs.ts";
+import { withConflicts } from "../support/server/conflicting_app.ts";
 import { patient, recorded, steppedTime } from "./stand_ins.ts";
 
 Deno.test("a lock whose answer comes late runs only once it is surely held", async () => {
@@ -30,3 +33,35 @@ Deno.test("a lock is given up if every answer takes longer than its lease", asyn
   await using db = connect("http://test", { fetch: memory(), ...patient });
   await rejects(db.lock("a", () => {}, { lease: "1ms" }), { code: "unavailable" });
 });
+
+/** Queues three waiters behind the key of one that has crashed, and checks their order. */
+async function servesInOrder(db: Client): Promise<void> {
+  const crashed = "lock/job/waiting{lock/job}/0000000001-a";
+  await db.set(crashed, "waiting", { ttl: "1h" });
+  await rejects(db.lock("job", () => {}, { wait: "0s" }), { code: "conflict" });
+  const served: number[] = [];
+  const calls = [];
+  for (const at of [2, 3, 4]) {
+    calls.push(db.lock("job", () => served.push(at)));
+    await untilPasses(async () => equal(await db.count({ prefix: "lock/job" }), at));
+  }
+  await db.set(crashed, "waiting", { ttl: "1ms" });
+  await Promise.all(calls);
+  deepEqual(served, [2, 3, 4]);
+}
+
+Deno.test("a token that is limited to one lock waits in its queue", () =>
+  withNode(async (run, { url }) => {
+    const args = ["token", "create", "job", "--write", "lock/job", "--token", "root", "-o", "json"];
+    await using db = connect(url, {
+      token: JSON.parse((await run(args)).stdout).token,
+      ...patient,
+    });
+    await servesInOrder(db);
+  }, { accessToken: "root" }));
+
+Deno.test("a lock under a linked prefix serves its waiters in order", () =>
+  withConflicts(async ({ url }) => {
+    await using db = connect(url, patient);
+    await servesInOrder(db);
+  }));
