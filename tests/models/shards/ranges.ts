@@ -1,0 +1,177 @@
+/**
+ * A model of range checks (`sharding/shard/commands/range_check.ts`). It builds on `protocol.ts`, which covers lost
+ * leaders and retries. Here a step is an applied command, and the range has keys in every shard.
+ *
+ * A transaction lists the range, and later validates it at a closed version. That read also finds the next expiry. Its
+ * parts then look only for changes after that version, and lock the range until they are settled.
+ *
+ * Properties: a transaction commits exactly if nothing in the range was written or has expired between its list and
+ * its decision; and all transactions end.
+ *
+ * @module
+ */
+import type { Model, Step } from "./explore.ts";
+
+/** A transaction, which its `home` shard decides. */
+export interface Operation {
+  readonly home: number;
+  /** The shards in which it writes a key of the range. */
+  readonly writes: readonly number[];
+  readonly checksRange: boolean;
+}
+
+/** Operations on some shards. */
+export interface RangesScenario {
+  readonly about: string;
+  readonly shardCount: number;
+  readonly operations: readonly Operation[];
+  /** The version at which a key of the range expires. */
+  readonly due?: number;
+}
+
+/** Mistakes that can be planted. */
+export const rangeMistakes = {
+  range_not_locked: "a write enters a range that a prepared transaction has checked",
+  prepared_ignored: "a check ignores prepared writes in its range",
+  read_not_closed: "the validating read does not wait for prepared writes",
+  gap_ignored: "a part ignores changes after the validating read",
+  expiry_at_prepare: "a check ignores an expiry between its prepares and its decision",
+  locks_in_any_order: "a retry waits for shards in any order",
+} as const;
+
+/** One of {@linkcode rangeMistakes}. */
+export type RangeMistake = keyof typeof rangeMistakes;
+
+interface Progress {
+  phase: "new" | "listed" | "open" | "decided";
+  listedAt: number;
+  validatedAt: number;
+  /** Set after a conflict: it then locks the shards in order, and waits. */
+  isOrdered: boolean;
+  /** The shards in which it holds locks. */
+  locked: number[];
+  hasFailed: boolean;
+  version: number;
+}
+
+interface State {
+  clock: number;
+  /** The versions of the settled writes, by shard. */
+  readonly changes: number[][];
+  readonly progress: Progress[];
+}
+
+/** Returns a scenario as a machine, with a mistake planted in it. */
+export function ranges(scenario: RangesScenario, mistake?: RangeMistake): Model<State> {
+  const { shardCount, operations, due = Infinity } = scenario;
+  const shards = Array.from({ length: shardCount }, (_, shard) => shard);
+  const expires = (after: number, through: number) => after < due && due <= through;
+
+  function isBlocked({ progress }: State, op: number, shard: number): boolean {
+    const own = operations[op];
+    return operations.some(({ writes, checksRange }, other) =>
+      other !== op && progress[other].locked.includes(shard) &&
+      ((checksRange && own.writes.includes(shard) && mistake !== "range_not_locked") ||
+        (own.checksRange && writes.includes(shard) && mistake !== "prepared_ignored"))
+    );
+  }
+
+  /** Evaluates the part of an operation in a shard, at a new version. */
+  function evaluate(state: State, op: number, shard: number): void {
+    const own = state.progress[op];
+    state.clock++;
+    if (!operations[op].checksRange || mistake === "gap_ignored") return;
+    own.hasFailed ||= state.changes[shard].some((version) => version > own.validatedAt);
+  }
+
+  function* stepsOf(state: State, op: number): Generator<Step<State>> {
+    const { home, writes, checksRange } = operations[op];
+    const { phase, isOrdered, locked } = state.progress[op];
+    const step = (label: string, change: (own: Progress, next: State) => void) => {
+      const next = structuredClone(state);
+      change(next.progress[op], next);
+      return { label: `${op} ${label}`, state: next };
+    };
+    const isClosed = operations.every(({ writes }, other) =>
+      !state.progress[other].locked.some((shard) => writes.includes(shard))
+    );
+    if (phase === "new") {
+      if (!isClosed) return;
+      return yield step("lists", (own) => {
+        Object.assign(own, { phase: "listed", listedAt: state.clock });
+      });
+    }
+    if (phase === "listed") {
+      if (!isClosed && mistake !== "read_not_closed") return;
+      return yield step("validates", (own, { clock, changes }) => {
+        const hasFailed = changes.flat().some((version) => version > own.listedAt) ||
+          expires(own.listedAt, clock);
+        Object.assign(own, { phase: hasFailed ? "decided" : "open", hasFailed });
+        own.validatedAt = own.version = clock;
+      });
+    }
+    if (phase === "decided") {
+      for (const shard of locked) {
+        yield step(`settles in ${shard}`, (own, { changes }) => {
+          own.locked = locked.filter((other) => other !== shard);
+          if (!own.hasFailed && writes.includes(shard)) changes[shard].push(own.version);
+        });
+      }
+      return;
+    }
+    const abort = () =>
+      step("aborts", (own) => {
+        Object.assign(own, { isOrdered: true, locked: [], hasFailed: false });
+      });
+    const needed = shards.filter((shard) => checksRange || writes.includes(shard));
+    const left = needed.filter((shard) => !locked.includes(shard) && (isOrdered || shard !== home));
+    for (const shard of isOrdered && mistake !== "locks_in_any_order" ? left.slice(0, 1) : left) {
+      if (!isBlocked(state, op, shard)) {
+        yield step(`prepares in ${shard}`, (own, next) => {
+          evaluate(next, op, shard);
+          own.locked = [...locked, shard].sort();
+        });
+      } else if (!isOrdered) yield abort();
+    }
+    if (left.length > 0) return;
+    if (isBlocked(state, op, home)) return isOrdered ? undefined : yield abort();
+    yield step("decides", (own, next) => {
+      evaluate(next, op, home);
+      const seenAt = mistake === "expiry_at_prepare" ? state.clock : next.clock;
+      own.hasFailed ||= checksRange && expires(own.validatedAt, seenAt);
+      Object.assign(own, { phase: "decided", version: next.clock });
+      own.locked = locked.filter((shard) => shard !== home);
+      if (!own.hasFailed && writes.includes(home)) next.changes[home].push(next.clock);
+    });
+  }
+
+  function judge({ progress }: State): string | undefined {
+    for (const [op, { listedAt, version, hasFailed }] of progress.entries()) {
+      if (!operations[op].checksRange) continue;
+      const hasChanged = expires(listedAt, version) ||
+        progress.some((one, other) =>
+          other !== op && !one.hasFailed && operations[other].writes.length > 0 &&
+          listedAt < one.version && one.version <= version
+        );
+      if (hasChanged !== hasFailed) return `${op} ${hasFailed ? "fails" : "commits"} wrongly`;
+    }
+    return undefined;
+  }
+
+  return {
+    initial: {
+      clock: 0,
+      changes: shards.map(() => []),
+      progress: operations.map(({ checksRange }) => ({
+        phase: checksRange ? "new" : "open",
+        ...{ listedAt: 0, validatedAt: 0, version: 0 },
+        ...{ isOrdered: false, locked: [], hasFailed: false },
+      })),
+    },
+    nameOf: (state) => JSON.stringify(state),
+    steps: (state) => operations.flatMap((_, op) => [...stepsOf(state, op)]),
+    isFinished: ({ progress }) =>
+      progress.every(({ phase, locked }) => phase === "decided" && locked.length === 0),
+    judge,
+  };
+}
