@@ -28,7 +28,9 @@ import {
 import { EntryKind, type FoundEntry, versionMax } from "./model/cursor.ts";
 import {
   entriesIn,
+  hasWritesIn,
   openCursor,
+  type RangeSpan,
   runsInside,
   searchTables,
   versionsInSteps,
@@ -36,7 +38,7 @@ import {
 } from "./lsm/engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
-import { invariant, Slices } from "./env/mod.ts";
+import { invariant, Slices, type Steps } from "./env/mod.ts";
 import { isSyncFailure, type StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
@@ -371,6 +373,18 @@ export class Engine {
     } finally {
       release();
     }
+  }
+
+  /**
+   * Returns whether a range has a value or a tombstone in a span of versions, as of the first step. It skips older
+   * tables, and ignores drops.
+   *
+   * @throws {StorageError} `version_vacuumed`, `corruption`, `io`, `closed`, from its steps.
+   */
+  *hasWrites(span: RangeSpan): Steps<boolean> {
+    this.#lifecycle.check();
+    this.#checkRange(span.after, span);
+    return yield* hasWritesIn(this.#tree, span);
   }
 
   /**

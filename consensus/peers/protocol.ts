@@ -97,6 +97,8 @@ export const protocolSince = {
   valueChecks: 15,
   /** A node can extend a queue item's last attempt, which is stored in the dead-letter queue. */
   lastAttempts: 15,
+  /** A transaction can check and lock a range (`sharding/shard/commands/range_check.ts`). */
+  rangeChecks: 15,
 } as const;
 
 /** The name of a protocol feature. */

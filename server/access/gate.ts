@@ -47,7 +47,10 @@ export function submit(
   return running.then((result) => {
     if (result.outcome === "condition_failed") exchange.failedChecks(footprint(command).reads);
     if (result.outcome === "check_failed" && "checks" in command) {
-      exchange.failedChecks(result.failedChecks.map((at) => command.checks[at].key));
+      exchange.failedChecks(
+        result.failedChecks.map((at) => command.checks[at])
+          .map((check) => "key" in check ? check.key : check.range.start ?? ""),
+      );
     }
     return shownResult(rights, result);
   });
@@ -75,10 +78,11 @@ const kindsOfKeys: ReadonlySet<Command["kind"]> = new Set(
 
 function checkRights(rights: Rights, command: Command, isMove: boolean): void {
   if (!kindsOfKeys.has(command.kind)) rights.checkPrefix("admin", "");
-  const { reads, writes, range } = footprint(command);
+  const { reads, writes, range, checkedRanges = [] } = footprint(command);
   // A stamped key begins with the key that its mutation names, and so lies under the same prefixes.
   for (const key of writes) rights.checkKey("write", key);
   for (const key of reads) rights.checkKey("read", key);
+  for (const check of checkedRanges) rights.checkRange("read", check.range);
   if (range !== undefined) rights.checkRange("write", range);
   if (isMove) return;
   if (command.kind === "put") checkItem(rights, command.value);

@@ -40,6 +40,8 @@ export const historyVersionCountMax = 10_000;
 /** Most conflicts on a page. */
 export const conflictCountMax = 1_000;
 
+/** Most range checks of a transaction. */
+export const transactionRangeCountMax = 100;
 /** Most checks of a transaction. */
 export const transactionCheckCountMax = 1_000;
 /** Most reads of a transaction. */

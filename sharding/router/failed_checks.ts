@@ -46,7 +46,7 @@ export async function readFailedChecks(
   // A key never returns to an old version, so these need no confirmation.
   const isCertain = checks.length <= checkCountMax &&
     command.checks.every((check) =>
-      "version" in check && check.version !== null && isOvertaken(check, plan)
+      (!("version" in check) || check.version !== null) && isOvertaken(check, plan)
     );
   const result: CommandResult | undefined = isCertain
     ? { outcome: "check_failed", failedChecks: checks }
@@ -62,6 +62,7 @@ function checksOf({ command }: Plan): readonly Check[] {
 }
 
 function isOvertaken(check: Check, { map, shards }: Plan): boolean {
+  if ("range" in check) return check.validUntil === 0;
   // Conditions may hold again after the next write, and a round evaluates them without extra locks.
   if (!("version" in check)) return false;
   const { key, version } = check;

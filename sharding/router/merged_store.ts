@@ -8,6 +8,7 @@
  * @module
  */
 import {
+  type Engine,
   linkedKeyOf,
   linkSpace,
   mapReads,
@@ -17,7 +18,7 @@ import {
   sumOfSizes,
   userSpace,
 } from "../../storage/mod.ts";
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, type Steps } from "../../storage/env/mod.ts";
 import { Heap } from "../shard/model/heap.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/model/key_codec.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
@@ -80,6 +81,19 @@ export class MergedStore implements ReadStore {
   cursor(range: StoreRange): StoreCursor {
     const only = this.#onlyStoreOf(range);
     return only === undefined ? new MergedCursor(this.#stores, range) : only.cursor(range);
+  }
+
+  *hasWrites(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined> {
+    const only = this.#onlyStoreOf(span);
+    const stores = only === undefined ? this.#stores : [only];
+    const before = this.#stores;
+    for (const store of stores) {
+      // A split has replaced the trees during a pause.
+      if (this.#stores !== before || store.hasWrites === undefined) return undefined;
+      const found = yield* store.hasWrites(span);
+      if (found !== false) return found;
+    }
+    return false;
   }
 
   sizeOf(range: TreeRange): RangeSize {

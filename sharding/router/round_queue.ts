@@ -55,7 +55,8 @@ const waitingSizeBytesMax = 64 * 1_048_576;
 export function mayJoinRound({ command, touched, parts }: Plan, bytes: Uint8Array): boolean {
   // A lock on its first key keeps other attempts of its request away.
   return (command.kind === "transaction" || command.kind === "put") && touched.writes.length > 0 &&
-    touched.range === undefined && parts.size <= memberLimits.partCount &&
+    touched.range === undefined && touched.checkedRanges === undefined &&
+    parts.size <= memberLimits.partCount &&
     touched.reads.length + touched.writes.length <= memberLimits.keyCount &&
     Math.max(bytes.length, sizeOf({ parts })) <= memberLimits.sizeBytes;
 }

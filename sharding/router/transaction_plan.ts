@@ -112,13 +112,19 @@ export function planOf(
       (touched.isDeclaration ? declarationPart : rangeDeletionPart)(body(), options),
     )
     : whole.kind === "transaction"
-    ? cutTransaction(reader, (key) => map.shardOf(key))
+    ? cutTransaction(
+      reader,
+      (key) => map.shardOf(key),
+      ({ range, validUntil }) => validUntil === 0 ? [home] : map.shardsOf({ range }),
+    )
     : whole.kind === "link"
     ? linkParts(reader, (key) => map.shardOf(key))
     : new Map().set(
       map.shardOf(first),
       whole.kind === "claim" ? emptyPart : keyedPart(body(), { code, hasCondition }),
     );
+  // A transaction that only checks a range belongs to the shard of the empty key.
+  if (touched.checkedRanges !== undefined && !parts.has(home)) parts.set(home, emptyPart);
   const here = shards[home].local;
   if (here === undefined) throw resharding();
   return {

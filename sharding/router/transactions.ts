@@ -34,7 +34,7 @@ import type { RequestIdentity } from "../shard/api/database.ts";
 import type { Attempt } from "../shard/commands/across.ts";
 import type { StepCommand } from "../shard/commands/command.ts";
 import type { Declare } from "../shard/commands/declare.ts";
-import type { Footprint } from "../shard/commands/footprint.ts";
+import { firstKey, type Footprint } from "../shard/commands/footprint.ts";
 import { emptyPart, type PartAnswer } from "../shard/commands/part.ts";
 import { type ClaimNote, ClaimPlan, lockedKeyOf } from "../shard/model/claim_plan.ts";
 import type { AppliedResult, CommandResult, Unclaimed } from "../shard/model/command_result.ts";
@@ -100,6 +100,8 @@ interface Progress {
   blockedShard?: number;
   /** Set once its checks were read, and held. */
   isChecked?: boolean;
+  /** Set once an attempt was given up because a part had failed its checks. */
+  isDoomed?: boolean;
   /** Set once a round has sent it back for good. */
   isAlone?: boolean;
 }
@@ -164,7 +166,8 @@ export class Transactions implements AcrossShards {
     await this.#outcomes.stop();
   }
 
-  spans({ reads, writes, range, isDeclaration }: Footprint, groupId?: number): boolean {
+  spans(touched: Footprint, groupId?: number): boolean {
+    const { reads, writes, range, isDeclaration, checkedRanges } = touched;
     const { map, shards } = this.#layout;
     if (map.count === 1) return false;
     if (isDeclaration === true) return true;
@@ -172,6 +175,11 @@ export class Transactions implements AcrossShards {
       const [only, home] = [map.deletingShardOf(range), map.shardOf("")];
       // A part of a range over all shards comes to the home of that range, wherever its own keys are.
       return only === undefined || (only !== home && shards[home].group.groupId === groupId);
+    }
+    if (
+      checkedRanges?.some(({ range }) => map.onlyShardOf(range) !== map.shardOf(firstKey(touched)))
+    ) {
+      return true;
     }
     const keys = reads.length === 0 ? writes : writes.length === 0 ? reads : [...reads, ...writes];
     if (keys.length < 2) return false;
@@ -262,7 +270,7 @@ export class Transactions implements AcrossShards {
     this.#checkHome(plan);
     const remembered = recordOf(plan);
     if (remembered !== undefined) return remembered;
-    if (progress.isChecked === true || !hasFailedCheck(plan)) {
+    if (progress.isChecked === true || !(progress.isDoomed === true || hasFailedCheck(plan))) {
       const anchor = progress.isAlone !== true && mayJoinRound(plan, command)
         ? this.#rounds.anchorOf(plan, progress.blockedShard)
         : undefined;
@@ -386,7 +394,13 @@ export class Transactions implements AcrossShards {
       prepared.set(shard, await this.#prepareOne(running, shard, isOrdered));
     };
     if (isOrdered) {
-      for (const shard of shards) await prepare(shard);
+      for (const shard of shards) {
+        await prepare(shard);
+        // Range locks in the remaining shards would only delay the transactions that can still commit.
+        if (shard !== shards.at(-1) && isNewlyDoomed(running, prepared.get(shard))) {
+          return { outcome: "blocked" };
+        }
+      }
     } else {
       // Sending copies a part, so each large one starts in its own event-loop iteration.
       let turn: Promise<void> | undefined;
@@ -465,4 +479,13 @@ export class Transactions implements AcrossShards {
       this.#outcomes.settle(plan.shards[shard], { kind: "settle", name, version });
     }
   }
+}
+
+/** Returns true the first time that a part of a transaction with range checks fails a check. */
+function isNewlyDoomed({ plan, progress }: Running, prepared: AppliedResult | undefined): boolean {
+  const hasFailed = prepared?.outcome === "prepared" && prepared.result.outcome === "check_failed";
+  if (!hasFailed || plan.touched.checkedRanges === undefined || progress.isDoomed === true) {
+    return false;
+  }
+  return progress.isDoomed = true;
 }

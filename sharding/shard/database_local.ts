@@ -62,7 +62,8 @@ import { StepQueue } from "./query/run.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { WriterTexts } from "./model/value.ts";
-import { featureOfChecks } from "./commands/check.ts";
+import { featureOfChecks, hasRanges } from "./commands/check.ts";
+import { validateRanges, withFailedRanges } from "./range_validation.ts";
 import { catalogRead } from "./reads/catalog.ts";
 import { prefetchKeys, waitForDisk } from "./reads/cold_reads.ts";
 import {
@@ -288,6 +289,27 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
+    return command.kind === "transaction" && hasRanges(command.checks)
+      ? this.#runWithRanges(command, options)
+      : this.#run(command, options);
+  }
+
+  async #runWithRanges(
+    given: Extract<Command, { kind: "transaction" }>,
+    options: WriteOptions,
+  ): Promise<CommandResult> {
+    const { deadlineMs } = options;
+    const isRead = given.mutations.length === 0 && options.request === undefined;
+    const keys = isRead ? footprint(given).reads : undefined;
+    using validated = await validateRanges(given.checks, { reader: this, deadlineMs, keys });
+    const { checks, at } = validated;
+    const command = { ...given, checks };
+    // Even a failure goes through the log: the change may be that of an earlier attempt of this request.
+    if (!isRead) return await this.#run(command, options);
+    return withFailedRanges(await this.#readTransaction(command, { deadlineMs, at }), checks);
+  }
+
+  #run(command: Command, options: WriteOptions): Promise<CommandResult> {
     if (command.kind === "retention") {
       return this.#unlessRefused(command, options, () => this.#setRetention(command, options));
     }
@@ -565,7 +587,7 @@ export class LocalDatabase implements Database, ShardReader {
 
   #readTransaction(
     command: Extract<Command, { kind: "transaction" }>,
-    options: WriteOptions,
+    options: Pick<ReadOptions, "deadlineMs" | "at">,
   ): Promise<CommandResult> {
     const { reads: keys } = footprint(command);
     return this.#readKeys(

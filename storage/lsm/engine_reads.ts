@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { Steps } from "../env/mod.ts";
 import type { Drop } from "../model/catalog.ts";
 import { type Cursor, type FoundEntry, versionMax } from "../model/cursor.ts";
 import { CursorMover } from "../reads/cursor_mover.ts";
@@ -162,6 +163,31 @@ export function* entriesIn(
       for (; isWanted(key); yield* mover.previous()) yield current();
       yield* mover.seek(`${key}\0`, versionMax);
     }
+  }
+}
+
+/** A range of tree keys, and the versions above `after`, up to `through`. */
+export type RangeSpan = Pick<VersionSpan, "after" | "through" | "task"> & {
+  readonly start: string;
+  readonly end: string;
+};
+
+/** See `Engine.hasWrites`. */
+export function* hasWritesIn(
+  tree: Pick<Tree, "files" | "memtables">,
+  { start, end, after, through, task }: RangeSpan,
+): Steps<boolean> {
+  const { inner, release } = openCursor(tree, { start, end }, { after });
+  try {
+    using mover = new CursorMover(inner, task, { start, end });
+    yield* mover.seek(start, versionMax);
+    for (let count = 1; inner.isValid && inner.key < end; yield* mover.next()) {
+      if (inner.version > after && inner.version <= through) return true;
+      if (count++ % passedPerStep === 0) yield;
+    }
+    return false;
+  } finally {
+    release();
   }
 }
 

@@ -115,9 +115,9 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   home_not_locked: {
     file: transactions,
-    find: "for (const shard of shards) await prepare(shard);",
+    find: "for (const shard of shards) {",
     // A decision never waits. So it waits for its home just before.
-    replace: "for (const shard of [...others, home]) await prepare(shard);",
+    replace: "for (const shard of [...others, home]) {",
     shownBy: "slow messages",
   },
   order_of_keys: {

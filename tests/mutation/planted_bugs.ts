@@ -26,6 +26,7 @@ import { linkReadsBugs } from "./link_reads_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
+import { checkBugs } from "./check_bugs.ts";
 import { roundBugs } from "./round_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 import { threadBugs } from "./thread_bugs.ts";
@@ -662,6 +663,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...partitionBugs,
   ...uniqueBugs,
   ...roundBugs,
+  ...checkBugs,
   ...ruleBugs,
   ...queryBugs,
   ...plannerBugs,

@@ -159,8 +159,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...transactions,
     name: "an ordered attempt does not lock its home",
-    find: "for (const shard of shards) await prepare(shard);",
-    replace: "for (const shard of others) await prepare(shard);",
+    find: "for (const shard of shards) {",
+    replace: "for (const shard of others) {",
   },
   {
     ...transactions,

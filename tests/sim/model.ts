@@ -216,8 +216,8 @@ export class Model {
 
   #transaction(command: Transaction, version: number): CommandResult {
     const failedChecks = command.checks.flatMap((check, index) => {
-      const current = this.get(check.key, version)?.version ?? null;
-      return "version" in check && current === check.version ? [] : [index];
+      if (!("version" in check)) throw new TypeError("The model has only checks of versions");
+      return (this.get(check.key, version)?.version ?? null) === check.version ? [] : [index];
     });
     if (failedChecks.length > 0) return { outcome: "check_failed", failedChecks };
     const reads = command.reads.map((key): StoredValue | undefined => {

@@ -5,10 +5,22 @@
  */
 import { type Check, filterOf, QuerySyntaxError } from "../../node/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { type Field, list, readFields, unreadable } from "../../wire/fields.ts";
-import { keyFields, plainBytes, readKey } from "../../wire/keys.ts";
-import { conditionCountMax, querySizeBytesMax } from "../../wire/limits.ts";
-import { parseConditionVersion } from "../../wire/times.ts";
+import {
+  type Field,
+  list,
+  readFields,
+  textField,
+  unreadable,
+  type ValuesOf,
+} from "../../wire/fields.ts";
+import { encodedBytes, keyFields, plainBytes, readKey } from "../../wire/keys.ts";
+import {
+  conditionCountMax,
+  querySizeBytesMax,
+  transactionRangeCountMax,
+} from "../../wire/limits.ts";
+import { readRange } from "../../wire/parameters.ts";
+import { parseConditionVersion, parseVersionstamp } from "../../wire/times.ts";
 
 const checkedVersion: Field<number | null> = {
   rule: "a versionstamp, or null for a key without a value",
@@ -27,12 +39,62 @@ const conditions: Field<readonly string[]> = {
   },
 };
 
-/** Fields of a check. */
-export const checkFields = { ...keyFields, versionstamp: checkedVersion, where: conditions };
+const keyCheckFields = { ...keyFields, versionstamp: checkedVersion, where: conditions };
+const rangeCheckFields = {
+  prefix: plainBytes,
+  prefixBase64: encodedBytes,
+  start: plainBytes,
+  startBase64: encodedBytes,
+  end: plainBytes,
+  endBase64: encodedBytes,
+  unchangedSince: textField("the versionstamp of a list or a commit", parseVersionstamp),
+};
+const keyCheckNames = Object.keys(keyCheckFields);
+const rangeCheckNames = Object.keys(rangeCheckFields);
 
-/** Reads a check. @param path Its place in the body. @throws {RequestError} */
-export function readCheck(given: unknown, path: string): Check {
-  const fields = readFields(checkFields, given, path);
+/** Fields of a check. */
+export const checkFields = { ...keyCheckFields, ...rangeCheckFields };
+
+/** Reads the checks of a transaction. @throws {RequestError} */
+export function readChecks(given: readonly unknown[]): Check[] {
+  const checks = given.map((check, index) => {
+    const path = `checks[${index}]`;
+    const fields = readFields(checkFields, check, path);
+    const isOfRange = rangeCheckNames.some((name) => name in fields);
+    return isOfRange ? readRangeCheck(fields, path) : readKeyCheck(fields, path);
+  });
+  const limit = transactionRangeCountMax;
+  if (checks.length <= limit || checks.filter((check) => "range" in check).length <= limit) {
+    return checks;
+  }
+  const message = `Cannot read checks: a transaction can check at most ${limit} ranges`;
+  throw new RequestError("invalid_request", message, { field: "checks", limit });
+}
+
+function readRangeCheck(fields: ValuesOf<typeof checkFields>, path: string): Check {
+  const refuse = (name: string, reason: string) => unreadable({ field: `${path}.${name}` }, reason);
+  const foreign = keyCheckNames.find((name) => name in fields);
+  if (foreign !== undefined) {
+    throw refuse(foreign, "a range check has only prefix, start, end and unchangedSince");
+  }
+  const [prefix, start, end] = (["prefix", "start", "end"] as const).map((name) => {
+    const encoded = fields[`${name}Base64`];
+    if (encoded === undefined || fields[name] === undefined) return fields[name] ?? encoded;
+    throw refuse(name, `it cannot be combined with ${name}Base64`);
+  });
+  const { unchangedSince: since } = fields;
+  if (since === undefined) throw refuse("unchangedSince", "it is missing");
+  if ((prefix ?? start ?? end) === undefined) {
+    throw refuse("prefix", 'it is missing: give prefix, start or end, or "" for all keys');
+  }
+  // An empty range would protect nothing.
+  if (start !== undefined && end !== undefined && end < start) {
+    throw refuse("end", "it is before start");
+  }
+  return { range: readRange({ prefix, start, end }), since };
+}
+
+function readKeyCheck(fields: ValuesOf<typeof checkFields>, path: string): Check {
   const { versionstamp: version, where } = fields;
   if (where === undefined) {
     if (version === undefined) throw unreadable({ field: `${path}.versionstamp` }, "it is missing");

@@ -51,7 +51,7 @@ import {
   versionstamp,
 } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
-import { checkFields, readCheck } from "./checks.ts";
+import { checkFields, readChecks } from "./checks.ts";
 import { identityInSteps, type runCommand } from "./commands.ts";
 import {
   enqueueSchema,
@@ -203,7 +203,7 @@ function* readTransaction(
   const { valueSizeBytesMax } = exchange.context.config;
   return {
     kind: "transaction",
-    checks: checks.map((given, index) => readCheck(given, `checks[${index}]`)),
+    checks: readChecks(checks),
     mutations: yield* mapInSteps(
       mutations,
       (given, index) =>
@@ -222,7 +222,7 @@ function* readTransaction(
 
 /** Returns the key beside which a transaction is remembered; empty if it has none. */
 function firstKey({ mutations, checks, reads }: Transaction): string {
-  return mutations[0]?.key ?? checks[0]?.key ?? reads[0] ?? "";
+  return mutations[0]?.key ?? checks.find((check) => "key" in check)?.key ?? reads[0] ?? "";
 }
 
 function readRead(given: unknown, where: string): string {

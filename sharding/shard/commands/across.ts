@@ -129,7 +129,12 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
     const declared = part.kind === "declare" && { declaration: part.declaration };
     const locking = { ...attempt, version, writer, range: touched.range, ...declared };
-    yield* locks.add(locking, keys, { store, version });
+    const checked = touched.checkedRanges ?? [];
+    const readRanges = checked.map(({ range }) => range);
+    yield* locks.add({ ...locking, ...readRanges.length > 0 && { readRanges } }, keys, {
+      store,
+      version,
+    });
     // Home answers for all shards. Others may not have settled the declarations before this one.
     if (declared) return { outcome: "prepared", result: commit.committed(), validUntil: Infinity };
     const { result, writes } = effects;
@@ -141,6 +146,7 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     if (outlastsExpiry(part) && result.outcome === "committed" && dues.length > 0) {
       return { outcome: "prepared", result: { ...result, numbers: dues }, validUntil: Infinity };
     }
+    for (const { validUntil = 0 } of checked) if (validUntil > version) dues.push(validUntil);
     const validUntil = dues.reduce((earliest, due) => Math.min(earliest, due), Infinity);
     return { outcome: "prepared", result, validUntil };
   },

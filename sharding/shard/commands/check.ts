@@ -6,6 +6,7 @@
  *   0 the key is absent
  *   1 it has a version:      u64 version
  *   2 it meets conditions:   varint count | each: varint length, UTF-8 text (`documents/language.ts`)
+ *   3 a range is unchanged:  see range_check.ts; the key is a placeholder
  * ```
  *
  * On disk since format 1: never renumber. Forms from 2 on need peer protocol 15.
@@ -24,6 +25,7 @@ import { QuerySyntaxError } from "../documents/language.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, encodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
 import type { ReadStore } from "../model/replica_store.ts";
+import { decodeRangeCheck, encodeRangeCheck, type RangeCheck } from "./range_check.ts";
 import { filterOf, meetsConditions } from "./value_check.ts";
 
 /** Holds if `version` is the newest of the key or, for null, if the key is absent. */
@@ -39,23 +41,51 @@ export interface ValueCheck {
   readonly where: readonly string[];
 }
 
+/** A check of one key. */
+export type KeyCheck = VersionCheck | ValueCheck;
+
 /** One check of a transaction. */
-export type Check = VersionCheck | ValueCheck;
+export type Check = KeyCheck | RangeCheck;
+
+/** The state on which checks are evaluated. */
+export interface CheckedState {
+  readonly store: Pick<ReadStore, "get">;
+  readonly version: number;
+  /** The caller evaluates range checks. */
+  readonly failedRanges?: ReadonlySet<RangeCheck>;
+}
 
 /** Most bytes that the conditions of a transaction may examine. Each counts the whole value. */
 export const examinedSizeBytesMax = 67_108_864;
 
-const forms = { absent: 0, version: 1, where: 2 } as const;
+const forms = { absent: 0, version: 1, where: 2, range: 3 } as const;
 
 /** Returns the protocol feature that all members need for some checks, if any. */
 export function featureOfChecks(checks: readonly Check[]): Feature | undefined {
+  if (hasRanges(checks)) return "rangeChecks";
   return checks.some((check) => "where" in check) ? "valueChecks" : undefined;
+}
+
+/** Returns whether some checks include one of a range. */
+export function hasRanges(checks: readonly Check[]): boolean {
+  return checks.some((check) => "range" in check);
+}
+
+/** Returns the checks of keys. */
+export function keyChecksOf(checks: readonly Check[]): KeyCheck[] {
+  return checks.filter((check) => "key" in check);
+}
+
+/** Returns the checks of ranges. */
+export function rangeChecksOf(checks: readonly Check[]): RangeCheck[] {
+  return checks.filter((check) => "range" in check);
 }
 
 /** Returns the result of a command with a check that no replica would accept; undefined for all others. */
 export function checkRefusal(check: Check): CommandResult | undefined {
+  if (!("where" in check)) return undefined;
   try {
-    if ("where" in check) filterOf(check.where);
+    filterOf(check.where);
     return undefined;
   } catch (error) {
     if (!(error instanceof QuerySyntaxError)) throw error;
@@ -65,8 +95,11 @@ export function checkRefusal(check: Check): CommandResult | undefined {
 
 /** Appends a check. */
 export function encodeCheck(out: ByteWriter, check: Check): void {
-  encodeUserKey(out, check.key);
-  if ("where" in check) {
+  encodeUserKey(out, "key" in check ? check.key : "*");
+  if ("range" in check) {
+    out.u8(forms.range);
+    encodeRangeCheck(out, check);
+  } else if ("where" in check) {
     out.u8(forms.where);
     out.varint(check.where.length);
     for (const condition of check.where) out.latin1Prefixed(condition);
@@ -92,6 +125,8 @@ export function decodeCheck(reader: ByteReader): Check {
       for (let count = reader.varint(); count > 0; count--) where.push(reader.latin1Prefixed());
       return { key, where };
     }
+    case forms.range:
+      return decodeRangeCheck(reader);
     default:
       throw new UnknownFormatError(`A check has form ${form}, which requires a newer release`);
   }
@@ -100,12 +135,16 @@ export function decodeCheck(reader: ByteReader): Check {
 /** Evaluates checks on the state at a version. Returns the result of their transaction, unless all hold. */
 export function* unmetChecks(
   checks: readonly Check[],
-  { store, version }: { readonly store: Pick<ReadStore, "get">; readonly version: number },
+  { store, version, failedRanges }: CheckedState,
 ): Steps<CommandResult | undefined> {
   const failedChecks: number[] = [];
   const meter = new StepMeter();
   let examinedBytes = 0;
   for (const [index, check] of checks.entries()) {
+    if ("range" in check) {
+      if (failedRanges?.has(check) === true) failedChecks.push(index);
+      continue;
+    }
     const found = store.get(treeKeyOf(check.key), version);
     let sizeBytes = found?.bytes.length ?? 0;
     if ("where" in check) {

@@ -28,6 +28,8 @@ import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
 import type { ReadStore, StoreRange } from "../model/replica_store.ts";
 import { type RequestIdentity, requestTreeKey } from "../model/request_memory.ts";
 import { valueBodyStart } from "../model/value.ts";
+import { changesOf } from "../model/change_record.ts";
+import type { RangeCheck } from "./range_check.ts";
 import { entriesOf } from "../model/cursor_entries.ts";
 
 /** Keys that a command reads and writes. */
@@ -40,6 +42,8 @@ export interface Footprint {
   readonly isPlain?: boolean;
   /** Range of keys that are read, and removed unless there are more than `keyCountMax`. */
   readonly range?: KeyRange & { readonly keyCountMax: number };
+  /** Ranges that nobody may write until the commit. Set if the command has range checks, without those that failed. */
+  readonly checkedRanges?: readonly RangeCheck[];
   /** Set if the command changes the catalog for the range: it goes to all shards, and reads no key. */
   readonly isDeclaration?: true;
   /** Names of claims that are read (`indexes/claims.ts`). A part has them among its `writes` too. */
@@ -60,8 +64,8 @@ export const skippedPerStep = 256;
 export const noKeys: readonly string[] = [];
 
 /** Tells whether a command is about keys. */
-export function hasKeys({ reads, writes, range }: Footprint): boolean {
-  return range !== undefined || reads.length + writes.length > 0;
+export function hasKeys({ reads, writes, range, checkedRanges }: Footprint): boolean {
+  return range !== undefined || checkedRanges !== undefined || reads.length + writes.length > 0;
 }
 
 /**
@@ -138,7 +142,7 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
   const isBlind = reads.length === 0 && request === undefined && past === undefined &&
     !readsBeforeWriting(replica.catalog);
   const isLarge = reads.length + writes.length > smallKeyCountMax ||
-    (range !== undefined && !isDeclaration);
+    (range !== undefined && !isDeclaration) || footprint.checkedRanges !== undefined;
   if (isBlind && !isLarge && footprint.claims === undefined) return;
   return isLarge || (!isBlind && replica.readPolicy?.isSlow === true)
     ? runLoadSteps(probeInSteps(footprint, target), clock)
@@ -147,7 +151,8 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
 
 /** Probes each key of a footprint separately, so that their blocks load in parallel. Leaves out `past`. */
 export function* probeKeys(
-  { reads, writes, range, isDeclaration, claims = noKeys, states, isPlain }: Footprint,
+  { reads, writes, range, isDeclaration, claims = noKeys, states, isPlain, checkedRanges }:
+    Footprint,
   { replica, task }: { readonly replica: ProbedReplica; readonly task: ReadTask },
 ): LoadSteps {
   const { store, newestVersion: version, catalog } = replica;
@@ -155,12 +160,23 @@ export function* probeKeys(
   const found = range === undefined || isDeclaration
     ? noKeys
     : yield* task.scan(liveKeysOf(range, { store, version, task }));
+  if (checkedRanges?.[0] !== undefined) {
+    yield* task.scan(seekChanges(store, { after: checkedRanges[0].since, through: version }, task));
+  }
   for (const key of reads) yield* add({ reads: [key], writes: noKeys });
   for (const name of claims) yield* add({ reads: noKeys, writes: noKeys, claims: [name] });
   if (states !== undefined) yield* add({ reads: noKeys, writes: noKeys, states });
   if (!readsBeforeWriting(catalog)) return;
   const written = linksOf(catalog) === undefined ? writes : [...writes, ...found.map(userKeyOf)];
   for (const key of written) yield* add({ reads: noKeys, writes: [key], isPlain });
+}
+
+/** Only the seek reads old tables: the records that follow were just written. */
+function* seekChanges(...given: Parameters<typeof changesOf>): Steps {
+  for (const commit of changesOf(...given)) {
+    if (commit !== undefined) return;
+    yield;
+  }
 }
 
 function readsBeforeWriting(catalog: Catalog): boolean {

@@ -9,7 +9,7 @@
  * tree key: "l" | attempt, 16 bytes                    the attempt: who, where and when
  * value:    u64 version of the prepare | 16 bytes request id | varint length, first key
  *           | varint length, writer | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
- *           | [declaration, to the end]
+ *           | [declaration, to the end]; or instead of the range u8 3 | ranges that it has read, to the end
  * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
  * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name,
  *           5 a change by a link, 6 the record of a request; + 128 with an intent | [intent] | 1, 3: value envelope
@@ -40,7 +40,8 @@ import {
 import { EntryKind, lockSpace, StorageError, versionMax } from "../../../storage/mod.ts";
 import { type Declaration, decodeDeclaration, encodeDeclaration } from "../model/declarations.ts";
 import type { Footprint } from "./footprint.ts";
-import { type KeyRange, withoutStamp } from "../model/key_codec.ts";
+import { decodeRange, encodeRange } from "./range_check.ts";
+import { commonRange, type KeyRange, withoutStamp } from "../model/key_codec.ts";
 import { decodeIntent, encodeIntent } from "../conflicts/change.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
@@ -72,6 +73,8 @@ export interface LockingAttempt {
   readonly writer: string;
   /** Keys that nobody may add meanwhile. */
   readonly range?: KeyRange;
+  /** Ranges that it has checked. Others may check them too, but not write there. Never beside `range`. */
+  readonly readRanges?: readonly KeyRange[];
   /** The change of the catalog that it commits. It counts as a write of all keys of its range. */
   readonly declaration?: Declaration;
 }
@@ -97,6 +100,7 @@ const lockCountMaxOfAll = 100_000;
 const attemptStart = lockSpace.length;
 const attemptSizeBytes = 16;
 const intentFlag = 0x80;
+const readRangesForm = 3;
 const spaceEnd = String.fromCharCode(lockSpace.charCodeAt(0) + 1);
 const noBytes = new Uint8Array(0);
 
@@ -235,7 +239,7 @@ export class Locks {
   }
 
   /** Returns whether a command has to wait for an attempt, other than the named one or those of the named round. */
-  isBlocked({ reads, writes, range }: Footprint, name = ""): boolean {
+  isBlocked({ reads, writes, range, checkedRanges }: Footprint, name = ""): boolean {
     if (this.#attempts.size === 0) return false;
     const isOther = (held: Held) => isForeign(held, name);
     for (const key of writes) {
@@ -245,6 +249,8 @@ export class Locks {
     for (const held of this.#attempts.values()) {
       if (!isOther(held)) continue;
       if (held.range !== undefined && isTouched(held.range, { writes, range })) return true;
+      if (held.readRanges?.some((read) => isTouched(read, { writes, range }))) return true;
+      if (checkedRanges?.some((check) => writesInto(held, check.range))) return true;
       if (range === undefined) continue;
       for (const key of held.keys.keys()) if (isInside(key, range)) return true;
     }
@@ -434,8 +440,19 @@ function isInside(key: string, { start = "", end }: KeyRange): boolean {
   return (key >= start || mayPassStart) && (end === undefined || key < end);
 }
 
+/** Returns whether an attempt will write a key of a range. */
+function writesInto(held: Held, range: KeyRange): boolean {
+  if (held.range !== undefined) return commonRange(held.range, range) !== undefined;
+  if (!held.hasWrites) return false;
+  for (const [key, kind] of held.keys) {
+    if (kind === LockKind.read || kind === LockKind.claim || kind === LockKind.request) continue;
+    if (isInside(key, range) || isInside(withoutStamp(key), range)) return true;
+  }
+  return false;
+}
+
 /** Tells whether a command writes into a range. */
-function isTouched(
+export function isTouched(
   held: KeyRange,
   { writes, range }: Pick<Footprint, "writes" | "range">,
 ): boolean {
@@ -446,11 +463,16 @@ function isTouched(
 }
 
 function encodeAttempt(out: ByteWriter, attempt: LockingAttempt): void {
-  const { version, requestId, firstKey, writer, range } = attempt;
+  const { version, requestId, firstKey, writer, range, readRanges } = attempt;
   out.u64(version);
   out.bytes(requestId);
   out.latin1Prefixed(firstKey);
   out.latin1Prefixed(writer);
+  if (readRanges !== undefined) {
+    out.u8(readRangesForm);
+    for (const read of readRanges) encodeRange(out, read);
+    return;
+  }
   out.u8(range === undefined ? 0 : range.end === undefined ? 2 : 1);
   if (range === undefined) return;
   out.latin1Prefixed(range.start ?? "");
@@ -464,6 +486,11 @@ function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
   const firstKey = reader.latin1Prefixed();
   const writer = reader.latin1Prefixed();
   const form = reader.u8();
+  if (form === readRangesForm) {
+    const readRanges: KeyRange[] = [];
+    while (reader.remaining > 0) readRanges.push(decodeRange(reader));
+    return { name, version, requestId, firstKey, writer, readRanges };
+  }
   if (form > 2) {
     throw new UnknownFormatError(`A lock has range ${form}, which requires a newer release`);
   }

@@ -43,6 +43,7 @@ import type { Effects } from "./kind.ts";
 import { cutLink, type Link, link } from "./link.ts";
 import { decodeMutation, hasNumber, type Mutation } from "./mutation.ts";
 import { type Put, put } from "./put.ts";
+import type { RangeCheck } from "./range_check.ts";
 import { type Revert, revert } from "./revert.ts";
 import { type LoggedTransaction, rememberedReadsSizeBytesMax, transaction } from "./transaction.ts";
 import type { ExactNumber } from "../model/numbers.ts";
@@ -113,43 +114,58 @@ interface Cut {
  * Cuts the body of a transaction by shard.
  *
  * @param reader At the start of the body, which ends where it does.
+ * @param shardsOfRange Returns the shards that evaluate a range check.
  */
 export function cutTransaction(
   reader: ByteReader,
   shardOf: (key: string) => number,
+  shardsOfRange: (check: RangeCheck) => Iterable<number> = () => [shardOf("")],
 ): Map<number, CommandPart> {
   const cuts = new Map<number, Cut>();
   const valueSizeBytesMax = reader.u32();
   let numberCount = 0;
   /** The values that patches return come before the reads. */
   let readCount = 0;
+  const cutOf = (shard: number): Cut => {
+    let cut = cuts.get(shard);
+    if (cut === undefined) {
+      const places = { checks: [], reads: [], numbers: [] };
+      cuts.set(shard, cut = { checks: [], mutations: [], reads: [], places });
+    }
+    return cut;
+  };
+  const bytesFrom = (start: number): Uint8Array => {
+    const sizeBytes = reader.position - start;
+    reader.position = start;
+    return reader.bytes(sizeBytes);
+  };
   const cutEach = (
     decode: () => {
       readonly key: string;
       readonly op?: Mutation["op"];
       readonly isReturned?: boolean;
     },
-    list: "checks" | "mutations" | "reads",
+    list: "mutations" | "reads",
   ) => {
-    const count = reader.varint();
-    for (let place = 0; place < count; place++) {
+    for (let count = reader.varint(); count > 0; count--) {
       const start = reader.position;
       const { key, op, isReturned } = decode();
-      const shard = shardOf(key);
-      let cut = cuts.get(shard);
-      if (cut === undefined) {
-        const places = { checks: [], reads: [], numbers: [] };
-        cuts.set(shard, cut = { checks: [], mutations: [], reads: [], places });
-      }
-      const sizeBytes = reader.position - start;
-      reader.position = start;
-      cut[list].push(reader.bytes(sizeBytes));
-      if (list === "checks") cut.places.checks.push(place);
-      else if (list === "reads" || isReturned) cut.places.reads.push(readCount++);
+      const cut = cutOf(shardOf(key));
+      cut[list].push(bytesFrom(start));
+      if (list === "reads" || isReturned) cut.places.reads.push(readCount++);
       else if (op !== undefined && hasNumber({ op })) cut.places.numbers.push(numberCount++);
     }
   };
-  cutEach(() => decodeCheck(reader), "checks");
+  for (let place = 0, count = reader.varint(); place < count; place++) {
+    const start = reader.position;
+    const check = decodeCheck(reader);
+    const bytes = bytesFrom(start);
+    for (const shard of "key" in check ? [shardOf(check.key)] : shardsOfRange(check)) {
+      const cut = cutOf(shard);
+      cut.checks.push(bytes);
+      cut.places.checks.push(place);
+    }
+  }
   cutEach(() => decodeMutation(reader), "mutations");
   cutEach(() => ({ key: decodeUserKey(reader) }), "reads");
   reader.expectEnd();
@@ -327,7 +343,8 @@ export function joinAnswers(
   if (failedChecks.length > 0) {
     return {
       outcome: "check_failed",
-      failedChecks: failedChecks.sort((left, right) => left - right),
+      // Several shards may report the same range.
+      failedChecks: [...new Set(failedChecks)].sort((left, right) => left - right),
     };
   }
   // A commit that fails anyway leaves no second holder, and so ends no build.

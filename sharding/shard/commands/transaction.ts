@@ -18,13 +18,22 @@
  */
 import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
-import { type Check, checkRefusal, decodeCheck, encodeCheck, unmetChecks } from "./check.ts";
+import {
+  type Check,
+  type CheckedState,
+  checkRefusal,
+  decodeCheck,
+  encodeCheck,
+  hasRanges,
+  keyChecksOf,
+  rangeChecksOf,
+  unmetChecks,
+} from "./check.ts";
 import type { Commit } from "./commit.ts";
 import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "./load.ts";
 import { decodeUserKey, encodeUserKey, stampedKey, treeKeyOf } from "../model/key_codec.ts";
 import { accumulate, countOf } from "../conflicts/count.ts";
 import type { Intent } from "../conflicts/rule.ts";
-import type { ReadStore } from "../model/replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import { evaluateEdit, isEdit } from "./edit.ts";
@@ -38,6 +47,7 @@ import {
   type Mutation,
   mutationRefusal,
 } from "./mutation.ts";
+import { failedRangeChecks, type RangeCheck } from "./range_check.ts";
 import type { ExactNumber } from "../model/numbers.ts";
 
 /** Most bytes of values that one transaction or batch may read. */
@@ -107,19 +117,25 @@ export const transaction:
 
     footprint: ({ checks, mutations, reads }) => ({
       reads: [
-        ...checks.map(({ key }) => key),
+        ...keyChecksOf(checks).map(({ key }) => key),
         ...reads,
         ...mutations.filter(({ op }) => op !== "set" && op !== "set_stamped").map(({ key }) => key),
       ],
       writes: mutations.map(({ key }) => key),
       isPlain: mutations.every((one) => one.op === "set" && neverExpires(one.value)),
+      ...hasRanges(checks) &&
+        { checkedRanges: rangeChecksOf(checks).filter(({ validUntil }) => validUntil !== 0) },
     }),
 
     *evaluate(command, commit) {
       const { store, version, request } = commit;
       commit.hasExactArithmetic ||= command.mutations.some((one) => "isExact" in one);
       const sizeBytesMax = request === undefined ? readsSizeBytesMax : rememberedReadsSizeBytesMax;
-      const answer = yield* evaluateReadsInSteps(command, { store, version, sizeBytesMax });
+      const failedRanges = hasRanges(command.checks)
+        ? yield* evaluateRanges(command, commit)
+        : undefined;
+      const state = { store, version, failedRanges, sizeBytesMax };
+      const answer = yield* evaluateReadsInSteps(command, state);
       if (answer.outcome !== "committed") return { result: answer, writes: noWrites };
       const overlay: Overlay = new Map();
       const numbers: ExactNumber[] = [];
@@ -175,11 +191,7 @@ const noWrites: Effects["writes"] = new Map();
  */
 export function* evaluateReadsInSteps(
   { checks, reads }: Pick<Transaction, "checks" | "reads">,
-  options: {
-    readonly store: Pick<ReadStore, "get">;
-    readonly version: number;
-    readonly sizeBytesMax: number;
-  },
+  options: CheckedState & { readonly sizeBytesMax: number },
 ): Steps<CommandResult> {
   const { store, version, sizeBytesMax } = options;
   const unmet = checks.length === 0 ? undefined : yield* unmetChecks(checks, options);
@@ -198,6 +210,12 @@ export function* evaluateReadsInSteps(
     if (meter.isDue(found?.bytes.length)) yield;
   }
   return { outcome: "committed", version, deletedCount: 0, reads: values };
+}
+
+function evaluateRanges({ checks }: LoggedTransaction, commit: Commit): Steps<Set<RangeCheck>> {
+  // The earlier commands of this entry must have their change record.
+  commit.cutRecord();
+  return failedRangeChecks(rangeChecksOf(checks), commit);
 }
 
 /** Returns for each key how its mutations have come to a number; undefined if one has set or deleted it. */

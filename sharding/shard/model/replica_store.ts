@@ -5,6 +5,7 @@
  *
  * @module
  */
+import type { Steps } from "../../../storage/env/mod.ts";
 import type {
   Drop,
   Engine,
@@ -68,6 +69,8 @@ export interface ReadStore {
     from: number,
     task: ReadTask,
   ): Iterable<StoreEntry | undefined>;
+  /** See `Engine.hasWrites`. Returns undefined if it cannot tell. Applying a command never needs it. */
+  hasWrites?(span: Parameters<Engine["hasWrites"]>[0]): Steps<boolean | undefined>;
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
   /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */

@@ -155,7 +155,8 @@ export class ShardMap {
 
   /** Returns the shards of what a command or a read touches: all of them, if it names no keys. */
   shardsOf(
-    { reads = [], writes = [], range }: {
+    { reads = [], writes = [], range, checkedRanges = [] }: {
+      readonly checkedRanges?: readonly { readonly range: KeyRange }[];
       readonly reads?: readonly string[];
       readonly writes?: readonly string[];
       readonly range?: KeyRange;
@@ -164,6 +165,9 @@ export class ShardMap {
     const shards = new Set([...reads, ...writes].map((key) => this.shardOf(key)));
     const only = range && this.onlyShardOf(range);
     if (only !== undefined) shards.add(only);
+    for (const check of checkedRanges) {
+      for (const shard of this.shardsOf({ range: check.range })) shards.add(shard);
+    }
     const isAnywhere = range === undefined ? shards.size === 0 : only === undefined;
     return isAnywhere ? this.#all ??= new Set(Array(this.count).keys()) : shards;
   }

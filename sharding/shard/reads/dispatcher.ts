@@ -26,7 +26,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { CachedView, Engine } from "../../../storage/mod.ts";
-import type { Database, GetResult, KeyRange, ReadOptions } from "../api/database.ts";
+import type { Database, GetResult, KeyRange, ReadOptions, ReadScope } from "../api/database.ts";
 import type { QueryStep, StepResult } from "../query/step.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -97,7 +97,7 @@ export interface ShardReader extends Pick<Database, "get" | "getNow" | "scan" | 
   ): Promise<Result>;
   /** Runs a read once the version that the options select is readable. */
   atVersion<Result>(
-    options: ReadOptions,
+    options: ReadOptions & ReadScope,
     read: (at: number, context: DatabaseContext) => Result | Promise<Result>,
   ): Promise<Result>;
 }

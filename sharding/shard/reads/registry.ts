@@ -8,6 +8,7 @@ import { catalogRead } from "./catalog.ts";
 import { conflictsRead } from "./conflicts.ts";
 import type { ShardCall } from "./dispatcher.ts";
 import { getCall, historyRead, remembersRead } from "./key.ts";
+import { rangeChangesRead } from "./range_changes.ts";
 import type { RangeAt, RangeRead } from "./range_read.ts";
 import { countRead, scanRead } from "./scan.ts";
 import { valuesRead } from "./values.ts";
@@ -20,7 +21,15 @@ export const rangeReads: {
 };
 
 /** The reads that have a method of their own. */
-const methodReads = [historyRead, remembersRead, scanRead, countRead, valuesRead, catalogRead];
+const methodReads = [
+  historyRead,
+  remembersRead,
+  scanRead,
+  countRead,
+  valuesRead,
+  catalogRead,
+  rangeChangesRead,
+];
 
 /** The peer calls that every node serves for these reads. */
 export const readCalls: readonly ShardCall<never, unknown>[] = [

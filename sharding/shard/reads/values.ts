@@ -6,7 +6,7 @@
 import { runSteps } from "../../../storage/env/mod.ts";
 import { tryRead } from "../../../storage/mod.ts";
 import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
-import { examinedSizeBytesMax } from "../commands/check.ts";
+import { examinedSizeBytesMax, keyChecksOf } from "../commands/check.ts";
 import { evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import type { StoreValue } from "../model/replica_store.ts";
@@ -108,7 +108,9 @@ export const transactionRead: ShardRead<
   async gather({ command, at }, placed, context) {
     const sizeBytesMax = readsSizeBytesMax;
     const keysOf = (hasConditions: boolean) =>
-      command.checks.filter((check) => "where" in check === hasConditions).map(({ key }) => key);
+      keyChecksOf(command.checks).filter((check) => "where" in check === hasConditions).map((
+        { key },
+      ) => key);
     const [checked, examined, read] = await Promise.all([
       gatherValues({ at, sizeBytesMax, keys: keysOf(false), keysOnly: true }, placed, context),
       gatherValues({ at, sizeBytesMax: examinedSizeBytesMax, keys: keysOf(true) }, placed, context),

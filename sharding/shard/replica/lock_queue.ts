@@ -9,10 +9,13 @@
  * @module
  */
 import { type Footprint, hasKeys } from "../commands/footprint.ts";
+import { isTouched } from "../commands/locks.ts";
 
 /** A place in the queue. */
 export interface QueuePlace {
   readonly touched: Footprint;
+  /** Order of arrival. */
+  readonly number: number;
 }
 
 /** A queue in which only those stand behind each other who want the same keys. */
@@ -23,11 +26,15 @@ export class LockQueue {
   readonly #ofKey = new Map<string, Set<QueuePlace>>();
   /** Places of commands that want a range: they and all others wait for each other. */
   readonly #ofRanges = new Set<QueuePlace>();
+  /** Places of commands that check ranges: they and the writers there wait for each other. */
+  readonly #ofChecks = new Set<QueuePlace>();
+  #enteredCount = 0;
 
   enter(touched: Footprint): QueuePlace {
-    const place = { touched };
+    const place = { touched, number: this.#enteredCount++ };
     this.#places.add(place);
     if (touched.range !== undefined) this.#ofRanges.add(place);
+    if (touched.checkedRanges !== undefined) this.#ofChecks.add(place);
     for (const key of keysOf(touched)) {
       const places = this.#ofKey.get(key);
       if (places === undefined) this.#ofKey.set(key, new Set([place]));
@@ -40,6 +47,7 @@ export class LockQueue {
   leave(place: QueuePlace): void {
     if (!this.#places.delete(place)) return;
     this.#ofRanges.delete(place);
+    this.#ofChecks.delete(place);
     for (const key of keysOf(place.touched)) {
       const places = this.#ofKey.get(key);
       places?.delete(place);
@@ -54,8 +62,22 @@ export class LockQueue {
     if (touched.range !== undefined || this.#ofRanges.size > 0) {
       return first(this.#places) === place;
     }
-    return keysOf(touched).every((key) => first(this.#ofKey.get(key)) === place);
+    return keysOf(touched).every((key) => first(this.#ofKey.get(key)) === place) &&
+      !this.#meetsInRange(touched, place);
   }
+
+  /** Tells whether an earlier command writes into a range that this one checks, or the reverse. */
+  #meetsInRange(touched: Footprint, place: QueuePlace | undefined): boolean {
+    for (const other of touched.checkedRanges === undefined ? this.#ofChecks : this.#places) {
+      if (place !== undefined && other.number >= place.number) break;
+      if (writesInto(touched, other.touched) || writesInto(other.touched, touched)) return true;
+    }
+    return false;
+  }
+}
+
+function writesInto(writer: Footprint, { checkedRanges }: Footprint): boolean {
+  return checkedRanges?.some(({ range }) => isTouched(range, writer)) === true;
 }
 
 function keysOf({ reads, writes }: Footprint): readonly string[] {

@@ -11,6 +11,7 @@ import { ByteReader, MalformedBytesError } from "../../../storage/env/mod.ts";
 import type { KeyRange, ReadScope } from "../api/database.ts";
 import { decodeCommand, footprint } from "../commands/command.ts";
 import { entryHeaderSizeBytes } from "../commands/entry_header.ts";
+import { contains } from "../commands/range_check.ts";
 
 /** The catch-up of a group's member. */
 export interface ReplayProgress {
@@ -88,10 +89,6 @@ export class ReplayCheck {
     }
     return writes;
   }
-}
-
-function contains({ start = "", end }: KeyRange, key: string): boolean {
-  return start <= key && (end === undefined || key < end);
 }
 
 function overlap(left: KeyRange, right: KeyRange): boolean {

@@ -196,6 +196,9 @@ Deno.test("a transaction with one key outside fails whole, before its checks", a
   const failing = { key: "shop/1", versionstamp: null };
   await lacks(run({ checks: [failing, { ...failing, key: "secret/1" }] }), "read", "secret/1");
   await lacks(run({ reads: ["secret/1"] }), "read", "secret/1");
+  await lacks(run({ checks: [{ key: "secret/1", where: ["a=1"] }] }), "read", "secret/1");
+  const range = { start: "shop/", end: "t", unchangedSince: "0".repeat(20) };
+  await lacks(run({ checks: [range] }), "read", "shop0");
   for (const other of [{ op: "delete" }, { op: "add", value: 1 }, { op: "touch", ttl: "1h" }]) {
     await lacks(run({ mutations: [set, { ...other, key: "news/1" }] }), "write", "news/1");
   }

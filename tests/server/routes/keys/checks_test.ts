@@ -101,3 +101,105 @@ Deno.test("The conditions of a transaction examine a bounded number of bytes", (
       })).status;
     deepEqual([await statusOf(4), await statusOf(5)], [200, 400]);
   }));
+
+async function listVersion(app: Hono): Promise<string> {
+  return (await send(app, "kv?prefix=r/")).body.versionstamp;
+}
+
+const remove = (app: Hono, path: string) => send(app, path, { method: "DELETE" });
+const one = [json, "1"] as const;
+
+const changes: Record<string, (app: Hono) => Promise<unknown>> = {
+  "an insert": (app) => put(app, "r/new", one),
+  "an overwrite with the same value": (app) => put(app, "r/old", one),
+  "a delete": (app) => remove(app, "kv/r/old"),
+  "a range delete": (app) => remove(app, "kv?prefix=r/o"),
+  "an insert that was deleted again": async (app) => {
+    await put(app, "r/new", one);
+    await remove(app, "kv/r/new");
+  },
+  "a new TTL": (app) => transact(app, { mutations: [{ op: "touch", key: "r/old", ttl: "1h" }] }),
+};
+
+for (const shardCount of [1, 3]) {
+  Deno.test(`A range check fails after a change in its range, and only there: ${shardCount} shards`, () =>
+    withApp(new MemoryDisk(), async (app) => {
+      for (const [name, change] of Object.entries(changes)) {
+        await put(app, "r/old", one);
+        const unchangedSince = await listVersion(app);
+        const checks = [
+          { start: "r", end: "r/", unchangedSince },
+          { prefix: "r/", unchangedSince },
+          { key: "absent", versionstamp: null },
+          { start: "r0", end: "s", unchangedSince },
+          { prefix: "r/{tag}", unchangedSince },
+          { endBase64: btoa("r0"), unchangedSince },
+        ];
+        const failed = () =>
+          Promise.all(
+            [[], [{ op: "set", key: "s", value: 1 }]].flatMap((mutations) =>
+              [{}, { "idempotency-key": crypto.randomUUID() } as Record<string, string>]
+                .map(async (headers) => {
+                  const { status, body } = await transact(app, { checks, mutations }, headers);
+                  return body.failedChecks ?? status;
+                })
+            ),
+          );
+        await put(app, "s", one);
+        deepEqual(await failed(), Array(4).fill(200), name);
+        await change(app);
+        deepEqual(await failed(), Array(4).fill([1, 5]), name);
+      }
+    }, shardCount));
+
+  // Guarantee: CON-9
+  Deno.test(`Of concurrent inserts into a checked range one commits, and its retry succeeds: ${shardCount} shards`, () =>
+    withApp(new MemoryDisk(), async (app) => {
+      const checks = [{ prefix: "r/", unchangedSince: await listVersion(app) }];
+      const book = (at: number) =>
+        transact(app, { checks, mutations: [{ op: "set", key: `r/${at}`, value: 1 }] }, {
+          "idempotency-key": `booking ${at}`,
+        });
+      const bookAll = () => Promise.all(Array.from({ length: 12 }, (_, at) => book(at)));
+      const answers = await bookAll();
+      deepEqual(answers.map(({ status }) => status).sort(), [200, ...Array(11).fill(409)]);
+      const results = (all: typeof answers) => all.map(({ body }) => body.versionstamp);
+      deepEqual(results(await bookAll()), results(answers));
+    }, shardCount));
+
+  Deno.test(`A range check needs no other key, and refuses a future version: ${shardCount} shards`, () =>
+    withApp(new MemoryDisk(), async (app) => {
+      const statusOf = async (prefix: string, unchangedSince: string) =>
+        (await transact(app, { checks: [{ prefix, unchangedSince }] }, {
+          "idempotency-key": prefix + unchangedSince,
+        })).status;
+      const before = await listVersion(app);
+      const prefixes = ["", "r/{a}", "r/{b}", "r/{c}"];
+      for (const prefix of prefixes) equal(await statusOf(prefix, before), 200);
+      await put(app, "r/{a}", one);
+      equal(await statusOf("r/", before), 409);
+      equal(await statusOf("r/", "000fffffffffffff0000"), 400);
+    }, shardCount));
+}
+
+Deno.test("A malformed range check is refused, and the error names its field", () =>
+  withApp(new MemoryDisk(), async (app) => {
+    const unchangedSince = await listVersion(app);
+    const cases: [check: object, field: string][] = [
+      [{ prefix: "r/" }, "unchangedSince"],
+      [{ prefix: "r/", unchangedSince: null }, "unchangedSince"],
+      [{ prefix: "r/", unchangedSince: "10m" }, "unchangedSince"],
+      [{ unchangedSince }, "prefix"],
+      [{ key: "a", unchangedSince }, "key"],
+      [{ prefix: "r/", where: ["n"], unchangedSince }, "where"],
+      [{ start: "b", end: "a", unchangedSince }, "end"],
+      [{ start: "a", startBase64: "YQ==", unchangedSince }, "start"],
+    ];
+    for (const [check, field] of cases) {
+      const { status, body } = await transact(app, { checks: [check] });
+      deepEqual([status, body.code, body.field], [400, "invalid_request", `checks[0].${field}`]);
+    }
+    const checks = Array(101).fill({ prefix: "r/", unchangedSince });
+    equal((await transact(app, { checks })).body.limit, 100);
+    equal((await transact(app, { checks: checks.slice(1) })).status, 200);
+  }));

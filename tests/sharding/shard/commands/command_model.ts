@@ -321,5 +321,6 @@ function committed(version: number, deletedCount = 0): CommandResult {
 function firstKey(command: Command | UpkeepCommand): string {
   if ("key" in command) return command.key;
   if (command.kind !== "transaction") return "";
-  return command.mutations[0]?.key ?? command.checks[0]?.key ?? command.reads[0] ?? "";
+  return command.mutations[0]?.key ?? command.checks.find((check) => "key" in check)?.key ??
+    command.reads[0] ?? "";
 }

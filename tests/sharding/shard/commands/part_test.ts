@@ -40,7 +40,9 @@ Deno.test("A transaction that is cut, run in parts and joined answers as the who
       const answers = [...parts].map(([shard, { bytes, places }]) => {
         const part = decodePart(new ByteReader(bytes));
         if (part.kind !== "transaction") throw new Error(part.kind);
-        const others = [...part.checks, ...part.mutations].map(({ key }) => key);
+        const others = [...part.checks.filter((check) => "key" in check), ...part.mutations].map((
+          { key },
+        ) => key);
         for (const key of [...others, ...part.reads]) deepEqual(shardOf(key), shard);
         // Its own copy of the state: a part must not see what another one writes.
         const own = new AppliedStore();

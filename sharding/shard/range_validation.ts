@@ -1,0 +1,91 @@
+/**
+ * Validates the range checks of a transaction at a fresh version, outside the log (`commands/range_check.ts`).
+ *
+ * @module
+ */
+import type { Clock } from "../../storage/env/mod.ts";
+import type { Check, CommandResult, KeyRange } from "./api/database.ts";
+import { rangeChecksOf } from "./commands/check.ts";
+import { checkKept } from "./model/abandoned_span.ts";
+import { type DatabaseContext, dispatch, type ShardReader } from "./reads/dispatcher.ts";
+import { rangeChangesRead } from "./reads/range_changes.ts";
+import { readHolder } from "./reads/range_read.ts";
+
+/** Checks whose ranges were validated at a version. They stay usable until disposal. */
+export interface ValidatedChecks extends Disposable {
+  readonly checks: readonly Check[];
+  readonly at: number;
+}
+
+/** A command may still commit this long after its deadline without failing for an expiry outside its ranges. */
+const marginMicros = 5_000_000;
+
+/** Validates the ranges among some checks. @throws {ShardError} also `version_to_come`, `version_abandoned`. */
+export function validateRanges(
+  checks: readonly Check[],
+  { reader, deadlineMs, keys }: {
+    readonly reader: Pick<ShardReader, "atVersion">;
+    readonly deadlineMs: number;
+    /** Keys that the caller will read at the same version. */
+    readonly keys?: readonly string[];
+  },
+): Promise<ValidatedChecks> {
+  const ranges = rangeChecksOf(checks);
+  const sessionVersion = Math.max(...ranges.map(({ since }) => since));
+  const freshness = { kind: "linearizable", sessionVersion } as const;
+  const range = hullOf(ranges.map((check) => check.range));
+  return reader.atVersion({ deadlineMs, freshness, range, keys }, async (at, context) => {
+    const { replica } = context;
+    for (const { since } of ranges) checkKept(replica.abandoned, since);
+    const through = Math.max(at, replica.versionNow) + leftMicros(context.clock, deadlineMs);
+    // With a short retention, the change records could be vacuumed before the command is applied.
+    const readsChanges = through - at > replica.retentionMicros;
+    using holds = new DisposableStack();
+    const scopes = ranges.map(({ range }) => ({ range, readsChanges }));
+    for (const scope of [...scopes, ...(keys ?? []).map((key) => ({ range: only(key) }))]) {
+      const hold = replica.hold(readHolder, { ...scope, version: at, isEarly: true });
+      holds.defer(() => hold.release());
+    }
+    const validated = await Promise.all(
+      checks.map((check) => validate(check, { at, through }, context)),
+    );
+    const kept = holds.move();
+    return { checks: validated, at, [Symbol.dispose]: () => kept.dispose() };
+  });
+}
+
+/** Adds the range checks that have failed their validation to the result of the other checks. */
+export function withFailedRanges(result: CommandResult, checks: readonly Check[]): CommandResult {
+  const others = new Set(result.outcome === "check_failed" ? result.failedChecks : []);
+  const failedChecks = checks.flatMap((check, index) =>
+    others.has(index) || ("range" in check && check.validUntil === 0) ? [index] : []
+  );
+  return failedChecks.length === 0 ? result : { outcome: "check_failed", failedChecks };
+}
+
+async function validate(
+  check: Check,
+  { at, through }: { readonly at: number; readonly through: number },
+  context: DatabaseContext,
+): Promise<Check> {
+  if (!("range" in check) || check.validUntil === 0) return check;
+  const { range, since } = check;
+  const validUntil = await dispatch(rangeChangesRead, { range, since, at, through }, context);
+  return { range, since: at, validUntil };
+}
+
+function leftMicros(clock: Clock, deadlineMs: number): number {
+  return Math.min(Math.ceil(deadlineMs - clock.monotonicMs()), 86_400_000) * 1_000 + marginMicros;
+}
+
+function only(key: string): KeyRange {
+  return { start: key, end: `${key}\0` };
+}
+
+function hullOf(ranges: readonly KeyRange[]): KeyRange {
+  const ends = ranges.map(({ end }) => end);
+  return {
+    start: ranges.map(({ start = "" }) => start).sort()[0],
+    end: ends.includes(undefined) ? undefined : ends.sort().at(-1),
+  };
+}
