@@ -3,7 +3,7 @@
  * [--before FOLDER] [--size 10GB]`.
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
+ * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
  * network, contention, scale-out, scale-sim, idle-shards, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -22,6 +22,7 @@ import { runClientPart } from "./client_part.ts";
 import { runClusterPart } from "./cluster_part.ts";
 import { runComparePart } from "./compare_part.ts";
 import { runCoresPart } from "./cores_part.ts";
+import { runDecrementPart } from "./decrement_part.ts";
 import { runDropPart } from "./drop_part.ts";
 import { runEncryptionPart } from "./encryption_part.ts";
 import { runExpiryPart } from "./expiry_part.ts";
@@ -73,6 +74,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     indexed: runIndexedPutsPart,
     build: runBuildPart,
     drop: runDropPart,
+    decrement: runDecrementPart,
     cluster: runClusterPart,
     shards: runShardsPart,
     network: runNetworkPart,

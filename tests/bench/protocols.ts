@@ -32,6 +32,8 @@ export type Operation =
   | { readonly kind: "scan"; readonly limit: number }
   /** Asks with one of the arguments, by the number of the key. The text is the start of a URL, or SQL with `$1`. */
   | { readonly kind: "query"; readonly text: string; readonly arguments: readonly string[] }
+  /** Of ours: always the same request. @param line Its method and path. */
+  | { readonly kind: "json"; readonly line: string; readonly body: string }
   /** Sets several keys at once. */
   | { readonly kind: "transaction"; readonly keyCount: number; readonly valueSizeBytes: number };
 
@@ -111,6 +113,14 @@ function ankyloRequests(operation: Operation): RequestMaker {
   switch (operation.kind) {
     case "place":
       return placeRequests();
+    case "json": {
+      const { line, body } = operation;
+      const bytes = encoder.encode(
+        `${line} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n` +
+          `Content-Length: ${body.length}\r\n\r\n${body}`,
+      );
+      return () => bytes;
+    }
     case "query":
       return (keyNumber) =>
         encoder.encode(

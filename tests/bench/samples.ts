@@ -22,6 +22,9 @@ export const tenthOfKeys = "a tenth of the keys";
 /** A node of ours without indexes, beside one with some. */
 export const noIndex = "no index";
 
+/** Ours, replacing the whole document. */
+export const plainPuts = "plain puts";
+
 /** A node of ours without keys, beside one that encrypts. */
 export const unencrypted = "unencrypted";
 
