@@ -52,6 +52,7 @@ import {
 } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { checkFields, readChecks } from "./checks.ts";
+import { warnOfBrokenJson } from "./append_warnings.ts";
 import { identityInSteps, type runCommand } from "./commands.ts";
 import {
   enqueueSchema,
@@ -143,12 +144,12 @@ export const transactionRoutes: readonly Route[] = [route({
     );
     return await exchange.resources.inTurn(
       { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
-      async () =>
-        answerCommitted(
-          exchange,
-          command,
-          await runEnqueuing(exchange, command, { request, label: fields.label }),
-        ),
+      async () => {
+        const result = await runEnqueuing(exchange, command, { request, label: fields.label });
+        const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
+        if (warning !== undefined) await warning;
+        return answerCommitted(exchange, command, result);
+      },
     );
   },
 })];

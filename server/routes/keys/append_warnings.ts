@@ -1,0 +1,69 @@
+/**
+ * Warns when an `append` leaves a JSON value invalid.
+ *
+ * The result of the command cannot say so, because replicas of older releases must compute the same result. So the
+ * value is read back at the version of the commit. A failure of that read only loses the warning.
+ *
+ * @module
+ */
+import { InvariantError } from "../../../storage/env/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { documentForm, isInvalidJson } from "../../node/mod.ts";
+import { keyText } from "../../wire/keys.ts";
+import { excerpt } from "../../wire/warnings.ts";
+import type { EnqueuingTransaction } from "./queue_enqueue.ts";
+
+const readKeyCountMax = 16;
+const readMsMax = 500;
+
+/** Examines the keys that a committed transaction has appended to. Returns undefined at once if there are none. */
+export function warnOfBrokenJson(
+  exchange: Exchange,
+  mutations: EnqueuingTransaction["mutations"],
+  version: number,
+): Promise<unknown> | undefined {
+  if (!mutations.some(({ op }) => op === "append")) return undefined;
+  const appends = mutations.filter((one) => one.op === "append");
+  const ofJson = new Set(appends.filter(({ value }) => isJson(value)).map(({ key }) => key));
+  const keys = [...new Set([...ofJson, ...appends.map(({ key }) => key)])];
+  const nowMs = exchange.context.clock.monotonicMs();
+  const deadlineMs = nowMs + Math.min(readMsMax, (exchange.deadlineMs - nowMs) / 2);
+  return Promise.all(
+    keys.slice(0, readKeyCountMax).map((key) =>
+      examine(exchange, { key, version, deadlineMs, isLikelyJson: ofJson.has(key) })
+    ),
+  );
+}
+
+async function examine(
+  exchange: Exchange,
+  { key, version, deadlineMs, isLikelyJson }: {
+    readonly key: string;
+    readonly version: number;
+    readonly deadlineMs: number;
+    readonly isLikelyJson: boolean;
+  },
+): Promise<void> {
+  const { database } = exchange.context;
+  try {
+    if (!isLikelyJson) {
+      // Most appends are to text, which any replica can tell without waiting for the commit.
+      const { value } = await database.get(key, { deadlineMs, freshness: { kind: "eventual" } });
+      if (value !== undefined && !isJson(value)) return;
+    }
+    const { value } = await database.get(key, { deadlineMs, at: version });
+    if (value === undefined || !isInvalidJson(value.bytes, documentForm(value.contentType))) return;
+    exchange.warn(
+      "append_breaks_json",
+      `append adds bytes, so the value of ${excerpt(keyText(key) ?? key)} is not valid JSON now; ` +
+        'to extend an array, use a JSON Patch: [{"op":"add","path":"/-","value":...}]',
+    );
+  } catch (error) {
+    if (error instanceof InvariantError) throw error;
+  }
+}
+
+function isJson({ contentType }: { readonly contentType: string }): boolean {
+  const form = documentForm(contentType);
+  return form === "json" || form === "+json";
+}
