@@ -27,6 +27,7 @@ import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 import { checkBugs } from "./check_bugs.ts";
+import { patchBugs } from "./patch_bugs.ts";
 import { roundBugs } from "./round_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 import { threadBugs } from "./thread_bugs.ts";
@@ -664,6 +665,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...uniqueBugs,
   ...roundBugs,
   ...checkBugs,
+  ...patchBugs,
   ...ruleBugs,
   ...queryBugs,
   ...plannerBugs,

@@ -17,6 +17,7 @@ import {
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { west } from "../../support/server/link_view.ts";
 import { type RealNode, withNode } from "../../support/server/real_node.ts";
+import { commandOfOperation } from "../../../sharding/shard/database_batch.ts";
 import { grant } from "./made_tokens.ts";
 import { readTree } from "../../lint/tree.ts";
 
@@ -135,6 +136,14 @@ Deno.test("no route runs a command past the gate", () => {
   deepEqual(found, ["server/routes/keys/batch.ts"]);
 });
 
+Deno.test("admitCommand() needs read permission for an edit, whose errors reveal the value", () => {
+  const needed: string[] = [];
+  const rights = { checkKey: (level: string, key: string) => needed.push(`${level} ${key}`) };
+  const exchange = { caller: { rights } } as unknown as Exchange;
+  admitCommand(exchange, commandOfOperation({ op: "patch", key: "a", patch: new Uint8Array(0) }));
+  deepEqual(needed, ["write a", "read a"]);
+});
+
 Deno.test("admitCommand() takes a command that is not about keys for an order", () => {
   const exchange = { caller: { rights: new Rights([{ prefix: "", can: "write" }]) } } as Exchange;
   const command = { kind: "declare", declaration: { action: "drop", prefix: "a/" } } as const;
@@ -199,7 +208,16 @@ Deno.test("a transaction with one key outside fails whole, before its checks", a
   await lacks(run({ checks: [{ key: "secret/1", where: ["a=1"] }] }), "read", "secret/1");
   const range = { start: "shop/", end: "t", unchangedSince: "0".repeat(20) };
   await lacks(run({ checks: [range] }), "read", "shop0");
-  for (const other of [{ op: "delete" }, { op: "add", value: 1 }, { op: "touch", ttl: "1h" }]) {
+  const others = [
+    { op: "delete" },
+    { op: "add", value: 1 },
+    { op: "touch", ttl: "1h" },
+    { op: "merge", value: {} },
+    { op: "patch", value: [] },
+    { op: "max", field: "n", value: 1 },
+    { ...set, keepTtl: true },
+  ];
+  for (const other of others) {
     await lacks(run({ mutations: [set, { ...other, key: "news/1" }] }), "write", "news/1");
   }
   deepEqual(await keys(), ["news/1", "secret/1", "shop/1"]);

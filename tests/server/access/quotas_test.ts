@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { appConfig } from "../../../server/http/context.ts";
 import { hashCount, type ShardBytes } from "../../../server/node/mod.ts";
+import { mergeType } from "../../../server/wire/forms.ts";
 import { fewOf } from "../../support/share.ts";
 import { placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { clientOf } from "../../support/server/cluster_client.ts";
@@ -54,10 +55,13 @@ Deno.test("Quotas refuses what adds to a full prefix, and lets deletes, reads an
   const refused = [
     await h.post("/v1/txn", { mutations }, root),
     await h.post("/v1/history/a/b/1", { revertTo: versionstamp }, root),
+    await h.send("PATCH", "/v1/kv/a/b/1", json({}, { ...root, "content-type": mergeType })),
+    await h.post("/v1/txn", { mutations: [{ ...mutations[1], field: "n" }] }, root),
+    await send("PUT", "/v1/kv/a/b/1?keep_ttl"),
     await send("POST", "/v1/queue/a/q"),
     await h.send("POST", "/db/x/v2/atomic_write", { body: message([2, mutation]), headers: root }),
   ];
-  deepEqual(refused.map(({ status }) => status), [507, 507, 507, 507]);
+  deepEqual(refused.map(({ status }) => status), refused.map(() => 507));
   equal((await send("GET", "/v1/kv/b")).status, 404);
   const taken = await (await send("POST", "/v1/queue/a/q/take")).json();
   const kept = await (await send("PUT", `/v1/queue/a/q/${taken.id}`)).json();

@@ -2,6 +2,7 @@ import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import { contentTypeV8 } from "../../../../server/node/mod.ts";
 import { acceptPatch } from "../../../../server/wire/forms.ts";
 import { packMessage } from "../../../../server/wire/message_pack.ts";
+import { withFronts } from "../../../support/server/application.ts";
 import { type Reply, withClient } from "./patch_client.ts";
 
 const returning = { prefer: "return=representation" };
@@ -129,6 +130,20 @@ Deno.test("Patches stop at their limits of size, depth, operations and work", ()
     equal(huge.json.code, "value_too_large");
     deepEqual((await client.mutate(adds[0])).json.results, [1]);
   }));
+
+Deno.test(
+  "PATCH works through HTTP workers",
+  withFronts(2, () =>
+    withClient(async (client) => {
+      await client.put("a", '{"é":1}');
+      equal((await client.merge("a", '{"p":1.10}', returning)).text, '{"é":1,"p":1.10}');
+      deepEqual((await client.mutate({ op: "add", key: "a", field: "é", value: 1 })).json.results, [
+        2,
+      ]);
+      const failed = await client.patch("a", [{ op: "remove", path: "/€" }]);
+      deepEqual(failureOf(failed), [409, "patch_failed", "path_not_found", 0, "/€"]);
+    })),
+);
 
 for (const shardCount of [1, 3]) {
   Deno.test(`Transactions and batches edit documents in ${shardCount} shards`, () =>
