@@ -5,7 +5,8 @@
  */
 import type { Connection } from "./connection.ts";
 import type { Call, Conflict, ConflictSide, Reading } from "./types.ts";
-import { pathOf, type Shown, valueOf } from "./wire.ts";
+import { checkOptions } from "./warnings.ts";
+import { conditionHeaders, pathOf, type Shown, valueOf } from "./wire.ts";
 
 type ShownSide = Shown & Pick<ConflictSide, "op" | "cluster" | "token"> & { readonly time: string };
 
@@ -20,6 +21,7 @@ export async function* conflictsOf(
   of: { readonly prefix?: string; readonly key?: string },
   options: Reading,
 ): AsyncGenerator<Conflict> {
+  checkOptions("conflicts", options, ["maxStaleness"]);
   let cursor: string | null | undefined;
   while (cursor !== null) {
     const path = pathOf("/v1/conflicts", { ...of, cursor, maxStaleness: options.maxStaleness });
@@ -37,10 +39,8 @@ export async function decide(
   { id, take }: { readonly id: string; readonly take: string },
   options: Call & { readonly ifVersion?: string | null } = {},
 ): Promise<string> {
-  const { ifVersion } = options;
-  const headers: Record<string, string> = { "content-type": "application/json" };
-  if (ifVersion === null) headers["if-none-match"] = "*";
-  else if (ifVersion !== undefined) headers["if-match"] = `"${ifVersion}"`;
+  checkOptions("decide", options, ["ifVersion"]);
+  const headers = conditionHeaders(options.ifVersion);
   const path = `/v1/conflicts/${encodeURIComponent(id)}`;
   const body = JSON.stringify({ take });
   return (await connection.send<Shown>({ path, headers, body, isWrite: true, options }))

@@ -88,6 +88,22 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
   return new AnkyloError(own, detail, { ...problem, code });
 }
 
+/** Returns the error that the server would report. */
+export function refusal(
+  status: number,
+  code: string,
+  detail: string,
+  facts: object = {},
+): AnkyloError {
+  return errorOf({ status, code, detail, retryable: false, ...facts });
+}
+
+/** Reports a patch of a missing key as a failed condition, like a `where` on it. */
+export function asConflict(error: unknown): unknown {
+  if (!(error instanceof AnkyloError) || error.problem?.code !== "key_not_found") return error;
+  return new AnkyloError("conflict", error.message, error.problem);
+}
+
 /** Tells whether another try would change nothing. */
 export function isFinal(error: unknown): boolean {
   return error instanceof AnkyloError &&

@@ -1,15 +1,26 @@
 /**
  * A `fetch` that answers as a node does, from memory, for tests of programs.
  *
- * It knows the routes that the client uses: lists, counts and deletes of ranges, batches, transactions
- * and watches, but no queries. Each `memory()` is a database of its own.
+ * It knows the routes that the client uses: lists, counts and deletes of ranges, batches, transactions,
+ * histories and watches, but no queries or indexes. Each `memory()` is a database of its own.
  *
  * @module
  */
+import { filterOf } from "./documents.ts";
+import { AnkyloError, refusal } from "./errors.ts";
+import {
+  apply,
+  type Change,
+  type Commit,
+  CommitLog,
+  type Stored,
+  versionAt,
+  versionOf,
+} from "./memory_log.ts";
 import { MemoryLeases } from "./memory_leases.ts";
-import { parseDuration } from "./time.ts";
-import { inOrder } from "./wire.ts";
-import { decimalSum, JsonCodec } from "./numbers.ts";
+import { documentOf, mutated, numberAfter } from "./mutations.ts";
+import { JsonCodec } from "./numbers.ts";
+import { inOrder, isIn } from "./wire.ts";
 
 /** Options of {@linkcode memory}. */
 export interface MemoryOptions {
@@ -37,48 +48,27 @@ export function memory({ loseAnswers = 0 }: MemoryOptions = {}): typeof fetch {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A value with all that is stored with it, as an answer shows it. */
-interface Stored extends Fields {
-  readonly versionstamp: string;
-  readonly expiresAt: string | null;
-}
-
-/** A change of a key: its new value, or the reason why it has none. */
-type Change = readonly [key: string, after: Stored | "delete" | "expire"];
-
-/** All changes of one version. */
-interface Commit {
-  readonly version: string;
-  readonly changes: readonly Change[];
-}
-
-/** Most commits, answers and cursors that are remembered. */
+/** Most answers and cursors that are remembered. */
 const rememberedCountMax = 10_000;
-
-/** Reason why a request, or one operation of it, is not done. */
-class RefusalError extends Error {
-  readonly problem: Fields;
-
-  constructor(status: number, code: string, detail: string, facts: Fields = {}) {
-    super(detail);
-    this.problem = { status, code, detail, retryable: false, ...facts };
-  }
-}
+const historyPath = "/v1/history/";
 
 /** A database in memory. Nothing in it waits, so that each request sees one state. */
 class MemoryStore {
   readonly #json = new JsonCodec(true);
   readonly #values = new Map<string, Stored>();
-  readonly #commits: Commit[] = [];
+  readonly #log = new CommitLog();
   readonly #watches = new Set<(commit: Commit) => void>();
   /** Answers to writes, by their `Idempotency-Key`. */
   readonly #answers = new Map<string, unknown>();
   /** Rests of lists, by cursor. */
-  readonly #rests = new Map<string, readonly Fields[]>();
+  readonly #rests = new Map<
+    string,
+    { readonly entries: readonly Fields[]; readonly versionstamp: string }
+  >();
   readonly #leases = new MemoryLeases({
     values: this.#values,
     remove: (keys) => this.#commit(() => keys.map((key) => [key, "delete"])),
-    refusal: (status, code, detail) => new RefusalError(status, code, detail),
+    refusal,
   });
   #lastMicros = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -88,25 +78,32 @@ class MemoryStore {
     const query = Object.fromEntries(searchParams);
     const name = headers.get("idempotency-key");
     this.#expire();
-    if (pathname === "/v1/watch") return this.#watch(query, signal);
-    const route = `${method} ${pathname}`;
     try {
+      if (pathname === "/v1/watch") return this.#watch(query, signal);
       const known = name === null ? undefined : this.#answers.get(name);
-      const answer = known ?? this.#leases.answer(route, body) ?? this.#run(route, query, body);
+      const route = `${method} ${pathname}`;
+      const answer = known ?? this.#leases.answer(route, body) ??
+        (pathname.startsWith(historyPath)
+          ? this.#history(decodeURIComponent(pathname.slice(historyPath.length)), {
+            query,
+            headers,
+            body,
+          })
+          : this.#run(route, query, body));
       if (pathname === "/v1/leases") this.#plan();
       if (name !== null) remember(this.#answers, name, answer);
       return new Response(this.#json.stringify(answer), {
         headers: { "content-type": "application/json", "ankylo-session": this.#version },
       });
     } catch (error) {
-      if (!(error instanceof RefusalError)) throw error;
-      return Response.json(error.problem, { status: Number(error.problem.status) });
+      const problem = problemOf(error);
+      return Response.json(problem, { status: Number(problem.status) });
     }
   }
 
   /** Version of the last commit. */
   get #version(): string {
-    return `${this.#lastMicros.toString(16).padStart(16, "0")}0000`;
+    return versionOf(this.#lastMicros);
   }
 
   #run(route: string, query: Fields, body: string): unknown {
@@ -115,9 +112,9 @@ class MemoryStore {
         return this.#list(query);
       case "DELETE /v1/kv": {
         if (query.prefix === undefined && query.start === undefined && query.end === undefined) {
-          throw new RefusalError(400, "invalid_request", "Cannot delete without a range");
+          throw refusal(400, "invalid_request", "Cannot delete without a range");
         }
-        const all = this.#keysIn(query);
+        const all = keysIn(this.#values, query);
         const keys = all.slice(0, Number(query.limit ?? Infinity));
         const versionstamp = this.#commit(() => keys.map((key) => [key, "delete"]));
         const more = query.limit === undefined ? undefined : all.length > keys.length;
@@ -134,7 +131,7 @@ class MemoryStore {
       case "POST /v1/txn":
         return this.#transact(this.#json.parse(body));
       default:
-        throw new RefusalError(404, "not_found", `The in-memory client does not support ${route}`);
+        throw refusal(404, "not_found", `The in-memory client does not support ${route}`);
     }
   }
 
@@ -144,21 +141,63 @@ class MemoryStore {
     if (parameter !== undefined) {
       const detail =
         `The in-memory client does not support ${parameter}: test queries with openServer()`;
-      throw new RefusalError(400, "invalid_request", detail, { parameter });
+      throw refusal(400, "invalid_request", detail, { parameter });
     }
-    const versionstamp = this.#version;
     const rest = this.#rests.get(String(query.cursor));
+    const at = query.at === undefined ? undefined : versionAt(query.at);
+    const versionstamp = rest?.versionstamp ?? at ?? this.#version;
     if (query.cursor !== undefined && rest === undefined) {
-      throw new RefusalError(410, "cursor_expired", "Cannot continue: the cursor is too old");
+      throw refusal(410, "cursor_expired", "Cannot continue: the cursor is too old");
     }
-    const keys = this.#keysIn(query);
+    const values = at === undefined ? this.#values : this.#log.valuesAt(at);
+    const keys = keysIn(values, query);
+    if (query.delimiter !== undefined) return { ...foldersOf(keys, query), versionstamp };
     if (query.count_only !== undefined) return { count: keys.length, versionstamp };
     if (query.reverse === "true") keys.reverse();
-    const entries = rest ?? keys.map((key) => ({ key, ...this.#values.get(key) }));
+    const entries = rest?.entries ?? keys.map((key) => ({ key, ...values.get(key) }));
     const limit = Number(query.limit ?? 100);
     const cursor = entries.length > limit ? crypto.randomUUID() : null;
-    if (cursor !== null) remember(this.#rests, cursor, entries.slice(limit));
+    if (cursor !== null) {
+      remember(this.#rests, cursor, { entries: entries.slice(limit), versionstamp });
+    }
     return { entries: entries.slice(0, limit), cursor, versionstamp };
+  }
+
+  /** Lists the versions of a key or, with a body, reverts it. */
+  #history(
+    key: string,
+    { query, headers, body }: { query: Fields; headers: Headers; body: string },
+  ): Fields {
+    const missing = () => refusal(404, "key_not_found", "The key has no such version", { key });
+    if (body === "") {
+      const all = this.#log.historyOf(key)
+        .filter(({ versionstamp }) => !query.cursor || versionstamp < String(query.cursor));
+      if (all.length === 0) throw missing();
+      const versions = all.slice(0, Number(query.limit ?? 100))
+        .map((one) =>
+          query.values === "false" ? { ...one, value: undefined, valueBase64: undefined } : one
+        );
+      return {
+        key,
+        versions,
+        cursor: all.length > versions.length ? versions.at(-1)?.versionstamp : null,
+      };
+    }
+    const { revertTo, ttl } = JSON.parse(body);
+    const earlier = this.#log.valuesAt(versionAt(revertTo)).get(key);
+    if (earlier === undefined) throw missing();
+    const ifMatch = headers.get("if-match")?.replaceAll('"', "");
+    const ifNoneMatch = headers.get("if-none-match") ?? undefined;
+    const { status, code, detail, ...facts } = this.#operate({
+      ...earlier,
+      op: "set",
+      key,
+      ttl,
+      ifMatch,
+      ifNoneMatch,
+    });
+    if (status === 200) return facts;
+    throw refusal(Number(status), String(code), String(detail), facts);
   }
 
   /** Runs an operation of a batch. Its failure is its own. */
@@ -177,30 +216,29 @@ class MemoryStore {
     try {
       if (!isMet) {
         const facts = { key, versionstamp: found };
-        throw new RefusalError(412, "precondition_failed", "Cannot write: it has changed", facts);
+        throw refusal(412, "precondition_failed", "Cannot write: it has changed", facts);
       }
       const versionstamp = this.#commit((
         version,
       ) => [[key, this.#changed(operation, before, version)]]);
-      const value = this.#values.get(key)?.value;
+      const value = hasNumber(operation)
+        ? numberAfter(this.#values.get(key), operation)
+        : undefined;
       return op === "delete"
         ? { status: 200, deleted: found !== null, versionstamp }
         : op === "touch"
         ? { status: 200, touched: found !== null, versionstamp }
-        : { status: 200, versionstamp, value: op === "set" ? undefined : value };
+        : { status: 200, versionstamp, value };
     } catch (error) {
-      if (error instanceof RefusalError) return error.problem;
-      throw error;
+      return problemOf(error);
     }
   }
 
-  #transact({ checks = [], reads = [], mutations = [] }: Record<string, Fields[]>): Fields {
-    const failedChecks = checks.flatMap(({ key, versionstamp }, at) =>
-      (this.#values.get(String(key))?.versionstamp ?? null) === versionstamp ? [] : [at]
-    );
+  #transact({ checks = [], reads = [], mutations = [], label }: Record<string, Fields[]>): Fields {
+    const failedChecks = checks.flatMap((check, at) => this.#holds(check) ? [] : [at]);
     if (failedChecks.length > 0) {
       const detail = `Cannot commit: ${failedChecks.length} of the checks failed`;
-      throw new RefusalError(409, "check_failed", detail, { ok: false, failedChecks });
+      throw refusal(409, "check_failed", detail, { ok: false, failedChecks });
     }
     const found = reads.map(String).map((key) => {
       const value = this.#values.get(key);
@@ -219,10 +257,10 @@ class MemoryStore {
         );
         after.set(key, now);
         if (mutation.op === "touch") results.push(now !== "delete");
-        else if (/^(add|min|max)$/.test(String(mutation.op))) results.push((now as Stored).value);
+        else if (hasNumber(mutation)) results.push(numberAfter(now as Stored, mutation));
       }
       return [...after];
-    });
+    }, label);
     const answer = { ok: true, versionstamp, reads: found };
     return results.length === 0 ? answer : { ...answer, results };
   }
@@ -231,8 +269,20 @@ class MemoryStore {
     return this.#leases.attach(operation, before, changed(operation, before, version));
   }
 
+  #holds(check: Fields): boolean {
+    const { key, versionstamp, where, unchangedSince } = check;
+    if (unchangedSince !== undefined) {
+      return this.#log.since(versionAt(unchangedSince))
+        .every(({ changes }) => !changes.some(([key]) => isIn(key, check)));
+    }
+    const stored = this.#values.get(String(key));
+    if (where === undefined) return (stored?.versionstamp ?? null) === versionstamp;
+    const matches = filterOf(where as string[]);
+    return stored !== undefined && matches({ key: String(key), value: documentOf(stored) });
+  }
+
   /** Applies changes together, and returns their version. */
-  #commit(make: (version: string) => readonly Change[]): string {
+  #commit(make: (version: string) => readonly Change[], label?: unknown): string {
     const lastMicros = this.#lastMicros;
     this.#lastMicros = Math.max(Date.now() * 1_000, lastMicros + 1);
     const version = this.#version;
@@ -241,16 +291,13 @@ class MemoryStore {
       // Where there was no value, nothing goes.
       changes = make(version).filter(([key, after]) =>
         typeof after !== "string" || this.#values.has(key)
-      );
+      ).map(([key, after]) => [key, after, this.#values.get(key)]);
     } catch (error) {
       this.#lastMicros = lastMicros;
       throw error;
     }
-    for (const [key, after] of changes) {
-      if (typeof after === "string") this.#values.delete(key);
-      else this.#values.set(key, after);
-    }
-    if (this.#commits.push({ version, changes }) > rememberedCountMax) this.#commits.shift();
+    apply(this.#values, changes);
+    this.#log.add({ version, changes, label });
     for (const tell of this.#watches) tell({ version, changes });
     this.#plan();
     return version;
@@ -280,12 +327,8 @@ class MemoryStore {
     }, Math.min(delayMs, 2 ** 31 - 1));
   }
 
-  #keysIn(query: Fields): string[] {
-    return [...this.#values.keys()].filter((key) => isIn(key, query)).sort(inOrder);
-  }
-
   #watch(query: Fields, signal: AbortSignal): Response {
-    const { from = this.#version } = query;
+    const missed = query.from === undefined ? [] : this.#log.since(versionAt(query.from));
     const encoder = new TextEncoder();
     let stop = () => {};
     const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
@@ -295,11 +338,12 @@ class MemoryStore {
         controller.enqueue(encoder.encode(text));
       };
       const tell = ({ version, changes }: Commit) => {
-        const own = changes.filter(([key]) => isIn(key, query));
-        own.forEach(([key, after], at) => {
+        const own = changes.filter(([key]) => isWanted(key, query));
+        own.forEach(([key, after, before], at) => {
           const id = at === own.length - 1 ? version : undefined;
-          if (typeof after !== "string") send("set", { key, ...after }, id);
-          else send(after, { key, versionstamp: version }, id);
+          const prev = query.prev === "true" ? before ?? null : undefined;
+          if (typeof after !== "string") send("set", { key, ...after, prev }, id);
+          else send(after, { key, versionstamp: version, prev }, id);
         });
       };
       const progress = () => send("progress", { versionstamp: this.#version }, this.#version);
@@ -316,8 +360,10 @@ class MemoryStore {
         this.#plan();
       };
       if (query.initial !== undefined) {
-        for (const key of this.#keysIn(query)) send("set", { key, ...this.#values.get(key) });
-      } else for (const commit of this.#commits) if (commit.version > String(from)) tell(commit);
+        for (const key of keysIn(this.#values, query)) {
+          send("set", { key, ...this.#values.get(key) });
+        }
+      } else missed.forEach(tell);
       this.#watches.add(tell);
       progress();
       this.#plan();
@@ -327,51 +373,40 @@ class MemoryStore {
   }
 }
 
-/** Returns what an operation makes of a value. @throws {RefusalError} if it does not fit. */
+/** Returns what an operation makes of a value. @throws {AnkyloError} if it does not fit. */
 function changed(operation: Fields, before: Stored | undefined, versionstamp: string): Change[1] {
-  const { op, value, valueBase64, ttl, window } = operation;
-  if (op === "delete") return "delete";
-  const life = ttl ?? (before === undefined ? window : undefined);
-  const expiresAt = life === undefined ? null : endOf(String(life));
-  if (op === "touch") return before ? { ...before, versionstamp, expiresAt } : "delete";
-  if (op === "set") {
-    const contentType = typeof value === "string" ? "text/plain" : "application/json";
-    return valueBase64 === undefined
-      ? { value, contentType, versionstamp, expiresAt }
-      : { valueBase64, contentType: "application/octet-stream", versionstamp, expiresAt };
-  }
-  const number = before?.value;
-  if ((before !== undefined && !isNumber(number)) || !isNumber(value)) {
-    throw new RefusalError(400, "invalid_request", `Cannot ${op}: the value is not a JSON number`);
-  }
+  const after = mutated(before, operation);
+  return after === undefined ? "delete" : { ...after, versionstamp };
+}
+
+function hasNumber({ op }: Fields): boolean {
+  return op === "add" || op === "min" || op === "max";
+}
+
+function keysIn(values: ReadonlyMap<string, Stored>, query: Fields): string[] {
+  return [...values.keys()].filter((key) => isWanted(key, query)).sort(inOrder);
+}
+
+function isWanted(key: string, query: Fields): boolean {
+  return query.key === undefined ? isIn(key, query) : key === query.key;
+}
+
+/** Answers a list with a delimiter, in one page. */
+function foldersOf(keys: readonly string[], { prefix = "", delimiter }: Fields): Fields {
+  const folderOf = (key: string) => {
+    const at = key.indexOf(String(delimiter), String(prefix).length);
+    return at < 0 ? [] : key.slice(0, at) + delimiter;
+  };
   return {
-    value: !isNumber(number)
-      ? value
-      : op === "add"
-      ? decimalSum(number, value)
-      : (number < value) === (op === "min")
-      ? number
-      : value,
-    contentType: "application/json",
-    versionstamp,
-    expiresAt: expiresAt ?? before?.expiresAt ?? null,
+    folders: [...new Set(keys.flatMap(folderOf))].map((prefix) => ({ prefix })),
+    entries: keys.filter((key) => folderOf(key).length === 0).map((key) => ({ key })),
+    next: null,
   };
 }
 
-function isNumber(value: unknown): value is number | bigint {
-  return typeof value === "number" || typeof value === "bigint";
-}
-
-function endOf(life: string): string {
-  const lifeMs = parseDuration(life);
-  if (lifeMs >= 1) return new Date(Date.now() + lifeMs).toISOString();
-  throw new RefusalError(400, "invalid_request", `Cannot read ttl: it must be a duration: ${life}`);
-}
-
-/** Tells whether a key is in the range that a query names. */
-function isIn(key: string, { prefix = "", start = "", end }: Fields): boolean {
-  return key.startsWith(String(prefix)) && inOrder(String(start), key) <= 0 &&
-    (end === undefined || inOrder(key, String(end)) < 0);
+function problemOf(error: unknown): Fields {
+  if (error instanceof AnkyloError && error.problem) return error.problem;
+  throw error;
 }
 
 function remember<Kept>(kept: Map<string, Kept>, name: string, value: Kept): void {

@@ -14,29 +14,45 @@
  *
  * @module
  */
-import { batchPath, CallQueue } from "./call_queue.ts";
+import { atomicOver } from "./atomic.ts";
+import { CallQueue } from "./call_queue.ts";
 import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { holdLease, leaseIdOf } from "./lease.ts";
+import { historyOf, revert } from "./history.ts";
+import { createIndex, dropIndex, indexesOf } from "./indexes.ts";
+import { keyCallsOver } from "./key_calls.ts";
+import { holdLease } from "./lease.ts";
 import { holdLock } from "./lock.ts";
-import { ask, countOf, listQueryOf, pagesOf, type Selecting } from "./range.ts";
+import {
+  ask,
+  childrenOf,
+  collectable,
+  countOf,
+  entriesOf,
+  listOptions,
+  listQueryOf,
+  pageOf,
+  pagesOf,
+  type Selecting,
+  versionOptions,
+} from "./range.ts";
 import { pauseBefore } from "./time.ts";
 import { totalsOf } from "./totals.ts";
-import { changesOver, transact } from "./transaction.ts";
+import { transact } from "./transaction.ts";
 import type {
-  AddOptions,
+  Call,
   Client,
   ConnectOptions,
-  Entry,
   Key,
   Keys,
   Range,
   StandardSchemaV1,
+  Watching,
 } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
-import { follow, mirrorOf } from "./watch.ts";
-import { entryOf, pathOf, refuseWhere } from "./wire.ts";
+import { changesOf, mirrorOf } from "./watch.ts";
+import { refuseWhere } from "./wire.ts";
 
 export { Connection, type RouteRequest, type Timed } from "./connection.ts";
 export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
@@ -44,11 +60,15 @@ export { Liveness, SilenceError, type SilenceLimits, type SilenceWatch } from ".
 export { awaitedLockOf } from "./lock_queue.ts";
 export type {
   AddOptions,
+  ArithmeticOptions,
   Atomic,
   Call,
   Change,
+  Child,
   Client,
+  Committing,
   Condition,
+  Conditional,
   Conflict,
   ConflictSide,
   ConnectOptions,
@@ -57,10 +77,13 @@ export type {
   Entry,
   Explanation,
   Filtering,
+  Getting,
   HeldLock,
   Holding,
+  Index,
   Input,
   Key,
+  KeyCalls,
   KeyOf,
   Keys,
   Lease,
@@ -68,22 +91,36 @@ export type {
   Lifetime,
   Listing,
   LockOptions,
+  MergePatch,
   Mirror,
+  Moment,
+  Page,
+  PatchOperation,
   Plan,
   Range,
   Reading,
+  Revision,
   Scalar,
   SchemaResult,
   StandardSchemaV1,
   Totaling,
   Totals,
   Transaction,
+  TransactionEntry,
   Value,
   Warning,
+  Watching,
+  Writes,
 } from "./types.ts";
 export { type Commit, commitsOf } from "./watch.ts";
 
 const connectOptions = ["token", "timeout", "session", "bigint", "routing", "onWarning", "fetch"];
+const filtering = ["where", "index", ...versionOptions];
+const listing = [...listOptions, ...versionOptions];
+const totaling = [...filtering, "sum", "avg", "min", "max"];
+const anyValue: StandardSchemaV1 = {
+  "~standard": { version: 1, vendor: "ankylo", validate: (value) => ({ value }) },
+};
 
 /** Connects to the nodes at some URLs: to one of them, and to the next if it does not answer. */
 export function connect(urls: string | readonly string[], options: ConnectOptions = {}): Client {
@@ -94,78 +131,50 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     get session() {
       return connection.session;
     },
-    get: async (key, options) => (await db.getEntry(key, options))?.value,
-    async getEntry(key, options = {}) {
-      const { maxStaleness } = options;
-      const found = await queue.add(
-        { op: "get", key },
-        options,
-        maxStaleness && pathOf(batchPath, { maxStaleness }),
-      );
-      return found.status === 200 ? entryOf(key, found) : undefined;
+    ...keyCallsOver(connection, queue),
+    history(key: Key, options = {}) {
+      checkOptions("history", options, ["limit", "values", "maxStaleness"]);
+      return collectable(historyOf(connection, key, options)) as never;
     },
-    async set(key, given, options = {}) {
-      const { ttl, ifVersion } = options;
-      const ifMatch = ifVersion ?? undefined;
-      const ifNoneMatch = ifVersion === null ? "*" : undefined;
-      const lease = leaseIdOf(options.lease);
-      return (await queue.add({ op: "set", key, given, ttl, lease, ifMatch, ifNoneMatch }, options))
-        .versionstamp;
+    revert(key, to, options = {}) {
+      checkOptions("revert", options, ["ttl", "ifVersion"]);
+      return connection.during(() => revert(connection, { key, to }, options));
     },
-    async delete(key, options = {}) {
-      const { deleted } = await queue.add(
-        { op: "delete", key, ifMatch: options.ifVersion },
-        options,
-      );
-      return deleted === true;
-    },
-    async add(key: Key, value: number | bigint = 1, options: AddOptions = {}) {
-      checkOptions("add", options, ["ttl", "window"]);
-      const { ttl, window } = options;
-      const { value: sum } = await queue.add({ op: "add", key, value, ttl, window }, options);
-      // Two callers of a sequence could otherwise get the same number.
-      if (
-        typeof value === "bigint"
-          ? typeof sum !== "bigint" && !Number.isSafeInteger(sum)
-          : typeof sum === "bigint"
-      ) {
-        const message = `The addition was applied, but a ${typeof value} cannot hold the sum; ` +
-          "for integers beyond 2^53, connect with { bigint: true } and add a bigint";
-        throw new AnkyloError("unknown", message, { code: "inexact_number" });
-      }
-      return (typeof value === "bigint" ? BigInt(sum as number) : sum) as number & bigint;
-    },
-    touch: async (key, ttl, options = {}) =>
-      !!(await queue.add({ op: "touch", key, ttl }, options)).touched,
     list(range: Range, options: Selecting = {}) {
-      const named = options.select ? {} : range;
-      const pages = pagesOf(connection, range, options);
-      const entries = async function* () {
-        for await (const page of pages) {
-          for (const found of page.entries) {
-            if (found.key) yield await entryOf(named, found) as Entry<never>;
-          }
-        }
-      }();
-      const toArray = async () => {
-        const all = [];
-        for await (const entry of entries) all.push(entry);
-        return all;
-      };
-      return Object.assign(entries, { toArray });
+      checkOptions("list", options, listing);
+      return entriesOf(pagesOf(connection, range, options), range, options);
     },
-    count: (range, options = {}) => connection.during(() => countOf(connection, range, options)),
-    group: (range: Range, group: string | readonly string[], options?: object) =>
-      totalsOf<never>(connection, range, { ...options, group }),
-    totals: (range, options) => totalsOf(connection, range, options),
+    page(range: Range, options: Selecting = {}) {
+      checkOptions("page", options, [...listing, "cursor"]);
+      return connection.during(() => pageOf(connection, range, options));
+    },
+    children(prefix, options = {}) {
+      refuseWhere(options);
+      checkOptions("children", options, ["delimiter", ...versionOptions]);
+      return collectable(childrenOf(connection, prefix, options));
+    },
+    count(range, options = {}) {
+      checkOptions("count", options, filtering);
+      return connection.during(async () => (await countOf(connection, range, options)).count);
+    },
+    group(range: Range, group: string | readonly string[], options?: object) {
+      checkOptions("group", options, totaling);
+      return totalsOf<never>(connection, range, { ...options, group });
+    },
+    totals(range, options) {
+      checkOptions("totals", options, totaling);
+      return totalsOf(connection, range, options);
+    },
     explain: (range, options = {}) =>
       connection.during(async () => {
+        checkOptions("explain", options, listing);
         const query = { ...listQueryOf(range, options), limit: options.limit, explain: true };
         return await ask(connection, query, options);
       }),
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
         refuseWhere(range, options);
+        checkOptions("deleteAll", options);
         for (let count = 0;;) {
           const query = { ...range, limit: 10_000 };
           const { deleted, more } = await ask(connection, query, options, "DELETE");
@@ -173,25 +182,35 @@ export function connect(urls: string | readonly string[], options: ConnectOption
           if (!more) return count;
         }
       }),
-    async *watch(range, options = {}) {
-      for await (const { changes } of follow(connection, range, options, options.from)) {
-        for (const change of changes) {
-          const { type, key, prefix, versionstamp: version, cluster } = change;
-          const origin = cluster ? { cluster } : {};
-          if (type === "set") yield { type, ...await entryOf(range, change), ...origin };
-          else if (type === "drop") yield { type, prefix, version };
-          else yield { type, key, version, ...origin };
-        }
-      }
+    indexes(options = {}) {
+      checkOptions("indexes", options);
+      return connection.during(() => indexesOf(connection, options));
     },
+    createIndex(name, options = {}) {
+      checkOnly("createIndex", name, ["prefix", "fields", "unique"]);
+      checkOptions("createIndex", options, ["wait"]);
+      return connection.during(() => createIndex(connection, name, options));
+    },
+    dropIndex(name, options = {}) {
+      checkOptions("dropIndex", options);
+      return connection.during(() => dropIndex(connection, name, options));
+    },
+    watch: (range: object, options?: Watching) => changesOf(connection, range, options),
     conflicts: (of = {}, options = {}) => conflictsOf(connection, of, options),
     decide: (id, take, options) =>
       connection.during(() => decide(connection, { id, take }, options)),
-    mirror: (range, options) => mirrorOf(connection, range, options),
-    atomic: () => changesOver(connection),
+    mirror: (range: Range, options?: Call) =>
+      mirrorOf(connection, range, options) as Promise<never>,
+    atomic: () => atomicOver(connection),
     transaction: (run, options) => connection.during(() => transact(connection, run, options)),
-    lease: (ttl, options) => connection.during(() => holdLease(connection, ttl, options)),
-    lock: (name, run, options) => holdLock(db, connection, { name, run, options }),
+    lease(ttl, options) {
+      checkOptions("lease", options, ["grace"]);
+      return connection.during(() => holdLease(connection, ttl, options));
+    },
+    lock(name, run, options) {
+      checkOptions("lock", options, ["lease", "wait", "prefix", "holder", "grace"]);
+      return holdLock(db, connection, { name, run, options });
+    },
     async [Symbol.asyncDispose]() {
       while (!queue.isIdle || connection.callCount > 0) await pauseBefore(0);
       connection.closing.abort(new AnkyloError("invalid", "Cannot call a closed client"));
@@ -202,9 +221,9 @@ export function connect(urls: string | readonly string[], options: ConnectOption
 }
 
 /** Names the keys behind a prefix, and the schema of their values. */
-export function keys<Schema extends StandardSchemaV1>(
-  prefix: string,
-  schema: Schema,
-): Keys<Schema> {
+export function keys<Schema extends StandardSchemaV1>(prefix: string, schema: Schema): Keys<Schema>;
+/** Names the keys behind a prefix, and the type of their values, which nothing checks at run time. */
+export function keys<T = unknown>(prefix: string): Keys<StandardSchemaV1<T>>;
+export function keys(prefix: string, schema: StandardSchemaV1 = anyValue): Keys<StandardSchemaV1> {
   return Object.assign((rest: string) => ({ key: prefix + rest, schema }), { prefix, schema });
 }

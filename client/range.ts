@@ -6,11 +6,40 @@
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { now } from "./time.ts";
-import type { Call, Filtering, Listing, Range, Scalar } from "./types.ts";
-import { inOrder, pathOf, refuseWhere, type Shown } from "./wire.ts";
+import type {
+  Call,
+  Child,
+  Condition,
+  Entries,
+  Entry,
+  Filtering,
+  Listing,
+  Page,
+  Range,
+  Reading,
+  Scalar,
+} from "./types.ts";
+import { entryOf, inOrder, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** Options of a list, perhaps of some fields. */
-export type Selecting = Listing & { readonly select?: readonly string[] };
+export type Selecting = Listing & {
+  readonly select?: readonly string[];
+  readonly keysOnly?: boolean;
+};
+
+/** The options of a list in a transaction. */
+export const listOptions = [
+  "where",
+  "index",
+  "limit",
+  "reverse",
+  "after",
+  "order",
+  "select",
+  "keysOnly",
+];
+/** The options that choose the version to read. */
+export const versionOptions = ["at", "maxStaleness"];
 
 /** An answer about a range: of a list, a count or a delete. */
 interface RangeAnswer {
@@ -39,13 +68,32 @@ export function ask<Answer = RangeAnswer>(
   });
 }
 
-/** Returns the query for the entries of a range that meet conditions. Values go as JSON, so they stay values. */
+/** Returns the query for the entries of a range that meet conditions. */
 export function queryOf(
   range: Range,
-  { maxStaleness, where, index }: Filtering,
+  { at, maxStaleness, where, index }: Filtering,
 ): Record<string, unknown> {
   refuseWhere(range);
-  const conditions = where?.map(([field, operator, value]) => {
+  // A field of that name is no word of the API.
+  const fields = index?.join().replace(/^none$/, '"none"');
+  return {
+    ...range,
+    ...at !== undefined && { at: momentOf(at) },
+    maxStaleness,
+    where: where && conditionsOf(where),
+    index: fields === "" ? "none" : fields,
+  };
+}
+
+/** Returns conditions in the query language. Values go as JSON, so they stay values. */
+export function conditionsOf(where: readonly Condition[]): string[] {
+  // With one pair of brackets too few, a condition would be read as three.
+  if (!Array.isArray(where) || /^([!<>^]?=|[<>:])$/.test(where[1])) {
+    throw new AnkyloError("invalid", 'Invalid where: expected a list such as [["stock", ">=", 1]]');
+  }
+  return where.map((condition: Condition) => {
+    if (typeof condition === "string") return condition;
+    const [field, operator, value] = condition;
     if (!operator) return field;
     const values = operator === ":" ? [value].flat() : [value];
     const isScalar = (one: unknown) =>
@@ -56,9 +104,6 @@ export function queryOf(
     }
     throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
   });
-  // A field of that name is no word of the API.
-  const fields = index?.join().replace(/^none$/, '"none"');
-  return { ...range, maxStaleness, where: conditions, index: fields === "" ? "none" : fields };
 }
 
 /** Returns the query for the first page of a list. */
@@ -70,9 +115,10 @@ export function listQueryOf(range: Range, options: Selecting): Record<string, un
     reverse,
     order,
     select: select?.join(),
+    keys_only: options.keysOnly || undefined,
   };
   if (typeof after === "string") {
-    if (order) throw new AnkyloError("invalid", "Cannot use after with an order");
+    if (order) throw new AnkyloError("invalid", "Cannot use after with an order: use page()");
     // It may come from a stranger, as the mark of a page: it narrows the range, and never widens it.
     const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
     if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;
@@ -85,7 +131,7 @@ export async function countOf(
   connection: Connection,
   range: Range,
   given: Filtering,
-): Promise<number> {
+): Promise<Pick<RangeAnswer, "count" | "versionstamp">> {
   const options = given.timeout ? { ...given, endsAt: connection.endOf(given) } : given;
   const query = queryOf(range, given);
   const isPlain = !given.where?.length && !given.index?.length;
@@ -96,7 +142,7 @@ export async function countOf(
     const failed = (error: AnkyloError) => {
       if (isLate(error)) throw error;
     };
-    return (await connection.send<RangeAnswer>({ path, options, failed })).count;
+    return await connection.send<RangeAnswer>({ path, options, failed });
   } catch (error) {
     if (!isLate(error)) throw error;
   }
@@ -110,7 +156,7 @@ export async function countOf(
       return read({ limit: 10_000 });
     });
     count += page.count ?? page.entries.length;
-    if (!page.cursor) return count;
+    if (!page.cursor) return { count, versionstamp: page.versionstamp };
     if (now() >= connection.endOf(options)) {
       throw new AnkyloError("unavailable", "Cannot finish the count within its timeout");
     }
@@ -137,4 +183,79 @@ export async function* pagesOf(
     // A cursor lasts for a minute: who takes long over an entry gets fewer of them.
     size = Math.min(1_000, Math.ceil(size * 20_000 / (now() - from)));
   }
+}
+
+/** Reads one page. With a cursor it sends the query too, so that the server rejects the cursor of another. */
+export async function pageOf(
+  connection: Connection,
+  range: Range,
+  options: Selecting & { readonly cursor?: string | null },
+): Promise<Page<never>> {
+  const cursor = options.cursor || undefined;
+  const query = { ...listQueryOf(range, options), limit: options.limit ?? 100, cursor };
+  const page = await ask(connection, query, options).catch((expired) => {
+    if (expired?.problem?.code !== "cursor_expired") throw expired;
+    // Older servers cannot renew a cursor.
+    return ask(connection, { ...query, renew: true }, options)
+      .catch((error) => Promise.reject(error?.problem?.parameter === "renew" ? expired : error));
+  });
+  const entries = await entriesOf([page], range, options).toArray();
+  return { entries, cursor: page.cursor, version: page.versionstamp };
+}
+
+/** Lists the folders and keys directly below a prefix. All pages show one version. */
+export async function* childrenOf(
+  connection: Connection,
+  prefix: string,
+  options: Reading & Pick<Filtering, "at"> & { readonly delimiter?: string },
+): AsyncGenerator<Child> {
+  const { delimiter = "/", maxStaleness } = options;
+  let at = momentOf(options.at);
+  for (let start = "";;) {
+    const path = pathOf("/v1/kv", { prefix, delimiter, at, maxStaleness, limit: 1_000 }) + start;
+    const page = await connection.send<
+      RangeAnswer & { folders: { prefix?: string }[]; next: string | null }
+    >({ path, options });
+    yield* [
+      ...page.folders.flatMap(({ prefix }) => prefix ? { name: prefix, isFolder: true } : []),
+      ...page.entries.flatMap(({ key }) => key ? { name: key, isFolder: false } : []),
+    ].sort((left, right) => inOrder(left.name, right.name));
+    if (page.next === null) return;
+    // It is percent-encoded already.
+    [start, at] = [`&start=${page.next}`, page.versionstamp];
+  }
+}
+
+/** Decodes the entries of a list. Keys that are not UTF-8 are left out. */
+export function entriesOf(
+  pages: AsyncIterable<Pick<RangeAnswer, "entries">> | readonly RangeAnswer[],
+  range: Range,
+  { select, keysOnly }: Selecting,
+): Entries<never> {
+  return collectable(async function* () {
+    const named = select || keysOnly ? {} : range;
+    for await (const { entries } of pages) {
+      for (const found of entries) {
+        if (found.key) {
+          yield await entryOf(named, keysOnly ? withoutValue(found) : found) as Entry<never>;
+        }
+      }
+    }
+  }());
+}
+
+/** Adds `toArray`, which Node.js 20 lacks. */
+export function collectable<Item>(
+  items: AsyncIterable<Item>,
+): AsyncIterable<Item> & { toArray(): Promise<Item[]> } {
+  const toArray = async () => {
+    const all = [];
+    for await (const item of items) all.push(item);
+    return all;
+  };
+  return Object.assign(items, { toArray });
+}
+
+function withoutValue(found: Shown): Shown {
+  return { ...found, value: undefined, valueBase64: undefined };
 }

@@ -1,75 +1,40 @@
 /**
- * Writes that happen together: `atomic()` commits once, `transaction()` runs again after a conflict.
+ * `transaction()`: runs a callback, commits its writes if its reads still hold, and otherwise runs it again.
  *
  * @module
  */
+import { checkOf, CommitRequest, writesTo } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, isConflict } from "./errors.ts";
-import { leaseIdOf } from "./lease.ts";
+import { AnkyloError, asConflict, isConflict } from "./errors.ts";
+import { exactJson, mutated, type Mutation } from "./mutations.ts";
+import { entriesOf, listOptions, type Selecting } from "./range.ts";
+import { ReadSet } from "./read_set.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { now, sleep } from "./time.ts";
-import type { Atomic, Call, Key, Transaction, Value } from "./types.ts";
-import { jsonOf, nameOf, type Operation, parse, type Shown, valueOf } from "./wire.ts";
-import { decimalSum } from "./numbers.ts";
+import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
+import type { Committing, Key, Range, Transaction } from "./types.ts";
+import { checkOnly, checkOptions } from "./warnings.ts";
+import { entryOf, nameOf, type Operation, type Shown } from "./wire.ts";
 
-/** Writes of one commit. */
-interface Changes extends Atomic {
-  /** Commits, and reads some keys as they were before. */
-  send(
-    reads: readonly string[],
-    options?: Timed,
-    failed?: () => void,
-  ): Promise<{ readonly versionstamp: string; readonly reads: readonly (Shown | null)[] }>;
+/** One run of the callback. */
+interface Attempt {
+  readonly tx: Transaction;
+  commit(): Promise<void>;
+  /** Returns false for a conflict that would only recur, such as a failed `where`. */
+  mayRetry(conflict: AnkyloError): boolean;
 }
 
-/** Returns a way to write together. */
-export function changesOver(connection: Connection): Changes {
-  const checks: { key: string; versionstamp: string | null }[] = [];
-  let firstWritten: Key | undefined;
-  const mutations: Promise<string>[] = [];
-  const change = (operation: Operation) => {
-    const mutation = jsonOf(operation, connection.json);
-    // The commit tells of a failure.
-    mutation.catch(() => {});
-    mutations.push(mutation);
-    firstWritten ??= operation.key;
-    return changes;
-  };
-  const changes: Changes = {
-    check(key, versionstamp) {
-      checks.push({ key: nameOf(key), versionstamp });
-      return changes;
-    },
-    set: (key, given, { ttl, lease } = {}) =>
-      change({ op: "set", key, given, ttl, lease: leaseIdOf(lease) }),
-    delete: (key) => change({ op: "delete", key }),
-    add: (key, value = 1) => change({ op: "add", key, value }),
-    min: (key, value) => change({ op: "min", key, value }),
-    max: (key, value) => change({ op: "max", key, value }),
-    commit: (options) =>
-      connection.during(async () => (await changes.send([], options)).versionstamp),
-    async send(reads, options = {}, failed) {
-      const parts = await Promise.all(mutations);
-      return connection.send({
-        path: "/v1/txn",
-        body: `{"mutations":[${parts}],${JSON.stringify({ checks, reads }).slice(1)}`,
-        // The leader of the first key coordinates the transaction.
-        key: nameOf(firstWritten ?? checks[0]?.key ?? reads[0] ?? ""),
-        isWrite: parts.length > 0,
-        options,
-        failed,
-      });
-    },
-  };
-  return changes;
-}
+/** A transaction reads the current state, whatever options a caller passes. */
+const newest = { at: undefined, maxStaleness: undefined, timeout: undefined };
 
 /** Runs a transaction until nobody else has changed what it read. */
 export async function transact<T>(
   connection: Connection,
   run: (tx: Transaction) => T | Promise<T>,
-  { signal, timeout }: Call = {},
+  options: Committing = {},
 ): Promise<T> {
+  checkOptions("transaction", options, ["label"]);
+  const { signal, timeout, label, onCut } = options;
   const endsAt = connection.endOf({ timeout });
   const budget = new RetryBudget(endsAt);
   const halfwayAt = (now() + endsAt) / 2;
@@ -77,13 +42,14 @@ export async function transact<T>(
   let lateConflict: AnkyloError | undefined;
   for (;;) {
     signal?.throwIfAborted();
-    const { tx, commit } = attempt(connection, { signal, endsAt }, budget);
+    const { tx, commit, mayRetry } = attempt(connection, { signal, endsAt, onCut, label }, budget);
     try {
       const result = await run(tx);
       await commit();
       return result;
     } catch (error) {
       if (!isConflict(error)) throw finalError(error, lateConflict);
+      if (!mayRetry(error)) throw error;
       const delayMs = budget.backoffMs();
       if (delayMs === undefined) throw error;
       await sleep(delayMs, signal);
@@ -99,82 +65,88 @@ function finalError(error: unknown, lateConflict: AnkyloError | undefined): unkn
   return new AnkyloError("conflict", error.message, error.problem, error);
 }
 
-/** Begins one run of a transaction: every read also checks that the earlier ones still hold. */
-function attempt(
-  connection: Connection,
-  options: Timed,
-  budget: RetryBudget,
-): { tx: Transaction; commit(): Promise<void> } {
-  const seen = changesOver(connection);
-  const changes = changesOver(connection);
-  // Values as this run leaves them, by key.
-  const values = new Map<string, () => unknown>();
-  // Keys that are read next, together.
-  let wanted: string[] = [];
-  let reads: Promise<readonly (Shown | null)[]> = Promise.resolve([]);
+function attempt(connection: Connection, given: Committing & Timed, budget: RetryBudget): Attempt {
+  const options = { ...given, label: undefined };
+  const reads = new ReadSet(connection, options, budget);
+  const request = new CommitRequest(connection);
+  const written = new Map<string, Pending>();
+  const lasting = new Set<unknown>();
 
-  const readNext = async () => {
-    const keys = wanted;
-    wanted = [];
-    const { reads } = await budget.measure((restart) => seen.send(keys, options, restart));
-    keys.forEach((key, at) => {
-      for (const one of [seen, changes]) one.check(key, reads[at]?.versionstamp ?? null);
-    });
-    return reads;
-  };
-  const read = (key: string) => {
-    const at = wanted.push(key) - 1;
-    if (at === 0) reads = reads.then(readNext);
-    return reads.then((found) => valueOf(found[at] ?? {}));
-  };
-  /** Returns a function that reads the value as it is now, once. */
-  const valueAt = (key: Key) => {
-    const name = nameOf(key);
-    let value: Promise<unknown> | undefined;
-    const current = values.get(name) ?? (() => value ??= read(name));
-    values.set(name, current);
-    return current;
-  };
-  let isWrite = false;
-  const keep = (key: Key, value: () => unknown) => {
-    isWrite = true;
-    values.set(nameOf(key), value);
+  const write = (operation: Operation) => {
+    const key = nameOf(operation.key);
+    const json = request.write(operation);
+    const isBlind = operation.op === "delete" || (operation.op === "set" && !operation.keepTtl);
+    const isChained = written.has(key);
+    const before = isBlind ? undefined : written.get(key) ?? (() => reads.get(key));
+    const compute = async () => {
+      const [stored, mutation] = await Promise.all([before?.(), json]);
+      try {
+        const after = mutated(stored, connection.json.parse<Mutation>(mutation));
+        // Numbers are read as if the server had sent them.
+        return after &&
+          connection.json.parse<Shown>(exactJson.stringify({ ...after, key, versionstamp: null }));
+      } catch (cause) {
+        const error = asConflict(cause);
+        lasting.add(error);
+        throw error;
+      }
+    };
+    let entry: ReturnType<Pending> | undefined;
+    // Deferred, or a long chain of writes to one key would overflow the stack.
+    written.set(key, () => entry ??= isChained ? Promise.resolve().then(compute) : compute());
     return tx;
   };
-  const tx: Transaction = {
-    async get<K extends Key>(key: K) {
-      const value = await valueAt(key)();
-      return (value === undefined ? value : await parse(key, value)) as Value<K> | undefined;
-    },
-    set(key, value, options) {
-      changes.set(key, value, options);
-      return keep(key, () => value);
-    },
-    delete(key) {
-      changes.delete(key);
-      return keep(key, () => undefined);
-    },
-    add(key, n = 1) {
-      const before = valueAt(key);
-      changes.add(key, n);
-      return keep(key, async () => {
-        const value = await before() ?? 0;
-        const sum = decimalSum(typeof value === "bigint" ? value : Number(value), n);
-        // The sum is read as if the server had sent it.
-        return typeof sum === "bigint" ? connection.json.parse<unknown[]>(`[${sum}]`)[0] : sum;
-      });
-    },
+  const getEntry = async (key: Key, options?: unknown) => {
+    // `keys.map(tx.get)` passes an index.
+    if (typeof options === "object") checkOnly("tx.get", options, []);
+    const found = await (written.get(nameOf(key))?.() ?? reads.get(nameOf(key)));
+    return found && await entryOf(key, found);
   };
-  return {
-    tx,
+  const reader = () => ({ connection, reads, written: new Map(written) });
+  const tx = {
+    ...writesTo<Transaction>("tx", write),
+    get: async (key: Key, options?: unknown) => (await getEntry(key, options))?.value,
+    getEntry,
+    check(key: Key, requirement: Parameters<Transaction["check"]>[1]) {
+      request.checks.push(checkOf(key, requirement));
+      return tx;
+    },
+    list(range: Range, listing: Selecting = {}) {
+      checkOnly("tx.list", listing, listOptions);
+      const asked = { ...listing, ...newest, ...options };
+      return entriesOf(listWithin(reader(), range, asked), range, asked);
+    },
+    count(range: Range, filtering: Selecting = {}) {
+      checkOnly("tx.count", filtering, ["where", "index"]);
+      return countWithin(reader(), range, { ...filtering, ...newest, ...options });
+    },
+  } as Transaction;
+
+  const commit = async () => {
+    const moreChecks = await reads.checks();
     // What was only read has been true together at the last read.
-    async commit() {
-      await reads;
-      if (!isWrite) return;
-      if (!budget.canCommit) {
-        throw new AnkyloError("unavailable", "Cannot commit: too little of the timeout is left");
-      }
-      await budget.measure(() => changes.send([], options));
-    },
+    if (request.isEmpty) return;
+    if (!budget.canCommit) {
+      throw new AnkyloError("unavailable", "Cannot commit: too little of the timeout is left");
+    }
+    try {
+      await budget.measure(() => request.send(given, { moreChecks }));
+    } catch (error) {
+      if (!isOwnFailure(error, request.checks.length)) throw error;
+      // Another shard may have refused first: with current reads, the callback could decide otherwise.
+      await reads.validate();
+      lasting.add(error);
+      throw error;
+    }
   };
+  return { tx, commit, mayRetry: (conflict) => !lasting.has(conflict) };
+}
+
+/** Returns true if a commit failed on a mutation, or only on the checks that the callback added, which come first. */
+function isOwnFailure(error: unknown, ownCheckCount: number): boolean {
+  if (!isConflict(error)) return false;
+  const { code, failedChecks } = error.problem ?? { code: "" };
+  return Array.isArray(failedChecks)
+    ? failedChecks.length > 0 && failedChecks.every((at) => at < ownCheckCount)
+    : code === "patch_failed" || code === "key_not_found";
 }

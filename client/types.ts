@@ -52,6 +52,15 @@ export type Range = Keys<StandardSchemaV1> | {
   readonly end?: string;
 };
 
+/** A range without a schema, whose type of values the caller may name. */
+type PlainRange = Exclude<Range, Keys<StandardSchemaV1>> & { readonly schema?: undefined };
+
+/** `T`, but only if the caller names it: it is never inferred from the use of a result. */
+type Named<T> = [T][T extends unknown ? 0 : never];
+
+/** A version, a time, or text such as `2026-11-23T08:00:00Z` or `5m` (ago). */
+export type Moment = string | Date;
+
 /** Type of the values that are read from a key or a range. */
 export type Value<Named> = Named extends
   { readonly schema: StandardSchemaV1<unknown, infer Output> } ? Output
@@ -72,23 +81,65 @@ export interface Call {
   readonly onCut?: () => void;
 }
 
-/** Options of `add`. */
-export interface AddOptions extends Call {
+/** Options of a write that the server applies only if the key exists and its value meets all conditions. */
+export interface Conditional {
+  readonly where?: readonly Condition[];
+}
+
+/** Options of `add`, `min` and `max` in a commit. */
+export interface ArithmeticOptions {
+  /** A field of the document, such as `price.net`, instead of the whole value. */
+  readonly field?: string;
   readonly ttl?: Duration;
+  /** A TTL that applies only if the key is created. */
   readonly window?: Duration;
 }
 
+/** Options of `add`, `min` and `max`. */
+export interface AddOptions extends Call, Conditional, ArithmeticOptions {}
+
+interface Storing extends Lifetime {
+  /** Keeps the current expiration, which a set otherwise removes. */
+  readonly keepTtl?: boolean;
+  readonly contentType?: string;
+}
+
+type Patching = Call & Conditional & { readonly ifVersion?: string };
+
+/** Options of a commit. */
+export interface Committing extends Call {
+  /** Appears in the history of the written keys. */
+  readonly label?: string;
+}
+
+/** A JSON Merge Patch (RFC 7396): the fields to change, and null for those to remove. */
+export type MergePatch<T = unknown> = T extends readonly unknown[] ? T
+  : T extends object ? { readonly [Field in keyof T]?: MergePatch<T[Field]> | null }
+  : T;
+
+/** An operation of a JSON Patch (RFC 6902). Paths are JSON Pointers, such as `/tags/0`. */
+export type PatchOperation =
+  | { readonly op: "add" | "replace" | "test"; readonly path: string; readonly value: unknown }
+  | { readonly op: "move" | "copy"; readonly path: string; readonly from: string }
+  | { readonly op: "remove"; readonly path: string };
+
 /** Options of a read. */
 export interface Reading extends Call {
-  /** Lets any node answer that is no further behind. Left out, the read sees the newest. */
-  readonly maxStaleness?: Duration;
+  /** Lets any node answer that is no further behind. Left out, the read sees the newest. `any` needs no leader. */
+  readonly maxStaleness?: Duration | "any";
+}
+
+/** Options of a read that may see the past. */
+export interface Getting extends Reading {
+  readonly at?: Moment;
 }
 
 /** A value that a field can be compared with. */
 export type Scalar = string | number | boolean;
 
-/** A condition on a field, such as `["address.city", "=", "Wien"]`. `["email"]` is there, `["!email"]` is not. */
+/** A condition on a field, such as `["address.city", "=", "Wien"]`. `["email"]` is there, `["!email"]` is not. A string is sent unescaped. */
 export type Condition =
+  | string
   | readonly [field: string]
   | readonly [
     field: string,
@@ -98,7 +149,7 @@ export type Condition =
   | readonly [field: string, operator: ":", values: readonly (Scalar | bigint)[]];
 
 /** Options of a read of a range. */
-export interface Filtering extends Reading {
+export interface Filtering extends Getting {
   /** All must hold. */
   readonly where?: readonly Condition[];
   /** The fields of the index to read through; empty for none. Left out, the planner chooses. */
@@ -109,7 +160,7 @@ export interface Filtering extends Reading {
 export interface Listing extends Filtering {
   readonly limit?: number;
   readonly reverse?: boolean;
-  /** The last key of the page before. Not with `order`. */
+  /** The last key of the page before. Not with `order`, for which there is `page`. */
   readonly after?: string;
   /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. */
   readonly order?: readonly string[];
@@ -149,12 +200,16 @@ export interface Entry<Stored = unknown> {
  * link, `cluster` names where it was made.
  */
 export type Change<Stored = unknown> =
-  | ({ readonly type: "set"; readonly cluster?: string } & Entry<Stored>)
+  | (
+    & { readonly type: "set"; readonly cluster?: string; readonly prev?: Entry<Stored> | null }
+    & Entry<Stored>
+  )
   | {
     readonly type: "delete" | "expire" | "conflict";
     readonly key: string;
     readonly version: string;
     readonly cluster?: string;
+    readonly prev?: Entry<Stored> | null;
   }
   | {
     readonly type: "drop";
@@ -162,6 +217,60 @@ export type Change<Stored = unknown> =
     readonly key?: undefined;
     readonly version: string;
   };
+
+/** Options of `watch`. */
+export interface Watching extends Call {
+  /** Starts after this version or time instead of now. */
+  readonly from?: Moment;
+  /** Starts with a `set` for each existing key. */
+  readonly initial?: boolean;
+  /** Called after the last of those, with the version from which a later watch can resume. */
+  readonly onReady?: (version: string) => void;
+  /** Adds the previous entry, or null, to each change. */
+  readonly prev?: boolean;
+  readonly conflicts?: boolean;
+}
+
+/** A version in the history of a key. */
+export type Revision<Stored = unknown> =
+  & (
+    | ({ readonly type: "set" } & Entry<Stored>)
+    | {
+      readonly type: "delete" | "expire" | "drop";
+      readonly key: string;
+      readonly version: string;
+    }
+  )
+  & {
+    readonly time: Date;
+    /** The node that received the write, and the name of its access token. */
+    readonly node: string;
+    readonly token: string;
+    readonly label?: string;
+    readonly cluster?: string;
+  };
+
+/** Identifies an index. */
+export interface IndexName {
+  readonly prefix: string;
+  readonly fields: readonly string[];
+}
+
+/** A secondary index. Its sizes are estimates. */
+export interface Index extends IndexName {
+  readonly unique: boolean;
+  readonly state: "building" | "ready" | "failed";
+  /** The keys with equal values on which the build of a unique index has failed. */
+  readonly duplicates: readonly string[];
+  readonly entries: number;
+  readonly sizeBytes: number;
+}
+
+/** A key, or the common prefix of several. */
+export interface Child {
+  readonly name: string;
+  readonly isFolder: boolean;
+}
 
 /** A write that has lost to one of a linked cluster. No schema checks the values. */
 export interface Conflict {
@@ -189,6 +298,25 @@ export interface Entries<Stored> extends AsyncIterable<Entry<Stored>> {
   toArray(): Promise<Entry<Stored>[]>;
 }
 
+interface Items<Item> extends AsyncIterable<Item> {
+  toArray(): Promise<Item[]>;
+}
+
+/** One page of a list. */
+export interface Page<Stored> {
+  readonly entries: Entry<Stored>[];
+  /** Continues the list from any client, while `version` is retained. Null on the last page. */
+  readonly cursor: string | null;
+  /** The version that all pages show. */
+  readonly version: string;
+}
+
+type Paging = Listing & { readonly cursor?: string | null };
+type Selection = { readonly select: readonly string[] };
+type KeysOnly = { readonly keysOnly: true };
+type CurrentListing = Omit<Listing, keyof Getting>;
+type HistoryOptions = Reading & { readonly limit?: number };
+
 /** Values of a range, kept up to date. The keys do not have the prefix of the range. */
 export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDisposable {
   /** Time at which a node was heard last: some seconds ago at most, unless none can be reached. */
@@ -197,25 +325,116 @@ export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDispos
   readonly error?: Error;
 }
 
-/** Writes that happen together or not at all. */
-export interface Atomic {
-  /** Requires a version of a key; null: no value. */
-  check(key: Key, version: string | null): this;
-  set<K extends Key>(key: K, value: Input<K>, options?: Lifetime): this;
+/** What a check is about, and what it requires. */
+export type Checked = Key | Range;
+export type Requirement = string | null | Required<Conditional> | {
+  readonly unchangedSince: string;
+};
+
+/** The mutations of a commit. They apply in order, as the client's methods of the same names do. */
+export interface Writes {
+  set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
   delete(key: Key): this;
-  add(key: Key, n?: number | bigint): this;
-  min(key: Key, n: number | bigint): this;
-  max(key: Key, n: number | bigint): this;
-  /** Returns the new version. */
-  commit(options?: Call): Promise<string>;
+  add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
+  min(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
+  max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
+  append(key: Key, value: string | Uint8Array, options?: { readonly ttl?: Duration }): this;
+  touch(key: Key, ttl: Duration): this;
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>): this;
+  patch(key: Key, operations: readonly PatchOperation[]): this;
 }
 
+/** Writes that happen together or not at all. Checks and reads see the state before them. */
+export interface Atomic extends Writes {
+  /** Requires a version of a key (null: no value), or a value that meets conditions. */
+  check(key: Key, required: string | null | Required<Conditional>): this;
+  /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
+  check(range: Range, required: { readonly unchangedSince: string }): this;
+  /** Adds a key to the `reads` of `execute`. */
+  read(key: Key): this;
+  /** Returns the new version. */
+  commit(options?: Committing): Promise<string>;
+  /** Commits too. `results` has the number of each `add`, `min` and `max`, and whether each `touch` found its key. */
+  execute(options?: Committing): Promise<{
+    readonly version: string;
+    readonly results: (number | bigint | boolean)[];
+    /** No schema checks them. */
+    readonly reads: (Entry | undefined)[];
+  }>;
+}
+
+/** An entry as a transaction sees it. Its own writes have no version yet. */
+export type TransactionEntry<Stored = unknown> = Omit<Entry<Stored>, "version"> & {
+  readonly version: string | null;
+};
+
 /** One run of a transaction. It reads one version, and what it has written itself. */
-export interface Transaction {
+export interface Transaction extends Writes {
+  get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
-  set<K extends Key>(key: K, value: Input<K>, options?: Lifetime): this;
-  delete(key: Key): this;
-  add(key: Key, n?: number | bigint): this;
+  getEntry<T = unknown>(key: string): Promise<TransactionEntry<Named<T>> | undefined>;
+  getEntry<K extends Key>(key: K): Promise<TransactionEntry<Value<K>> | undefined>;
+  /** Lists a range, and reruns the transaction if the part that was read changes. */
+  list(range: Range, options: CurrentListing & KeysOnly): Items<TransactionEntry<undefined>>;
+  list<T = Record<string, unknown>>(
+    range: Range,
+    options: CurrentListing & Selection,
+  ): Items<TransactionEntry<Named<T>>>;
+  list<T = unknown>(range: PlainRange, options?: CurrentListing): Items<TransactionEntry<Named<T>>>;
+  list<R extends Range>(range: R, options?: CurrentListing): Items<TransactionEntry<Value<R>>>;
+  /** Counts a range, and reruns the transaction if it changes. */
+  count(range: Range, options?: Omit<Filtering, keyof Getting>): Promise<number>;
+  /** Tests the stored value at commit, without reading it. A failure throws `conflict` instead of a rerun. */
+  check(key: Key, required: string | null | Required<Conditional>): this;
+}
+
+/** The client's methods for one key. */
+export interface KeyCalls {
+  get<T = unknown>(key: string, options?: Getting): Promise<Named<T> | undefined>;
+  get<K extends Key>(key: K, options?: Getting): Promise<Value<K> | undefined>;
+  getEntry<T = unknown>(key: string, options?: Getting): Promise<Entry<Named<T>> | undefined>;
+  getEntry<K extends Key>(key: K, options?: Getting): Promise<Entry<Value<K>> | undefined>;
+  /** Returns the new version. `ifVersion: null` writes only where there is no value. */
+  set<K extends Key>(
+    key: K,
+    value: Input<K>,
+    options?: Call & Conditional & Storing & { readonly ifVersion?: string | null },
+  ): Promise<string>;
+  /** Tells whether there was a value. */
+  delete(key: Key, options?: Patching): Promise<boolean>;
+  /** Returns the new number. `window` is a ttl that counts from the first `add`. */
+  add(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  /** As above, for sums up to 2^53. */
+  add(key: Key, n?: number, options?: AddOptions): Promise<number>;
+  /** Lowers a number to at most `n`, and returns it. */
+  min(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  min(key: Key, n: number, options?: AddOptions): Promise<number>;
+  /** Raises a number to at least `n`, and returns it. */
+  max(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  max(key: Key, n: number, options?: AddOptions): Promise<number>;
+  /** Appends text or bytes. Returns the new version. */
+  append(
+    key: Key,
+    value: string | Uint8Array,
+    options?: Call & Conditional & { readonly ttl?: Duration },
+  ): Promise<string>;
+  /** Gives a value another time to live. Tells whether there was one. */
+  touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;
+  /** Changes fields of an existing document and keeps its TTL. No schema checks the patch. Returns the new entry. */
+  merge<K extends Key>(
+    key: K,
+    patch: MergePatch<Input<K>>,
+    options: Patching & { readonly returning: true },
+  ): Promise<Entry<Value<K>>>;
+  /** As above, but returns the new version. */
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Patching): Promise<string>;
+  /** As `merge`, with a JSON Patch. A failed `test` or a missing path throws `conflict`. */
+  patch<K extends Key>(
+    key: K,
+    operations: readonly PatchOperation[],
+    options: Patching & { readonly returning: true },
+  ): Promise<Entry<Value<K>>>;
+  patch(key: Key, operations: readonly PatchOperation[], options?: Patching): Promise<string>;
 }
 
 /** The fields for each aggregate function. */
@@ -291,30 +510,37 @@ export interface LockOptions extends LeaseOptions {
  * A connection to a node or a cluster. Disposing of it waits for the calls under way, but not for lists,
  * watches and locks.
  */
-export interface Client extends AsyncDisposable {
-  get<K extends Key>(key: K, options?: Reading): Promise<Value<K> | undefined>;
-  getEntry<K extends Key>(key: K, options?: Reading): Promise<Entry<Value<K>> | undefined>;
-  /** Returns the new version. `ifVersion: null` writes only where there is no value. */
-  set<K extends Key>(
-    key: K,
-    value: Input<K>,
-    options?: Call & Lifetime & { readonly ifVersion?: string | null },
+export interface Client extends KeyCalls, AsyncDisposable {
+  /** Lists the retained versions of a key, newest first. */
+  history(
+    key: Key,
+    options: HistoryOptions & { readonly values: false },
+  ): Items<Revision<undefined>>;
+  history<T = unknown>(key: string, options?: HistoryOptions): Items<Revision<Named<T>>>;
+  history<K extends Key>(key: K, options?: HistoryOptions): Items<Revision<Value<K>>>;
+  /** Writes the value that a key had earlier. Returns the new version. */
+  revert(
+    key: Key,
+    to: Moment,
+    options?: Call & { readonly ttl?: Duration; readonly ifVersion?: string | null },
   ): Promise<string>;
-  /** Tells whether there was a value. */
-  delete(key: Key, options?: Call & { readonly ifVersion?: string }): Promise<boolean>;
-  /** Returns the new number. `window` is a ttl that counts from the first `add`. */
-  add(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
-  /** As above, for sums up to 2^53. */
-  add(key: Key, n?: number, options?: AddOptions): Promise<number>;
-  /** Gives a value another time to live. Tells whether there was one. */
-  touch(key: Key, ttl: Duration, options?: Call): Promise<boolean>;
+  /** Lists a range without its values. */
+  list(range: Range, options: Listing & KeysOnly): Entries<undefined>;
   /** Lists some fields of each value. No schema checks them. */
-  list(
-    range: Range,
-    options: Listing & { readonly select: readonly string[] },
-  ): Entries<Record<string, unknown>>;
+  list<T = Record<string, unknown>>(range: Range, options: Listing & Selection): Entries<Named<T>>;
   /** Lists a range as it is at one moment. */
+  list<T = unknown>(range: PlainRange, options?: Listing): Entries<Named<T>>;
   list<R extends Range>(range: R, options?: Listing): Entries<Value<R>>;
+  /** Reads `limit` or 100 entries of a list. Pass the same range and options with each cursor. */
+  page(range: Range, options: Paging & KeysOnly): Promise<Page<undefined>>;
+  page<T = Record<string, unknown>>(
+    range: Range,
+    options: Paging & Selection,
+  ): Promise<Page<Named<T>>>;
+  page<T = unknown>(range: PlainRange, options?: Paging): Promise<Page<Named<T>>>;
+  page<R extends Range>(range: R, options?: Paging): Promise<Page<Value<R>>>;
+  /** Lists the keys directly below a prefix, and the folders that `delimiter` or "/" forms there. */
+  children(prefix: string, options?: Getting & { readonly delimiter?: string }): Items<Child>;
   /**
    * Counts the keys at one version. A long count without `where` continues in pages: the client's
    * `timeout` limits each page, and a `timeout` given here the whole count.
@@ -338,10 +564,26 @@ export interface Client extends AsyncDisposable {
   explain(range: Range, options?: Listing): Promise<Explanation>;
   /** Returns the number of keys that were deleted. */
   deleteAll(range: Range, options?: Call): Promise<number>;
-  /** Tells of every change after the version `from`; left out, from now on. With `conflicts`, of those too. */
-  watch<R extends Range>(
+  /** Lists the indexes. Like the next two, it needs the `admin` permission. */
+  indexes(options?: Call): Promise<Index[]>;
+  /**
+   * Creates an index unless it exists, and waits for its build unless `wait` is false. The client's `timeout` limits
+   * each request, and a `timeout` given here the whole wait.
+   */
+  createIndex(
+    index: IndexName & { readonly unique?: boolean },
+    options?: Call & { readonly wait?: boolean },
+  ): Promise<Index>;
+  /** Tells whether the index existed. */
+  dropIndex(index: IndexName, options?: Call): Promise<boolean>;
+  /** Tells of every change of a range or of `{ key }`, from now on unless an option says otherwise. */
+  watch<T = unknown>(
+    range: PlainRange | { readonly key: string; readonly schema?: undefined },
+    options?: Watching,
+  ): AsyncIterable<Change<Named<T>>>;
+  watch<R extends Range | KeyOf<StandardSchemaV1>>(
     range: R,
-    options?: Call & { readonly from?: string; readonly conflicts?: boolean },
+    options?: Watching,
   ): AsyncIterable<Change<Value<R>>>;
   /** Lists the open conflicts of a prefix or a key; left out, all. */
   conflicts(
@@ -354,10 +596,11 @@ export interface Client extends AsyncDisposable {
     take: "lost" | "shown",
     options?: Call & { readonly ifVersion?: string | null },
   ): Promise<string>;
+  mirror<T = unknown>(range: PlainRange, options?: Call): Promise<Mirror<Named<T>>>;
   mirror<R extends Range>(range: R, options?: Call): Promise<Mirror<Value<R>>>;
   atomic(): Atomic;
   /** Runs until nobody else has changed what it read. */
-  transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: Call): Promise<T>;
+  transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: Committing): Promise<T>;
   /** Grants a lease, or adopts the one with an ID, and renews it until it is disposed of or the client closes. */
   lease(ttl: Duration | { readonly id: string }, options?: LeaseOptions): Promise<Lease>;
   /** Runs while it holds a lock. Without `wait` it waits as long as it takes. Its key is `prefix` or "lock/", and its name. */

@@ -72,8 +72,7 @@ function report(method: string, options: unknown, known: readonly string[]): voi
     return warn(`${method}() ignores a ${typeof options} given as its options`);
   }
   const ignored = Object.keys(options as object).filter((name) =>
-    // Locks pass their deadline as `endsAt`.
-    !known.includes(name) && name !== "endsAt" &&
+    !known.includes(name) &&
     (options as Record<string, unknown>)[name] !== undefined &&
     isNew(`${method} ${name}`)
   );

@@ -4,16 +4,18 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
-import { type AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { AnkyloError, errorOf, isFinal } from "./errors.ts";
 import type { SilenceWatch } from "./liveness.ts";
 import { alarm, pauseBefore } from "./time.ts";
-import type { Call, Mirror, Range, Value } from "./types.ts";
-import { entryOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
+import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "./types.ts";
+import { checkOptions } from "./warnings.ts";
+import { entryOf, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
 interface WatchEvent extends Shown {
   readonly type: "set" | "delete" | "expire" | "drop" | "conflict";
   readonly cluster?: string;
+  readonly prev?: Shown | null;
   /** A drop has it in place of a key. */
   readonly prefix: string;
 }
@@ -22,20 +24,49 @@ interface WatchEvent extends Shown {
 interface News {
   readonly changes: readonly WatchEvent[];
   readonly isWhole?: boolean;
+  readonly version: string;
+}
+
+/** Yields the changes of a range or a key. */
+export async function* changesOf(
+  connection: Connection,
+  range: object,
+  options: Watching = {},
+): AsyncGenerator<Change<never>> {
+  refuseWhere(range, options);
+  checkOptions("watch", options, ["from", "initial", "onReady", "prev", "conflicts"]);
+  if (options.initial && options.from !== undefined) {
+    throw new AnkyloError("invalid", "Cannot use from with initial");
+  }
+  const from = options.initial ? null : momentOf(options.from);
+  for await (const { changes, isWhole, version } of follow(connection, range, options, from)) {
+    for (const change of changes) {
+      const { type, key, prefix, versionstamp, cluster, prev } = change;
+      const more = {
+        ...cluster && { cluster },
+        ...prev !== undefined &&
+          { prev: prev && await entryOf(range, { ...prev, key }) as Entry<never> },
+      };
+      if (type === "set") yield { type, ...await entryOf(range, change) as Entry<never>, ...more };
+      else if (type === "drop") yield { type, prefix, version: versionstamp };
+      else yield { type, key, version: versionstamp, ...more };
+    }
+    if (isWhole && options.initial) options.onReady?.(version);
+  }
 }
 
 /**
  * Follows the changes of a range from node to node, until the client is closed.
  *
- * @param from Version to begin after; null for all entries first, also where too much was missed.
+ * @param from Version to begin after; null for all entries first. Without `options.initial`, it also sends them
+ * again where too much was missed.
  */
-export async function* follow(
+async function* follow(
   connection: Connection,
-  range: Range,
-  options: Call & { readonly conflicts?: boolean },
+  range: object,
+  options: Watching,
   from: string | null | undefined,
 ): AsyncGenerator<News> {
-  refuseWhere(range, options);
   const ending = alarm(Infinity, connection.closing.signal, options.signal);
   const { signal } = ending;
   let version = from;
@@ -47,7 +78,12 @@ export async function* follow(
         let isWhole = version === null;
         const start = isWhole ? { initial: true } : { from: version };
         const stream = answer = await connection.send<Response>({
-          path: pathOf("/v1/watch", { ...range, ...start, conflicts: options.conflicts }),
+          path: pathOf("/v1/watch", {
+            ...range,
+            ...start,
+            conflicts: options.conflicts,
+            prev: options.prev,
+          }),
           options: { ...options, signal },
           read: (answer) => answer,
         });
@@ -63,7 +99,7 @@ export async function* follow(
           version = id;
           // News that there was none is nothing that reads could fall behind.
           if (changes.length > 0) connection.saw(id);
-          yield { changes, isWhole };
+          yield { changes, isWhole, version: id };
           isWhole = false;
         }
       } catch (error) {
@@ -71,7 +107,9 @@ export async function* follow(
         if (signal.aborted) return;
         // A mirror may begin anew, but not without a token.
         const isDenied = (error as AnkyloError).code === "denied";
-        if (!isOpen || isDenied || (isFinal(error) && from !== null)) throw error;
+        if (!isOpen || isDenied || (isFinal(error) && (from !== null || options.initial))) {
+          throw error;
+        }
         if (isFinal(error)) version = null;
       }
       if (answer && !signal.aborted) connection.failOver(answer);
@@ -145,10 +183,12 @@ export async function mirrorOf<R extends Range>(
   range: R,
   options: Call = {},
 ): Promise<Mirror<Value<R>>> {
+  refuseWhere(range, options);
+  checkOptions("mirror", options);
   const ending = alarm(Infinity, options.signal);
   const news = follow(connection, range, {
-    ...options,
-    conflicts: undefined,
+    timeout: options.timeout,
+    onCut: options.onCut,
     signal: ending.signal,
   }, null);
   const values = new Map<string, Value<R>>();

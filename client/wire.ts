@@ -4,7 +4,7 @@
  * @module
  */
 import { AnkyloError, type ShownProblem } from "./errors.ts";
-import type { Entry, Key, KeyOf, Range, StandardSchemaV1, Value } from "./types.ts";
+import type { Entry, Key, KeyOf, Moment, Range, StandardSchemaV1, Value } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
 
 /** An entry, the result of an operation, an event or a problem, as the server writes it. */
@@ -12,13 +12,14 @@ export interface Shown extends ShownProblem {
   readonly key: string;
   readonly value?: unknown;
   readonly valueBase64?: string;
+  readonly contentType?: string;
   readonly versionstamp: string;
   readonly expiresAt: string | null;
   readonly deleted?: boolean;
   readonly touched?: boolean;
 }
 
-/** A change of a key, as JSON writes it; `given` is the value of a `set`. */
+/** A change of a key, as JSON writes it; `given` is the value or patch to send. */
 export interface Operation {
   readonly op: string;
   readonly key: Key;
@@ -41,7 +42,8 @@ export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string 
   const { op, key, given } = operation;
   const fields = { ...operation, key: nameOf(key), given: undefined };
   const json = "value" in operation ? codec.stringify(fields) : JSON.stringify(fields);
-  return op === "set" ? `${json.slice(0, -1)},${valueJson(given, codec)}}` : json;
+  if (op !== "set" && op !== "merge" && op !== "patch" && op !== "append") return json;
+  return `${json.slice(0, -1)},${valueJson(given, codec)}}`;
 }
 
 export async function entryOf<K extends Key | Range>(
@@ -71,8 +73,8 @@ export function pathOf(
   }
   const query = Object.entries({
     ...fields,
-    consistency: maxStaleness && "bounded",
-    max_staleness: maxStaleness,
+    consistency: maxStaleness && (maxStaleness === "any" ? "eventual" : "bounded"),
+    max_staleness: maxStaleness === "any" ? undefined : maxStaleness,
   }).filter(([, value]) => value !== undefined)
     .flatMap(([name, value]) =>
       (name === "where" ? value as string[] : [value]).map((one) =>
@@ -99,6 +101,32 @@ export function inOrder(left: string, right: string): number {
     left.length - right.length;
 }
 
+/** Tells whether a key is in a range. */
+export function isIn(
+  key: string,
+  { prefix = "", start = "", end }: { readonly [Bound in "prefix" | "start" | "end"]?: unknown },
+): boolean {
+  return key.startsWith(String(prefix)) && inOrder(String(start), key) <= 0 &&
+    (end === undefined || inOrder(key, String(end)) < 0);
+}
+
+/** Returns a version or a time as the server reads it. */
+export function momentOf(moment: Moment | undefined): string | undefined {
+  if (!(moment instanceof Date)) return moment;
+  if (isNaN(+moment)) throw new AnkyloError("invalid", "Cannot use an invalid date");
+  return moment.toISOString();
+}
+
+/** Returns the headers of a JSON request that requires a version; null: no value. */
+export function conditionHeaders(ifVersion: string | null | undefined): Record<string, string> {
+  const headers: Record<string, string> = { "content-type": "application/json" };
+  if (ifVersion === null) headers["if-none-match"] = "*";
+  else if (ifVersion !== undefined) {
+    headers["if-match"] = ifVersion === "*" ? "*" : `"${ifVersion}"`;
+  }
+  return headers;
+}
+
 export function nameOf(key: Key): string {
   return (key as Partial<KeyOf<StandardSchemaV1>>).key ?? key as string;
 }
@@ -120,13 +148,14 @@ export function valueOf({ value, valueBase64 }: Partial<Shown>): unknown {
     : Uint8Array.from(atob(valueBase64), (character) => character.charCodeAt(0));
 }
 
+export function base64Of(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
 /** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
 function valueJson(value: unknown, codec: JsonCodec): string {
   if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
-  if (value instanceof Uint8Array) {
-    const text = Array.from(value, (byte) => String.fromCharCode(byte)).join("");
-    return `"valueBase64":"${btoa(text)}"`;
-  }
+  if (value instanceof Uint8Array) return `"valueBase64":"${base64Of(value)}"`;
   const json = codec.stringify(value, (holder, name) => {
     const given = holder[name];
     const isKept = given === undefined

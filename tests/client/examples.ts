@@ -12,6 +12,7 @@ import {
   keys,
   type StandardSchemaV1,
 } from "../../client/mod.ts";
+import { documentExamples } from "./document_examples.ts";
 
 /** A schema of the simplest kind: a function that returns the value, or throws. */
 function schema<Input, Output = Input>(
@@ -58,6 +59,8 @@ async function rejectsWith(code: ErrorCode, call: Promise<unknown>): Promise<Ank
 
 /** The examples, by what they show. Each begins with an empty database. */
 export const examples: Readonly<Record<string, (db: Client) => Promise<void>>> = {
+  ...documentExamples,
+
   async "get, set and delete"(db) {
     await db.set(user("1"), { name: "Ada" });
     const ada = await db.get(user("1"));

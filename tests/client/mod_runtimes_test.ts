@@ -33,7 +33,12 @@ async function run([program, ...args]: readonly string[], cwd: string): Promise<
 async function transpile(folder: string): Promise<void> {
   const sources = [...Deno.readDirSync(`${root}client`)].map(({ name }) => `client/${name}`)
     .filter((path) => path.endsWith(".ts"));
-  const files = [...sources, "tests/client/examples.ts", `${main}.ts`];
+  const files = [
+    ...sources,
+    "tests/client/examples.ts",
+    "tests/client/document_examples.ts",
+    `${main}.ts`,
+  ];
   await run([Deno.execPath(), "transpile", "--no-check", "--outdir", folder, ...files], root);
   for (const file of files) {
     const path = `${folder}/${file.replace(/ts$/, "js")}`;

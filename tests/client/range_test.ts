@@ -57,3 +57,24 @@ Deno.test("a condition is refused where it would not count, and nothing is delet
   for (const call of calls) await rejects(call, { code: "invalid", message: /where/ });
   equal(await db.count(city), 1);
 });
+
+Deno.test("another client resumes a sorted list from its cursor, even after the cursor's minute", async () => {
+  const { app, clock } = harness();
+  const fetch: typeof globalThis.fetch = async (url, init) =>
+    await app.fetch(new Request(url, init));
+  await using db = connect("http://127.0.0.1", { fetch });
+  await Promise.all([3, 1, 2, 2, 5].map((lat, id) => db.set(city(`${id}`), { zip: "1", lat })));
+  const options = { order: ["-lat"], limit: 2 };
+  let { entries, cursor } = await db.page(city, options);
+  await db.set(city("0"), { zip: "1", lat: 0 });
+  await rejects(db.page({ prefix: "other/" }, { ...options, cursor }), { code: "invalid" });
+  await rejects(db.page(city, { order: ["lat"], cursor }), { code: "invalid" });
+  while (cursor) {
+    clock.advance(120_000);
+    await using later = connect("http://127.0.0.1", { fetch });
+    const page = await later.page(city, { ...options, cursor });
+    [entries, cursor] = [[...entries, ...page.entries], page.cursor];
+  }
+  deepEqual(entries.map(({ value }) => value.lat), [5, 3, 2, 2, 1]);
+  await rejects(db.count(city, { where: ["zip", "=", "1"] }), { code: "invalid" });
+});

@@ -91,6 +91,7 @@ const listQuery = {
   ...freshnessQuery,
   limit: integerText(1, pageEntryCountMax),
   cursor: text,
+  renew: flag,
   reverse: flag,
   keys_only: flag,
   exact: flag,
@@ -174,6 +175,7 @@ export function rangeRoutes(
       summary: "List, query, count or stream a key range",
       parameters: {
         reverse: "List in descending key order",
+        renew: "Accept an expired cursor as long as its version is retained",
         keys_only: "Omit the values",
         count_only: "Return only the number of matching keys",
         paged: "With count_only, count part of the range and return a cursor for the rest",
@@ -402,7 +404,8 @@ function readToken(
   { range, at }: ListRequest,
   decoded: CursorToken,
 ): CursorToken {
-  const token = { ...decoded, range: orderedRange(decoded.range) };
+  const expiresAtMs = query.renew ? Infinity : decoded.expiresAtMs;
+  const token = { ...decoded, expiresAtMs, range: orderedRange(decoded.range) };
   // A paging loop repeats its parameters, and `at=5m` is a later time on each page. After a step of the clocks,
   // each node translates a time by its own measurements.
   if (query.at?.isFixed === true && at !== token.version) {

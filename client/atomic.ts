@@ -1,0 +1,162 @@
+/**
+ * Builds one request to `/v1/txn`, for `atomic()`, `transaction()` and conditional writes.
+ *
+ * @module
+ */
+import type { Connection, Timed } from "./connection.ts";
+import { AnkyloError, asConflict } from "./errors.ts";
+import { conditionsOf } from "./range.ts";
+import type { Atomic, Checked, Conditional, Key, Range, Requirement, Writes } from "./types.ts";
+import { checkOnly, checkOptions } from "./warnings.ts";
+import { entryOf, jsonOf, nameOf, type Operation, refuseWhere, type Shown } from "./wire.ts";
+import { operationOf, writeOptions } from "./writes.ts";
+
+/** A check as the HTTP API receives it. */
+export interface Check {
+  readonly key?: string;
+  readonly [field: string]: unknown;
+}
+
+/** The response to a commit. */
+export interface Committed {
+  readonly versionstamp: string;
+  readonly reads: readonly (Shown | null)[];
+  readonly results?: readonly (number | bigint | boolean)[];
+}
+
+/** The parts of one commit. */
+export class CommitRequest {
+  readonly checks: Check[] = [];
+  readonly #connection: Connection;
+  readonly #mutations: Promise<string>[] = [];
+  #firstWritten: Key | undefined;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  get isEmpty(): boolean {
+    return this.checks.length + this.#mutations.length === 0;
+  }
+
+  /** Adds a mutation, and returns its JSON. */
+  write(operation: Operation): Promise<string> {
+    const mutation = jsonOf(operation, this.#connection.json);
+    // The commit reports a failure.
+    mutation.catch(() => {});
+    this.#mutations.push(mutation);
+    this.#firstWritten ??= operation.key;
+    return mutation;
+  }
+
+  /** Commits. `reads` are read before the mutations, and `moreChecks` follow the request's own. */
+  async send(
+    options: Timed & { readonly label?: string },
+    { reads = [], moreChecks = [], failed }: {
+      readonly reads?: readonly string[];
+      readonly moreChecks?: readonly Check[];
+      readonly failed?: () => void;
+    } = {},
+  ): Promise<Committed> {
+    const parts = await Promise.all(this.#mutations);
+    const checks = [...this.checks, ...moreChecks];
+    const rest = JSON.stringify({ checks, reads, label: options.label });
+    return await this.#connection.send<Committed>({
+      path: "/v1/txn",
+      body: `{"mutations":[${parts}],${rest.slice(1)}`,
+      // The leader of the first key coordinates the transaction.
+      key: nameOf(this.#firstWritten ?? checks[0]?.key ?? reads[0] ?? ""),
+      isWrite: parts.length > 0,
+      options,
+      failed,
+    }).catch((error) => Promise.reject(asConflict(error)));
+  }
+}
+
+/** Returns the builder behind `atomic()`. */
+export function atomicOver(connection: Connection): Atomic {
+  const request = new CommitRequest(connection);
+  const reads: Key[] = [];
+  const atomic: Atomic = {
+    ...writesTo<Atomic>("atomic()", (operation) => {
+      void request.write(operation);
+      return atomic;
+    }),
+    check(target: Checked, requirement: Requirement) {
+      request.checks.push(checkOf(target, requirement));
+      return atomic;
+    },
+    read(key) {
+      reads.push(key);
+      return atomic;
+    },
+    commit(options = {}) {
+      checkOptions("commit", options, ["label"]);
+      return connection.during(async () => (await request.send(options)).versionstamp);
+    },
+    execute: (options = {}) =>
+      connection.during(async () => {
+        checkOptions("execute", options, ["label"]);
+        const done = await request.send(options, { reads: reads.map(nameOf) });
+        // A schema could reject the call after its writes were applied.
+        const entries = done.reads.map((found) => found ? entryOf({}, found) : undefined);
+        const results = [...done.results ?? []];
+        return { version: done.versionstamp, reads: await Promise.all(entries), results };
+      }),
+  };
+  return atomic;
+}
+
+/** Returns the mutating methods of a builder. @param owner Names the builder in warnings. */
+export function writesTo<Builder>(
+  owner: string,
+  write: (operation: Operation) => Builder,
+): Record<keyof Writes, (key: Key, given?: unknown, options?: object) => Builder> {
+  const method =
+    (op: keyof typeof writeOptions) => (key: Key, given?: unknown, options?: object) => {
+      // Ignoring a condition would write where the caller meant not to.
+      if (options && "where" in options && options.where !== undefined) {
+        throw new AnkyloError("invalid", `Cannot use where in ${owner}.${op}(): add a check()`);
+      }
+      checkOnly(`${owner}.${op}`, options, writeOptions[op]);
+      return write(operationOf({ op, key, given }, options ?? {}));
+    };
+  return {
+    set: method("set"),
+    delete: (key, options) => method("delete")(key, undefined, options as object),
+    add: method("add"),
+    min: method("min"),
+    max: method("max"),
+    append: method("append"),
+    touch: method("touch"),
+    merge: method("merge"),
+    patch: method("patch"),
+  };
+}
+
+/** Returns the check for a requirement. @throws {AnkyloError} `invalid`. */
+export function checkOf(target: Checked, requirement: Requirement): Check {
+  if (typeof requirement !== "object" || requirement === null) {
+    return { key: nameOf(target as Key), versionstamp: requirement };
+  }
+  const { where, unchangedSince, ...others } = requirement as Conditional & {
+    readonly unchangedSince?: string;
+  };
+  const isKey = typeof target === "string" || "key" in target;
+  if (Object.keys(others).length === 0 && !(isKey ? unchangedSince : where)) {
+    if (isKey && where) return { key: nameOf(target), where: conditionsOf(where) };
+    if (!isKey && unchangedSince) return rangeCheckOf(target, unchangedSince);
+  }
+  throw new AnkyloError(
+    "invalid",
+    "Cannot check: give a key with a version or { where }, or a range with { unchangedSince }",
+  );
+}
+
+/** Returns the check that nothing in a range has changed after a version. */
+export function rangeCheckOf(range: Range, unchangedSince: string): Check {
+  refuseWhere(range);
+  const { schema: _, ...bounds } = range as { readonly schema?: unknown };
+  const isBounded = Object.values(bounds).some((bound) => bound !== undefined);
+  return { ...isBounded ? bounds : { prefix: "" }, unchangedSince };
+}

@@ -1,0 +1,138 @@
+/**
+ * The client's methods for one key. Most calls join a batch; one with `where` or `returning` is a transaction.
+ *
+ * @module
+ */
+import { checkOf, CommitRequest } from "./atomic.ts";
+import { batchPath, type CallQueue } from "./call_queue.ts";
+import type { Connection } from "./connection.ts";
+import { AnkyloError, asConflict, errorOf } from "./errors.ts";
+import { entryAt } from "./history.ts";
+import { exactJson, mutated } from "./mutations.ts";
+import type { Call, Conditional, Entry, Getting, Key, KeyCalls } from "./types.ts";
+import { checkOptions } from "./warnings.ts";
+import { entryOf, nameOf, type Operation, pathOf, type Shown } from "./wire.ts";
+import { operationOf, type Write, writeOptions } from "./writes.ts";
+
+type WriteOptions = Call & Conditional & {
+  readonly ifVersion?: string | null;
+  readonly returning?: boolean;
+};
+
+type Outcome = Partial<Shown> & { readonly versionstamp: string; readonly entry?: Entry };
+
+const patchOptions = ["where", "ifVersion", "returning"];
+const knownOptions: Readonly<Record<Write["op"], readonly string[]>> = {
+  set: [...writeOptions.set, "where", "ifVersion"],
+  delete: ["where", "ifVersion"],
+  add: [...writeOptions.add, "where"],
+  min: [...writeOptions.min, "where"],
+  max: [...writeOptions.max, "where"],
+  append: [...writeOptions.append, "where"],
+  touch: ["where"],
+  merge: patchOptions,
+  patch: patchOptions,
+};
+const getOptions = ["at", "maxStaleness"];
+
+/** Returns the methods. */
+export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls {
+  const read = async (method: string, key: Key, options: Getting = {}) => {
+    checkOptions(method, options, getOptions);
+    const { at, maxStaleness } = options;
+    if (at !== undefined) return await connection.during(() => entryAt(connection, key, options));
+    const path = maxStaleness && pathOf(batchPath, { maxStaleness });
+    const found = await queue.add({ op: "get", key }, options, path);
+    return found.status === 200 ? entryOf(key, found) : undefined;
+  };
+  const write = (given: Write, options: WriteOptions = {}): Promise<Outcome> => {
+    const { op } = given;
+    const known = knownOptions[op];
+    checkOptions(op, options, known);
+    const operation = operationOf(given, options);
+    const ifVersion = known.includes("ifVersion") ? options.ifVersion : undefined;
+    const returning = known === patchOptions && options.returning;
+    if (options.where !== undefined || returning || op === "append") {
+      return connection.during(() =>
+        commit(connection, operation, { ...options, ifVersion, returning })
+      );
+    }
+    if (ifVersion === undefined) return queue.add(operation, options);
+    const isAbsent = ifVersion === null && op === "set";
+    return queue.add(
+      { ...operation, ...isAbsent ? { ifNoneMatch: "*" } : { ifMatch: ifVersion } },
+      options,
+    );
+  };
+  const calculate =
+    (op: "add" | "min" | "max") => async (key: Key, given: unknown, options?: Call) =>
+      resultLike(given, (await write({ op, key, given }, options)).value);
+  const update = (op: "merge" | "patch") => async (key: Key, given: unknown, options?: Call) => {
+    const outcome = await write({ op, key, given }, options);
+    if (outcome.code === "key_not_found") throw asConflict(errorOf(outcome as Shown));
+    return outcome.entry ?? outcome.versionstamp;
+  };
+  const store = (op: "set" | "append") => async (key: Key, given: unknown, options?: Call) =>
+    (await write({ op, key, given }, options)).versionstamp;
+  return {
+    get: async (key: Key, options?: Getting) => (await read("get", key, options))?.value,
+    getEntry: (key: Key, options?: Getting) => read("getEntry", key, options),
+    set: store("set"),
+    append: store("append"),
+    delete: async (key, options) => (await write({ op: "delete", key }, options)).deleted === true,
+    touch: async (key, given, options) =>
+      !!(await write({ op: "touch", key, given }, options)).touched,
+    add: calculate("add"),
+    min: calculate("min"),
+    max: calculate("max"),
+    merge: update("merge"),
+    patch: update("patch"),
+  } as KeyCalls;
+}
+
+/** Runs one write as a transaction. */
+async function commit(
+  connection: Connection,
+  operation: Operation,
+  { where, ifVersion, returning, signal, timeout }: WriteOptions,
+): Promise<Outcome> {
+  const { key } = operation;
+  const request = new CommitRequest(connection);
+  if (where !== undefined) request.checks.push(checkOf(key, { where }));
+  if (ifVersion !== undefined) {
+    request.checks.push(checkOf(key, ifVersion === "*" ? { where: [] } : ifVersion));
+  }
+  const mutation = request.write(operation);
+  const { versionstamp, reads: [before], results: [value] = [] } = await request.send(
+    { signal, timeout },
+    { reads: returning ? [nameOf(key)] : [] },
+  );
+  // A `where` check holds only for a key that exists.
+  if (!before) return { versionstamp, value, deleted: true, touched: true };
+  try {
+    // A transaction reads the document from before its patch.
+    const after = mutated(before, connection.json.parse(await mutation));
+    const shown = connection.json.parse<Shown>(exactJson.stringify({ ...after, versionstamp }));
+    return { versionstamp, entry: await entryOf(key, { ...shown, key: before.key }) };
+  } catch (cause) {
+    const { message, problem } = cause as AnkyloError;
+    const text = `The patch was applied, but its result cannot be returned: ${message}`;
+    throw new AnkyloError("unknown", text, problem, cause);
+  }
+}
+
+/** Returns a result in the type of its operand. Two callers of a sequence could otherwise get the same number. */
+function resultLike(operand: unknown, result: unknown): unknown {
+  const isBigint = typeof operand === "bigint";
+  if (
+    isBigint
+      ? typeof result === "bigint" || Number.isSafeInteger(result)
+      : typeof result !== "bigint"
+  ) {
+    return isBigint ? BigInt(result as number) : result;
+  }
+  const message =
+    `The operation was applied, but a ${isBigint ? "bigint" : "number"} cannot hold the result; ` +
+    "for integers beyond 2^53, connect with { bigint: true } and pass a bigint";
+  throw new AnkyloError("unknown", message, { code: "inexact_number" });
+}

@@ -1,0 +1,102 @@
+import { deepEqual, equal, match, throws } from "node:assert/strict";
+import { memory } from "../../client/memory.ts";
+import { connect, type Warning } from "../../client/mod.ts";
+import { harness } from "../support/server/harness.ts";
+
+/** Collects what `console.warn` is given. */
+function captured(): Disposable & { readonly lines: string[] } {
+  const { console } = globalThis;
+  const [{ warn }, lines] = [console, [] as string[]];
+  Object.assign(console, { warn: (line: string) => lines.push(line) });
+  return { lines, [Symbol.dispose]: () => void Object.assign(console, { warn }) };
+}
+
+Deno.test("every method warns once of an unknown option", async () => {
+  using output = captured();
+  const odd = { fetch: memory(), oddity: 1 };
+  await using db = connect("http://test", odd);
+  const [options, range] = [{ oddity: 1 } as never, { prefix: "r/" }];
+  const index = { prefix: "r/", fields: ["a"] };
+  const first = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().next();
+  const stopped = { oddity: 1, signal: AbortSignal.abort() } as never;
+  const calls: Record<string, () => unknown> = {
+    ...Object.fromEntries(
+      (["get", "getEntry", "delete", "history", "children"] as const)
+        .map((name) => [name, () => Reflect.apply(db[name], db, ["k", options])]),
+    ),
+    ...Object.fromEntries(
+      ([
+        "set",
+        "add",
+        "min",
+        "max",
+        "append",
+        "touch",
+        "merge",
+        "patch",
+        "revert",
+        "decide",
+      ] as const)
+        .map((name) => [name, () => Reflect.apply(db[name], db, ["k", 1, options])]),
+    ),
+    ...Object.fromEntries(
+      (["list", "page", "count", "totals", "explain", "deleteAll"] as const)
+        .map((name) => [name, () => Reflect.apply(db[name], db, [range, options])]),
+    ),
+    group: () => db.group(range, "a", options),
+    indexes: () => db.indexes(options),
+    createIndex: () => db.createIndex(index, options),
+    dropIndex: () => db.dropIndex(index, options),
+    watch: () => first(db.watch(range, stopped)),
+    mirror: () => db.mirror(range, stopped),
+    conflicts: () => first(db.conflicts({}, options)),
+    lease: () => db.lease("1m", stopped),
+    lock: () => db.lock("l", () => {}, options),
+    transaction: () => db.transaction(() => {}, options),
+    commit: () => db.atomic().commit(options),
+    execute: () => db.atomic().execute(options),
+    "atomic().add": () => db.atomic().add("k", 1, options),
+    "tx.set": () => db.transaction((tx) => void tx.set("k", 1, options)),
+    "tx.get": () => db.transaction((tx) => Reflect.apply(tx.get, tx, ["k", options])),
+    "tx.list": () => db.transaction((tx) => tx.list(range, options).toArray()),
+    "tx.count": () => db.transaction((tx) => tx.count(range, options)),
+  };
+  for (const call of [...Object.values(calls), ...Object.values(calls)]) {
+    // Some of the calls are invalid or unsupported in memory.
+    await Promise.resolve(call()).catch(() => {});
+  }
+  deepEqual(
+    output.lines.map((line) =>
+      /^ankylo: (\S+)\(\) ignores the unknown option oddity;/.exec(line)?.[1]
+    ),
+    ["connect", ...Object.keys(calls)],
+  );
+});
+
+Deno.test("a warning names the likely option, and known or undefined options cause none", async () => {
+  using output = captured();
+  await using db = connect("http://test", { fetch: memory(), timeout: "1m" });
+  await db.set("k", 1, { ttl: "1m", timeout: "1m", other: undefined } as never);
+  await db.get("k", { maxStaleness: "any" });
+  await db.lock("l", () => {});
+  equal(output.lines.length, 0);
+  await db.set("k", 1, { expireIn: 60_000, keep_ttl: true } as never);
+  await db.set("k", 1, 60 as never);
+  match(output.lines[0], /expireIn \(did you mean ttl\?\), keep_ttl \(did you mean keepTtl\?\)/);
+  match(output.lines[1], /set\(\) ignores a number/);
+  equal((await db.getEntry("k"))?.expiresAt, null);
+  throws(() => db.atomic().delete("k").set("k", 1, { where: ["a"] } as never), { code: "invalid" });
+});
+
+Deno.test("the client reports each kind of the server's warnings once", async () => {
+  const { app } = harness();
+  const warnings: Warning[] = [];
+  await using db = connect("http://127.0.0.1", {
+    fetch: async (url, init) => await app.fetch(new Request(url, init)),
+    onWarning: (warning) => warnings.push(warning),
+  });
+  await db.count({}, { where: [["s", "=", "'CA'"]] });
+  equal(warnings.length, 0);
+  for (const condition of ["s='CA'", "s<>CA"]) await db.count({}, { where: [condition] });
+  deepEqual(warnings.map(({ code }) => code), ["sql_condition"]);
+});
