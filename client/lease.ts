@@ -6,6 +6,7 @@
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { elapsedMs, graceMsOf, instant, Renewal } from "./renewal.ts";
+import { RenewalSlots } from "./renewal_slots.ts";
 import { millisecondsOf } from "./time.ts";
 import type { Call, Duration, Lease, LeaseOptions } from "./types.ts";
 
@@ -19,6 +20,8 @@ interface Granted {
 const lateCountMax = 20;
 /** Time to revoke a lease that could not be renewed. It expires anyway. */
 const lostTimeout = "1s";
+
+const slotsByClient = new WeakMap<Connection, RenewalSlots>();
 
 /** Grants a lease, or adopts an existing one, and renews it until it is revoked or lost. */
 export async function holdLease(
@@ -44,6 +47,8 @@ export async function holdLease(
     since = instant();
     await renew(id, call);
   }
+  const slots = slotsByClient.get(connection) ?? new RenewalSlots();
+  slotsByClient.set(connection, slots);
   // Cancels the renewal in flight, which would keep the process alive.
   const ending = new AbortController();
   const renewal = new Renewal(connection, {
@@ -51,6 +56,7 @@ export async function holdLease(
     since,
     graceMs: graceMsOf(grace, ttlMs),
     signal,
+    slots,
     outlastsDeadline: true,
     renew: (options) => renew(id, { ...options, signal: ending.signal }),
   });

@@ -7,6 +7,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, isFinal } from "./errors.ts";
+import type { RenewalSlots } from "./renewal_slots.ts";
 import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
 import type { Duration, Holding } from "./types.ts";
 
@@ -27,6 +28,7 @@ export interface RenewalOptions {
   readonly signal?: AbortSignal;
   /** Keeps renewing after the deadline has aborted the signal: a server that was down has ended nothing. */
   readonly outlastsDeadline?: boolean;
+  readonly slots?: RenewalSlots;
   renew(options: Timed): Promise<unknown>;
 }
 
@@ -141,16 +143,19 @@ export class Renewal implements Holding {
     if (this.#isStopped) return;
     const dueMs = this.#options.ttlMs / 3 - elapsedMs(this.#since);
     if (dueMs <= 0) {
-      this.#renewing ??= this.#renew().then(() => {
-        this.#renewing = undefined;
-        this.#tick();
-      });
+      this.#renewing ??= (this.#options.slots?.run(() => this.#renew()) ?? this.#renew()).then(
+        () => {
+          this.#renewing = undefined;
+          this.#tick();
+        },
+      );
     }
     const delayMs = Math.min(checkMsMax, this.#renewing ? this.#leftMs : dueMs);
     this.#timer = setTimeout(() => this.#tick(), Math.max(1, delayMs));
   }
 
   async #renew(): Promise<void> {
+    if (this.#isStopped) return;
     const sent = instant();
     try {
       // Short attempts, so that a frozen node leaves time for the others.

@@ -127,3 +127,18 @@ Deno.test("a lease is renewed after its signal has aborted, until the server say
     await outage(70_000);
     match(String(await lease.ended), /does not exist/);
   }));
+
+Deno.test("a stall does not make each of many leases send a renewal of its own at once", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    const leases = await Promise.all(Array.from({ length: 400 }, () => member.db.lease("9s")));
+    const stall = sleep(3_600);
+    member.network = (input, init) => stall.then(() => store(input, init));
+    const sentCount = () => member.asked.length - leases.length;
+    await sleep(3_100);
+    equal(sentCount(), 128);
+    await sleep(450);
+    equal(sentCount(), 256);
+    await sleep(100);
+    equal(sentCount(), 400);
+  }));
