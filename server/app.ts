@@ -50,6 +50,7 @@ import { tokenRoutes } from "./routes/admin/tokens.ts";
 import { transactionRoutes } from "./routes/keys/transaction.ts";
 import { vacuumRoutes } from "./routes/admin/vacuum.ts";
 import { watchRoutes } from "./routes/keys/watch.ts";
+import { leaseRoutes } from "./routes/keys/leases.ts";
 
 /** Routes that no document describes. */
 const plain = { method: "GET", summary: "", query: "any", forms: ["json"] } as const;
@@ -78,6 +79,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...conflictRoutes,
     ...watchRoutes(context, timeouts),
     ...queueRoutes(context, server.queues),
+    ...leaseRoutes,
     ...retentionRoutes,
     ...quotaRoutes(server.quotas),
     ...indexRoutes(context, jobs),

@@ -87,6 +87,8 @@ export const protocolSince = {
   endorsements: 15,
   /** Contended cross-shard transactions share their locks in rounds (`sharding/router/rounds.ts`). */
   rounds: 15,
+  /** Client leases: the mutation, the envelope field and the call to their leader. */
+  leases: 15,
   /** A query step computes totals, and groups by several fields. */
   totals: 15,
   /** Patches, arithmetic on a field, and sets that keep the TTL (`sharding/shard/commands/edit.ts`). */

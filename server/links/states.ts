@@ -443,6 +443,9 @@ function recoveredBook(
 
 /** Returns the refusal of a prefix that the catalog has something against. */
 export function catalogRefusal({ reason, key }: { reason: string; key: string }): LinkError {
+  if (reason === "leased") {
+    return refusal(reason, `the key ${JSON.stringify(key)} is attached to a lease`);
+  }
   const what = reason === "partitioned" ? "is partitioned" : "has a unique index";
   return refusal(reason, `the prefix ${JSON.stringify(key)} ${what}`);
 }

@@ -36,6 +36,7 @@ const shown = [
   "ankylo-consistency",
   "ankylo-cut",
   "ankylo-expires-at",
+  "ankylo-lease",
   "ankylo-node",
   "ankylo-session",
   "ankylo-shard",

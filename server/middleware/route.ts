@@ -34,6 +34,8 @@ export interface Route<Query extends Fields = Fields> {
    * route with a `body` waits when it reads that, so it must do no work before.
    */
   readonly workload?: Workload | ((query: string) => Workload);
+  /** Set if it is admitted even while the node has its limit of requests in flight. It must be cheap. */
+  readonly isNeverShed?: boolean;
   /** Set if a node answers even after it was removed from its cluster. */
   readonly isAboutNode?: boolean;
   /** Parameters allowed in the query. Left out, there are none; `any` ignores them. */

@@ -367,7 +367,7 @@ export class RequestServer implements ExchangeHost {
           "name it in the body of /v1/txn",
       );
     }
-    if (!this.places.hasRoom(exchange.caller.tenant)) {
+    if (!this.places.hasRoom(exchange.caller.tenant) && route.isNeverShed !== true) {
       this.admission.counts.shedCount++;
       throw new RequestError("overloaded", "Too many requests are in flight; retry later");
     }

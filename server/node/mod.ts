@@ -102,6 +102,11 @@ export { footprint } from "../../sharding/shard/commands/command.ts";
 export { filterOf } from "../../sharding/shard/commands/value_check.ts";
 export { commandOfOperation } from "../../sharding/shard/database_batch.ts";
 export type * from "../../sharding/shard/api/database.ts";
+export type * from "../../sharding/shard/api/leases.ts";
+export { leaseKeyOf } from "../../storage/mod.ts";
+export { grantVersionOf, isLeaseId, leaseLimits } from "../../sharding/shard/model/lease.ts";
+export { isLeaseRefusal, type LeaseRefusal } from "../../sharding/shard/model/command_result.ts";
+export { withLease } from "../../sharding/shard/model/value.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 export {
   type Declaration,

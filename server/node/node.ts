@@ -16,6 +16,7 @@ import {
   archiveKeyIdOf,
   type CheckProgress,
   hasCompoundUnique,
+  isLeaseKey,
   StorageError,
   type VacuumReport,
 } from "../../storage/mod.ts";
@@ -58,6 +59,7 @@ import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } f
 import { sumOf } from "./figures.ts";
 import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
 import type { NodeConfig } from "./node_config.ts";
+import { LeaseGateway } from "../../sharding/shard/leases/gateway.ts";
 
 /** The encryption of a node's data. */
 export interface EncryptionView {
@@ -137,6 +139,12 @@ export class Node {
         if (parts.control.shardMap.count === 1) return "one_shard";
         return whyUnconfirmed(parts, "reconciliation") === undefined ? "atomic" : "shard_by_shard";
       },
+      leases: new LeaseGateway({
+        calls: parts.calls,
+        groupOf: (key) => router.groupOf(key),
+        enable: (deadlineMs) => parts.leases.gate.enable(deadlineMs),
+        checkMembers: () => parts.leases.gate.check(),
+      }),
       standbyReason: () => parts.standby?.reason,
       placed: router.placed.reads,
       // The holders of placed shards mend their own reads.
@@ -265,7 +273,7 @@ export class Node {
   lockWaits(): Rates {
     return this.#parts.router.transactions.lockWaits.rates(
       this.#config.clock.monotonicMs(),
-      (keys) => keys.filter((key) => !isClaimName(key)),
+      (keys) => keys.filter((key) => !isClaimName(key) && !isLeaseKey(key)),
     );
   }
 

@@ -39,7 +39,7 @@ import type { StatisticsSources } from "./statistics.ts";
 import { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
 import { watchConfiguredPeers } from "../../sharding/cluster/bootstrap/peer_checks.ts";
 import { configuredAddresses, openSound } from "./opening_folder.ts";
-import { openShards } from "./opening_shards.ts";
+import { type OpenShards, openShards } from "./opening_shards.ts";
 import type { NodeConfig } from "./node_config.ts";
 
 /** The parts of a running node. */
@@ -58,6 +58,7 @@ export interface NodeParts extends StatisticsSources {
   readonly sampler: Sampler;
   /** Undefined without data. */
   readonly standby: Standby | undefined;
+  readonly leases: OpenShards["leases"];
 }
 
 const pieceSizeBytesMax = 524_288;
@@ -86,7 +87,7 @@ export async function openParts(
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
   const formerShards = new FormerShards();
-  const { router, control, shards, placed, sampler } = openShards(config, {
+  const { router, control, shards, placed, sampler, leases } = openShards(config, {
     ...held,
     formerShards,
     calls,
@@ -193,6 +194,7 @@ export async function openParts(
       return shards.all.map(({ engine }) => engine);
     },
     calls,
+    leases,
     stopping,
     formerShards,
     damagedSetCount: damagedSetCount(config),

@@ -28,6 +28,8 @@ import { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
 import { WriteRates } from "./write_rates.ts";
 import type { Held } from "./opening_folder.ts";
 import type { NodeConfig } from "./node_config.ts";
+import { FeatureGate } from "../../sharding/cluster/feature_gate.ts";
+import type { LeaseCounts } from "../../sharding/shard/leases/reaper.ts";
 
 /** The open directory, and what the shards share. */
 interface Given extends Held, Setting {
@@ -45,6 +47,8 @@ export interface OpenShards {
   readonly shards: ShardSet;
   readonly placed: PlacedData;
   readonly sampler: Sampler;
+  /** What the leases of all shards share. */
+  readonly leases: { readonly gate: FeatureGate; readonly counts: LeaseCounts };
 }
 
 /** Opens the parts without starting them. `given.opened` closes them. */
@@ -117,7 +121,12 @@ export function openShards(config: NodeConfig, given: Given): OpenShards {
     memoryBytes: options.sampleMemoryBytes,
   });
   opened.defer(() => sampler.stop());
-  const parts = { router, control, shards, placed, sampler };
+  const sources = { ...given, machine, metaGroup: groups.metaGroup };
+  const leases = {
+    gate: new FeatureGate({ feature: "leases", title: "leases", sources, proposer: control }),
+    counts: { grantedCount: 0, renewedCount: 0, revokedCount: 0, expiredCount: 0 },
+  };
+  const parts = { router, control, shards, placed, sampler, leases };
   const openWork = workOpener(config, given, parts);
   const start = (shard: ShardGroup): ShardParts => {
     const stack = new AsyncDisposableStack();
@@ -266,7 +275,7 @@ function openControl(
 function workOpener(
   config: NodeConfig,
   given: Given,
-  { router, control, shards, sampler }: OpenShards,
+  { router, control, shards, sampler, leases }: OpenShards,
 ): (shard: ShardGroup, opened: AsyncDisposableStack) => ShardParts {
   const { clock } = config;
   const { stores, groups, identity, calls, holdsData, options } = given;
@@ -296,6 +305,7 @@ function workOpener(
       across: replica.isShared ? router.transactions : undefined,
       fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
       database,
+      leases: { counts: leases.counts, enable: (deadlineMs) => leases.gate.enable(deadlineMs) },
       watches: router.watchesOf(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),

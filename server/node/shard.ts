@@ -39,6 +39,8 @@ import { ContentExchange } from "./content_exchange.ts";
 import type { NodeOptions } from "./options.ts";
 import { Repair } from "./repair.ts";
 import { ExpiryMeter } from "../../sharding/shard/replica/expiry_meter.ts";
+import { LeaseKeeper } from "../../sharding/shard/leases/keeper.ts";
+import type { ReaperConfig } from "../../sharding/shard/leases/reaper.ts";
 
 /** The data of one shard. */
 export interface ShardTree {
@@ -61,6 +63,8 @@ export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has
   readonly gate: ReadGate;
   readonly upkeep: Upkeep;
   readonly expiry: ExpiryMeter;
+  /** Undefined on a node without data. */
+  readonly leases: LeaseKeeper | undefined;
   readonly comparison: StateComparison;
   readonly repair: Repair;
 }
@@ -83,6 +87,7 @@ export interface ShardConfig {
   fence?(): FenceState | undefined;
   /** All shards, for the work on unique indexes. */
   readonly database: Pick<Database, "catalog" | "getMany" | "run">;
+  readonly leases: Pick<ReaperConfig, "counts" | "enable">;
   /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
   successor(): Pick<Router, "leader" | "gate"> | undefined;
   /** Called when a shard that does not serve here may have become whole. */
@@ -146,7 +151,12 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   const builder = openIndexWork({ ...shard, leader, gate, repair, has }, config);
   const expiry = new ExpiryMeter({ ...config, ...shard });
   opened.defer(() => expiry.stop());
-  const upkeep = openUpkeep({ ...shard, gate, repair, expiry, builder }, config);
+  const { database } = config;
+  const leases = holdsData
+    ? new LeaseKeeper({ ...shared, ...config.leases, leader, database, logger, met })
+    : undefined;
+  opened.defer(() => leases?.stop());
+  const upkeep = openUpkeep({ ...shard, gate, repair, expiry, builder, leases }, config);
   const comparison = openComparison(shard, config);
   opened.defer(() => repair.stop());
   if (holdsData) repair.start();
@@ -155,7 +165,19 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   opened.defer(() => config.sampler.remove(shard));
   const sampleOf = (prefix: string, deadlineMs: number) =>
     config.sampler.sampleOf(shard, prefix, deadlineMs);
-  return { ...shard, leader, gate, upkeep, expiry, comparison, repair, reads, has, sampleOf };
+  return {
+    ...shard,
+    leader,
+    gate,
+    upkeep,
+    expiry,
+    leases,
+    comparison,
+    repair,
+    reads,
+    has,
+    sampleOf,
+  };
 }
 
 /** Returns the reads of one shard alone. */
@@ -235,9 +257,9 @@ function openIndexWork(
 }
 
 function openUpkeep(
-  { engine, replica, group, gate, repair, expiry, builder }:
+  { engine, replica, group, gate, repair, expiry, builder, leases }:
     & ShardGroup
-    & Pick<ShardParts, "gate" | "repair" | "expiry">
+    & Pick<ShardParts, "gate" | "repair" | "expiry" | "leases">
     & { readonly builder: IndexBuilder },
   { watches, clock, logger, options, oracle, opened, onFilled, sampler, holdsData }: ShardConfig,
 ): Upkeep {
@@ -270,6 +292,7 @@ function openUpkeep(
       gate.applied();
       if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
       expiry.applied(entry.earliestDue);
+      leases?.applied(entry.leaseWrites);
       builder.wake();
       sampler.applied();
       watches.applied(entry);
@@ -278,6 +301,7 @@ function openUpkeep(
     restored: () => {
       gate.restored();
       expiry.reset();
+      leases?.review();
       sampler.applied();
       watches.restored();
       if (!replica.isServing && replica.tenure.isWhole) onFilled();
@@ -285,10 +309,12 @@ function openUpkeep(
     damaged: (error) => repair.met(error),
   });
   upkeep.start();
+  leases?.review();
   builder.wake();
   opened.defer(group.observe({
     roleChanged: ({ isLeader }) => {
       if (isLeader) upkeep.led();
+      leases?.review();
       builder.wake();
     },
   }));

@@ -34,6 +34,7 @@ import type { ShardParts } from "./shard.ts";
 import { isBeingBuilt, joinedCatalog } from "../../sharding/shard/model/declarations.ts";
 import type { ComparisonCounts } from "../../sharding/shard/maintenance/state_comparison.ts";
 import type { WatchStatistics } from "../../sharding/shard/watch/hub.ts";
+import type { LeaseCounts } from "../../sharding/shard/leases/reaper.ts";
 
 /** Positions in the log and in time. */
 export interface ProgressStatistics {
@@ -112,6 +113,8 @@ export interface NodeStatistics {
   /** The indexes in the shards of this node, and those among them that one of the shards is building. */
   readonly indexes: { readonly declaredCount: number; readonly buildingCount: number };
   readonly watch: WatchStatistics;
+  /** Of the shards that this node leads. */
+  readonly leases?: LeaseCounts & { readonly activeCount: number; readonly endingCount: number };
   readonly shards: ShardStatistics;
   /** Commands applied since the start, with the replay of the log. */
   readonly commands?: Readonly<ApplyCounts & ExpiryCounts>;
@@ -156,6 +159,7 @@ export interface ClusterStatistics {
 
 /** The parts of a node that have figures. */
 export interface StatisticsSources {
+  readonly leases: { readonly counts: LeaseCounts };
   readonly identity: NodeIdentity;
   readonly clock: Clock;
   readonly time: Pick<ClusterTime, "view" | "agreedMicros">;
@@ -220,6 +224,11 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       buildingCount: indexes.filter(isBeingBuilt).length,
     },
     watch: sources.router.watches.statistics(),
+    leases: {
+      ...sources.leases.counts,
+      activeCount: shards.reduce((sum, { leases }) => sum + (leases?.gauges.activeCount ?? 0), 0),
+      endingCount: shards.reduce((sum, { leases }) => sum + (leases?.gauges.endingCount ?? 0), 0),
+    },
     shards: shardStatistics(sources),
     commands: isEmpty ? undefined : plus(
       sumOf(shards.map(({ replica, expiry }) => ({ ...replica.counts, ...expiry.counts }))),

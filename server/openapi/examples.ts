@@ -22,6 +22,8 @@ export const problemExample: object = problemBody("key_not_found", "The key does
   key: "greeting",
 });
 
+const lease = { id: "5be0cd190006639c0fafe411", ttlMs: 60_000 };
+const leaseSummary = { ...lease, token: "default", grantedAt: "2026-12-27T11:43:09.497361Z" };
 const versionstamp = "0006639c0fafe4110000";
 const entry = {
   key: "city/vienna",
@@ -154,6 +156,14 @@ export const examples: Readonly<Record<string, Example>> = {
       versionstamp: "0006639c0fb0f44b0000",
     },
   },
+  grantLease: { url: "/v1/leases", body: { ttl: "1m" }, response: lease },
+  listLeases: { url: "/v1/leases?limit=10", response: { leases: [leaseSummary], cursor: null } },
+  renewLease: { url: `/v1/leases/${lease.id}`, response: lease },
+  getLease: {
+    url: `/v1/leases/${lease.id}`,
+    response: { ...leaseSummary, remainingMs: 58_214, keys: ["service/api/1"] },
+  },
+  revokeLease: { url: `/v1/leases/${lease.id}`, response: { id: lease.id, revoked: true } },
   putItem: {
     url: "/v1/queue/mail",
     body: "welcome ada",

@@ -328,6 +328,16 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "expiry_backlog",
   ],
   time_rules: ["gauge", "Retention rules for prefixes", "retention_rules"],
+  leases_actives: ["gauge", "Open leases in the shards that this node leads", "leases_active"],
+  leases_endings: [
+    "gauge",
+    "Expired or revoked leases whose keys are not deleted yet",
+    "leases_ending",
+  ],
+  leases_granted: ["counter", "Leases granted by this node as a leader"],
+  leases_renewed: ["counter", "Renewals acknowledged by this node as a leader"],
+  leases_revoked: ["counter", "Leases that clients have revoked"],
+  leases_expired: ["counter", "Leases that were not renewed in time"],
   indexes_declared: ["gauge", "Indexes in the shards of this node"],
   indexes_buildings: [
     "gauge",

@@ -26,6 +26,8 @@ import {
   type GetResult,
   type HoldOptions,
   type KeyRange,
+  leaseKeyOf,
+  type LeaseRequest,
   type QueryOptions,
   type QueryResult,
   type RangeReadName,
@@ -239,6 +241,10 @@ export class FrontDatabase implements AppDatabase {
     );
   }
 
+  lease(request: LeaseRequest, options: Options<"lease">): Promise<Answer<"lease">> {
+    return this.#call(this.#portOfKey(leaseKeyOf(request.lease)), "lease", [request], options);
+  }
+
   fresh(options: Options<"fresh">): Promise<number> {
     return this.#call(this.#first, "fresh", [], options);
   }
@@ -324,7 +330,7 @@ export class FrontDatabase implements AppDatabase {
       deadlineMs: this.#leftMs(options.deadlineMs),
       snapshot: hold && { id: hold.id, version: hold.version },
     };
-    const isRead = method !== "batch";
+    const isRead = method !== "batch" && method !== "lease";
     return (hold === undefined ? port : this.#first).call("database", [method, args, asked], {
       isRead,
     });

@@ -25,6 +25,7 @@ import {
   type RetentionView,
   ShardError,
   type Standings,
+  withLease,
 } from "../node/mod.ts";
 import {
   type ByteReader,
@@ -51,6 +52,7 @@ export type PlainMethod = keyof Pick<
   | "catalog"
   | "read"
   | "batch"
+  | "lease"
   | "fresh"
   | "reach"
   | "history"
@@ -189,7 +191,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
       if (onStep !== undefined) queries.delete(onStep);
       // Routes look at the time behind a read, and a watch at the retention once it has reached its start.
       if (method === "reach") tell();
-      else if (method !== "batch") port.note("database_state", time());
+      else if (method !== "batch" && method !== "lease") port.note("database_state", time());
     }
   });
   return { tell };
@@ -199,7 +201,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
 function isRefusable(method: PlainMethod, [first]: readonly unknown[]): boolean {
   return method === "batch"
     ? (first as readonly BatchOperation[]).every(({ op }) => op === "get")
-    : method !== "fresh" && method !== "reach";
+    : method !== "fresh" && method !== "reach" && method !== "lease";
 }
 
 /** Names the command of one operation by all that a quota looks at: its kind and its key. */
@@ -234,11 +236,11 @@ export function readFound(reader: ByteReader): GetResult {
   const version = reader.u64();
   const hasConflicts = readData<boolean | undefined>(reader);
   const bytes = readData<Uint8Array | undefined>(reader);
-  const value = bytes && {
+  const value = bytes && withLease({
     bytes,
     contentType: readData<string>(reader),
     version: reader.u64(),
     expiresAt: readData<number | undefined>(reader),
-  };
+  }, readData(reader));
   return hasConflicts === undefined ? { value, version } : { value, version, hasConflicts };
 }

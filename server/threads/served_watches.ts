@@ -24,6 +24,7 @@ import {
 import { type ByteReader, type ByteWriter, invariant } from "../../storage/env/mod.ts";
 import { readData, writeData } from "../wire/data_codec.ts";
 import type { Port } from "../wire/port.ts";
+import { withLease } from "../node/mod.ts";
 
 /** Code of the hot call for the next batch of a watch. */
 export const nextCode = 16;
@@ -144,17 +145,18 @@ export function writeValue(out: ByteWriter, value: StoredValue | undefined): voi
   writeData(out, value.contentType);
   out.u64(value.version);
   writeData(out, value.expiresAt);
+  writeData(out, value.lease);
 }
 
 /** Copies the bytes: an event may wait long, and a view would keep its whole message alive. */
 function readValue(reader: ByteReader): StoredValue | undefined {
   const bytes = readData<Uint8Array | undefined>(reader)?.slice();
-  return bytes && {
+  return bytes && withLease({
     bytes,
-    contentType: readData(reader),
+    contentType: readData<string>(reader),
     version: reader.u64(),
-    expiresAt: readData(reader),
-  };
+    expiresAt: readData<number | undefined>(reader),
+  }, readData(reader));
 }
 
 /** As much as the queue of a watch takes: one that is further behind reads events of its own from the tree. */

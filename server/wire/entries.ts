@@ -65,7 +65,7 @@ export function keyJson(key: string): string {
 export function storedJson(value: StoredValue, shape?: EntryShape): string {
   return `${contentJson(value, shape)},"versionstamp":"${
     versionstampText(value.version)
-  }","expiresAt":${expiresAtJson(value)}`;
+  }","expiresAt":${expiresAtJson(value)}${leaseJson(value)}`;
 }
 
 let typeKept = "";
@@ -86,6 +86,11 @@ export function contentJson(value: StoredValue, shape: EntryShape = {}): string 
 /** Returns the time from which a value is gone, in JSON. */
 export function expiresAtJson({ expiresAt }: StoredValue): string {
   return expiresAt === undefined ? "null" : `"${timeText(expiresAt)}"`;
+}
+
+/** Returns the lease of a value as a further field in JSON; empty if it has none. */
+export function leaseJson({ lease }: StoredValue): string {
+  return lease === undefined ? "" : `,"lease":"${lease}"`;
 }
 
 function valueJson({ bytes, contentType }: StoredValue, isExact: boolean): string {
@@ -118,6 +123,7 @@ export function entryObject(
     ...contentObject(value, shape),
     versionstamp: versionstampText(value.version),
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
+    ...value.lease !== undefined && { lease: value.lease },
   };
 }
 

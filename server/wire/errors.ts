@@ -52,6 +52,12 @@ export const problemKinds = {
     title: "Key not found",
     description: "The key has no value at the requested version.",
   },
+  lease_not_found: {
+    status: 404,
+    title: "Lease not found",
+    description:
+      "The `lease` is unknown, expired or revoked. Nothing was written; grant a new one.",
+  },
   not_found: {
     status: 404,
     title: "Not found",
@@ -98,6 +104,11 @@ export const problemKinds = {
     status: 409,
     title: "Too many unresolved conflicts",
     description: "Resolve some of the key's conflicts before writing it.",
+  },
+  lease_limit_exceeded: {
+    status: 409,
+    title: "Lease limit exceeded",
+    description: "The lease would exceed `limit` keys, or its shard `limit` leases.",
   },
   refused: {
     status: 409,

@@ -12,7 +12,7 @@
 import { isUtf8 } from "node:buffer";
 import type { StoredEntry } from "../node/mod.ts";
 import { ByteWriter, latin1Bytes } from "../../storage/env/mod.ts";
-import { entryJson, type EntryShape, expiresAtJson } from "./entries.ts";
+import { entryJson, type EntryShape, expiresAtJson, leaseJson } from "./entries.ts";
 import { plainEnd, valueEnd } from "./json_bytes.ts";
 import { versionstampText } from "./times.ts";
 
@@ -108,6 +108,7 @@ function copyEntry(out: ByteWriter, entry: StoredEntry): boolean {
   out.latin1(versionstampText(entry.version));
   out.bytes(expiryStart);
   out.latin1(expiresAtJson(entry));
+  if (entry.lease !== undefined) out.latin1(leaseJson(entry));
   out.u8(closingBrace);
   return true;
 }

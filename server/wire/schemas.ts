@@ -77,6 +77,11 @@ export const durationSchema: JsonSchema = {
 /** Time from which a value is gone. */
 export const expiresAt: JsonSchema = described(nullable(time), "When the value expires");
 
+/** Property of a value that is attached to a lease. */
+export const leaseProperties = {
+  "lease?": described("string", "ID of the lease that the key is attached to"),
+};
+
 /** Properties that name a key. */
 export const keyProperties = {
   "key?": described("string", "The key, where its bytes are UTF-8"),
@@ -105,6 +110,7 @@ export const entryProperties = {
   contentType: "string",
   versionstamp,
   expiresAt,
+  ...leaseProperties,
 } as const;
 
 /** A stored value with its key. */

@@ -34,6 +34,7 @@ import { MergedReplica } from "./merged_replica.ts";
 import { type ClosedRange, PlacedShards, type PlacedShardsConfig } from "./placed_shards.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 import { Transactions, type TransactionsConfig } from "./transactions.ts";
+import type { GroupView } from "../shard/rpc/group_calls.ts";
 
 /** Dependencies of a {@linkcode Router}. */
 export interface RouterConfig
@@ -76,6 +77,7 @@ export class Router {
   #routed: readonly unknown[] = [];
   readonly #feed: ChangeFeed;
   #replicas: readonly Replica[];
+  #groups: readonly GroupView[] = [];
   #probed: { readonly map: ShardMap; readonly gates: readonly ProbedShard[] } | undefined;
   #open: { readonly gate: MergedGate; readonly leader: MergedLeader } | undefined;
 
@@ -201,6 +203,7 @@ export class Router {
         shards.map((one) => ({ leader: one, group: one, local: one.local })),
       );
       this.#routed = routed;
+      this.#groups = shards;
       this.#probed = { map, gates: shards };
     }
     if (!wasPlaced) {
@@ -241,6 +244,7 @@ export class Router {
     const leader = new MergedLeader(map, shards.map((shard) => shard.leader));
     this.#open = { gate, leader };
     this.#probed = { map, gates };
+    this.#groups = shards.map(({ group }) => group);
     if (!this.#replicas[0].isShared) return;
     this.transactions.use(map, shards.map((local) => ({ ...local, local })));
   }
@@ -257,6 +261,12 @@ export class Router {
     await Promise.all([this.#feed.stop(), this.placed.stop()]);
     await this.watches.close();
     await this.transactions.stop();
+  }
+
+  /** Returns the group of a key's shard, as far as this node has heard of it. */
+  groupOf(key: string): GroupView {
+    if (this.#probed === undefined) throw new TypeError("A router is used once it is started");
+    return this.#groups[this.#probed.map.shardOf(key)];
   }
 
   /** Returns an identity for a command whose keys are in several shards: it may have to be sent again. */

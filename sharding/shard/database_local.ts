@@ -76,7 +76,7 @@ import {
 } from "./reads/dispatcher.ts";
 import { getPlaced, historyRead, localGet, remembersRead, versionNowOf } from "./reads/key.ts";
 import { queryRead } from "./reads/query.ts";
-import { readHolder } from "./reads/range_read.ts";
+import { type RangeAt, readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
@@ -84,6 +84,9 @@ import { type Query, roundedCondition } from "./documents/language.ts";
 import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
 import { declaresCompoundUnique, isExactDeclaration } from "./model/declarations.ts";
 import { sortedDocument } from "./query/step.ts";
+import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
+import { involvesLease, withAttachments } from "./leases/attachment.ts";
+import type { LeaseGateway } from "./leases/gateway.ts";
 
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
@@ -104,6 +107,8 @@ export interface LocalDatabaseConfig {
   readonly watches: { watch(request: WatchRequest): Watch };
   /** Runs the reads once shards are placed. Absent in the database of a single shard. */
   readonly placed?: PlacedExecutor;
+  /** Absent in a database that serves no clients. */
+  readonly leases?: LeaseGateway;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
   /** Names a reachable member that lacks a feature. */
@@ -267,7 +272,8 @@ export class LocalDatabase implements Database, ShardReader {
   ): Promise<RangeResult<Name>> {
     return this.atVersion(
       options,
-      (at, context) => dispatch(rangeReads[name], { ...request, at }, context),
+      (at, context) =>
+        dispatch(rangeReads[name], { ...request, at } as RangeRequest<Name> & RangeAt, context),
     );
   }
 
@@ -323,6 +329,14 @@ export class LocalDatabase implements Database, ShardReader {
     return isReadOnly && options.request === undefined
       ? this.#readTransaction(command, options)
       : this.#unlessRefused(command, options, () => this.#propose(command, options));
+  }
+
+  lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {
+    const { leases } = this.#config;
+    invariant(leases !== undefined, "A database that serves clients has leases");
+    const standby = this.#standby("use leases");
+    if (standby !== undefined) return Promise.reject(standby);
+    return this.#attempt(options, () => leases.call(request, options.deadlineMs));
   }
 
   /** Tells whether the answer to a request is remembered. @param key The first one of its command. */
@@ -448,7 +462,8 @@ export class LocalDatabase implements Database, ShardReader {
     const refusal = refusalOf?.(command);
     if (refusal === undefined) return propose();
     if (request === undefined) return Promise.reject(refusal);
-    return this.remembers(firstKey(footprint(command)), { id: request.id, deadlineMs })
+    const key = firstKey(footprint(withAttachments(command)));
+    return this.remembers(key, { id: request.id, deadlineMs })
       .then((isRepeat) => isRepeat ? propose() : Promise.reject(refusal));
   }
 
@@ -478,7 +493,22 @@ export class LocalDatabase implements Database, ShardReader {
     return result;
   }
 
-  #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+  #propose(command: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+    const { leases } = this.#config;
+    const isLinking = command.kind === "declare" && command.declaration.action === "set_links";
+    if (leases === undefined || !(isLinking || involvesLease(command)) || this.#standby("write")) {
+      return this.#offer(command, options, order);
+    }
+    // It may wait, or run twice. The next command on its key must not overtake it.
+    if (order?.own !== undefined) order.own.isElsewhere = true;
+    const offer = (ready: Command, given: WriteOptions) => this.#offer(ready, given, order);
+    return this.#attempt(
+      options,
+      () => leases[isLinking ? "link" : "write"](command, options, offer),
+    );
+  }
+
+  #offer(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
     const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
       this.#config.whyInexact?.() === undefined;
     const command = isExact ? withExactNumbers(given) : given;

@@ -198,7 +198,10 @@ function rangeOf({ smallestKey, largestKey }: TableMeta): TreeRange & { end: str
 function rulesOver(range: TreeRange & { end: string }, horizons: Horizons): GoverningRule[] {
   const watermark = { prefix: "", version: horizons.userVersion, versionCount: 0 };
   if (range.end <= userSpace || range.start[0] > userSpace) {
-    return touchesPrefix(range, linkSpace) && hasLinks(horizons.catalog) ? [watermark] : [];
+    // Leases are in that space too, and the catalog does not tell of them.
+    const isInUse = hasLinks(horizons.catalog) ||
+      [range.start[0], range.end[0]].includes(linkSpace);
+    return touchesPrefix(range, linkSpace) && isInUse ? [watermark] : [];
   }
   const outer = coveringRule(horizons, range) ?? watermark;
   const inside = horizons.rules.filter(({ prefix }) =>

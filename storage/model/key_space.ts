@@ -10,6 +10,8 @@
  * "l" + attempt (16 bytes) + user key                      what a transaction over several trees holds
  * "md" + version (8 bytes, big-endian) + user key          a linked key whose record is due
  * "me" + name of a write (16 bytes) + user key             the envelope of a write that is not shown
+ * "mk" + lease id + user key                               a member of a client lease
+ * "ml" + lease id                                          a client lease; both belong to `leaseKeyOf` the id
  * "mr" + user key                                          the record of a linked key
  * "ms" + name                                              a state of links; it belongs to the key ""
  * "mx" + user key                                          the marker of a key with lost writes
@@ -50,12 +52,14 @@ export const indexSpace = "i";
 export const userSpace = "k";
 /** The tag of locks. */
 export const lockSpace = "l";
-/** The tag of what links keep beside user keys. */
+/** The tag of what links and leases keep beside user keys. */
 export const linkSpace = "m";
 /** The parts of that space. */
 export const linkSpaces = {
   due: "md",
   envelope: "me",
+  leaseMember: "mk",
+  lease: "ml",
   record: "mr",
   state: "ms",
   marker: "mx",
@@ -103,6 +107,21 @@ export interface Horizons {
 
 const versionSizeBytes = 8;
 
+/** The length of the id of a lease. */
+export const leaseIdLength = 24;
+const leaseKeyPrefix = "\xff\xfdlease ";
+const leaseShardDigitCount = 8;
+
+/** Returns the key that decides the shard of a lease, and under which it is locked. On disk: never change. */
+export function leaseKeyOf(id: string): string {
+  return leaseKeyPrefix + id.slice(0, leaseShardDigitCount);
+}
+
+/** Tells whether a key may be one that `leaseKeyOf` returns. */
+export function isLeaseKey(key: string): boolean {
+  return key.startsWith(leaseKeyPrefix);
+}
+
 /** Returns the start of all entries of the index that was declared at a version. */
 export function indexPrefix(version: number): string {
   const bytes = new Uint8Array(versionSizeBytes);
@@ -121,6 +140,9 @@ export function hasHistory(treeKey: string): boolean {
 export function linkedKeyOf(treeKey: string): string {
   const part = treeKey.slice(0, linkSpaces.state.length);
   if (part === linkSpaces.state) return "";
+  if (part === linkSpaces.lease || part === linkSpaces.leaseMember) {
+    return leaseKeyOf(treeKey.slice(part.length));
+  }
   const versionCount = part === linkSpaces.due ? 1 : part === linkSpaces.envelope ? 2 : 0;
   return treeKey.slice(part.length + versionCount * versionSizeBytes);
 }

@@ -52,6 +52,7 @@ export const metricSections: readonly MetricSection[] = [
     note: "A version is Unix time in microseconds, so `time() - ankylo_progress_watermark / 1e6` " +
       "is the readable history in seconds.",
   },
+  { title: "Leases", paths: /^leases_/ },
   { title: "Watches", paths: /^watch_/ },
   {
     title: "Commands and the Raft log",

@@ -47,6 +47,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/watch"],
   ["sharding/shard/maintenance"],
   ["sharding/shard/reads"],
+  ["sharding/shard/leases"],
   ["sharding/shard"],
   ["sharding/cluster/state"],
   ["sharding/cluster/directory"],

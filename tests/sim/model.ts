@@ -284,6 +284,7 @@ function mutated(
     case "kv_min":
     case "kv_max":
     case "set_stamped":
+    case "lease":
       throw new Error(`No client here asks for ${mutation.op}`);
     default: {
       const { op, operand, ttlMicros } = mutation;

@@ -31,6 +31,7 @@ import {
   type KeyOptions,
   type ServerVerbOptions,
 } from "../support/verb_options.ts";
+import { withoutLease } from "../support/entry_text.ts";
 
 /** Options of a restore into the running cluster. */
 export interface PrefixOptions extends KeyOptions, ServerVerbOptions, KeyFormOptions {
@@ -75,6 +76,7 @@ interface CurrentEntry {
   readonly contentType: string;
   /** The version at which the value expires; `Infinity` if it does not. */
   readonly expiresAt: number;
+  readonly isLeased: boolean;
 }
 
 const shownCountMax = 50;
@@ -227,6 +229,8 @@ function compared(
   current: CurrentEntry | undefined,
   nowVersion: number,
 ): Omit<Difference, "keyBase64"> | undefined {
+  // Such a key belongs to the holder of its lease. A restored copy would never go.
+  if (old?.lease !== undefined || current?.isLeased) return undefined;
   const now = current?.versionstamp ?? null;
   if (old === undefined) return { kind: "new", then: null, now };
   const then = versionstampText(old.version);
@@ -254,7 +258,8 @@ async function* currentEntries(
       readonly expiresAt: string | null;
     };
     // Expired values are not listed, so none is left out.
-    const entry = readImportLine(line, 0);
+    const plain = withoutLease(line);
+    const entry = readImportLine(plain, 0);
     if (entry === undefined) continue;
     const { key, keyBase64, valueBase64, contentType } = entry;
     yield {
@@ -263,6 +268,7 @@ async function* currentEntries(
       valueBase64,
       contentType,
       expiresAt: parseTime(expiresAt ?? "") ?? Infinity,
+      isLeased: plain !== line,
     };
   }
 }

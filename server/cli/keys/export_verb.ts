@@ -27,6 +27,7 @@ import {
   type ServerVerbOptions,
   withServer,
 } from "../support/verb_options.ts";
+import { withoutLease } from "../support/entry_text.ts";
 
 interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
   readonly file?: string;
@@ -95,6 +96,8 @@ async function runExport(
     }`,
     progress,
     format,
+    // An import could not attach them, and they would stay for ever. Columns are not for importing.
+    leased: columns === undefined ? { count: 0 } : undefined,
   };
   let entryCount: number;
   try {
@@ -105,6 +108,9 @@ async function runExport(
     progress.stop();
   }
   for (const remark of format.remarks?.() ?? []) io.writeError(`${remark}\n`);
+  if (source.leased?.count) {
+    io.writeError(`left out ${counted(source.leased.count, "key", "keys")} attached to leases\n`);
+  }
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
 }
 
@@ -121,6 +127,8 @@ interface Source {
   readonly path: string;
   readonly progress: Progress;
   readonly format: ExportFormat;
+  /** Counts the keys that are left out because they have a lease. Undefined to export them. */
+  readonly leased: { count: number } | undefined;
 }
 
 async function writeFile(source: Source, path: string): Promise<number> {
@@ -150,6 +158,10 @@ async function copyEntries(
   let entryCount = 0;
   let piece = source.format.head;
   for await (const line of source.client.lines(source.path)) {
+    if (source.leased !== undefined && withoutLease(line) !== line) {
+      source.leased.count++;
+      continue;
+    }
     piece += source.format.entry(line, entryCount++);
     if (piece.length < pieceLengthMax) continue;
     await write(encoder.encode(piece));

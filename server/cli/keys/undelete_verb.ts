@@ -86,6 +86,9 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
       "that version had expired, so the key now has no TTL; set one with `ankylo touch`\n",
     );
   }
+  if (old?.headers.has("ankylo-lease")) {
+    io.writeError("that version had a lease, but the key is now detached from it\n");
+  }
   if (options.output === "json") return await printJson(io, { ...answer, revertedTo: revertTo });
   await io.write(`${answer.versionstamp}\n`);
 }

@@ -66,3 +66,12 @@ export function storedBytes(json: string, entry: EntryFields): Uint8Array {
   const text = storedText(json, entry);
   return text === undefined ? Uint8Array.fromBase64(entry.valueBase64 ?? "") : encoder.encode(text);
 }
+
+/** The server writes the lease of an entry last, after `expiresAt`, so a field of the value never matches. */
+const leaseField = /,"lease":"[0-9a-f]+"\}$/;
+
+/** Returns the JSON line of an entry without its lease. */
+export function withoutLease(line: string): string {
+  const found = leaseField.exec(line.slice(-64));
+  return found === null ? line : `${line.slice(0, -found[0].length)}}`;
+}

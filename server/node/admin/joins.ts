@@ -70,6 +70,11 @@ const requirements: readonly Requirement[] = [
     (parts) => parts.usesExactJson?.(),
     "which does not support the exact numbers in this cluster's counters or indexes",
   ],
+  [
+    "leases",
+    ({ machine }) => machine.state.features?.includes("leases"),
+    "which does not support leases",
+  ],
   ["manyShards", hasManyShards, `which supports ${olderShardCountMax} shards`],
   [
     "dataThreads",

@@ -76,6 +76,7 @@ import {
 } from "./queue_enqueue.ts";
 import { readArithmetic, readTouch } from "./transaction.ts";
 import { responseNumber } from "../../wire/numbers.ts";
+import { lease } from "../../wire/leases.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
 
@@ -86,6 +87,7 @@ const operationFields = {
   ...editFields,
   ttl,
   window: ttl,
+  lease,
   ifMatch: textField<Condition>("* or a versionstamp", (given) => {
     if (given === "*") return { kind: "exists" };
     const version = parseConditionVersion(given);
@@ -220,9 +222,10 @@ function readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | En
 
 function readOperation(given: unknown, where: string, sizeBytesMax: number): BatchOperation {
   const fields = readFields(operationFields, given, where);
-  const { op, ttl: ttlMicros, ifMatch, ifNoneMatch } = fields;
+  const { op, ttl: ttlMicros, ifMatch, ifNoneMatch, lease } = fields;
   const key = readKey(fields, where);
   checkEditFields(fields, where);
+  if (op !== "set") refuseFields(fields, where, ["lease"]);
   switch (op) {
     case "merge":
     case "patch":
@@ -246,7 +249,11 @@ function readOperation(given: unknown, where: string, sizeBytesMax: number): Bat
       if (ifMatch !== undefined && ifNoneMatch !== undefined) {
         throw unreadable({ field: `${where}.ifNoneMatch` }, "it cannot be combined with ifMatch");
       }
-      const value = { ...readValue(fields, { where, sizeBytesMax }), ttlMicros };
+      const value = {
+        ...readValue(fields, { where, sizeBytesMax }),
+        ttlMicros,
+        ...lease && { lease },
+      };
       return {
         op: fields.keepTtl ? "overwrite" : op,
         key,

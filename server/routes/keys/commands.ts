@@ -10,7 +10,13 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import type { Command, CommandResult, Declaration, RequestIdentity } from "../../node/mod.ts";
+import {
+  type Command,
+  type CommandResult,
+  type Declaration,
+  isLeaseRefusal,
+  type RequestIdentity,
+} from "../../node/mod.ts";
 import { finishSteps, latin1Bytes, readValidJson, type Steps } from "../../../storage/env/mod.ts";
 import { submit } from "../../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../../wire/errors.ts";
@@ -18,6 +24,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { keyDetails, keyShown, keyText } from "../../wire/keys.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { oldestDetails, versionstampText } from "../../wire/times.ts";
+import { leaseRefusal } from "../../wire/leases.ts";
 
 /** Parts of a request that decide whether it is the same as an earlier one. */
 export interface RememberedParts {
@@ -194,8 +201,9 @@ export function refusalOf(
 }
 
 function refusalByLinks(
-  { reason, key, home, url }: Extract<CommandResult, { outcome: "refused" }>,
+  { reason, key, home, url, lease }: Extract<CommandResult, { outcome: "refused" }>,
 ): RequestError {
+  if (isLeaseRefusal(reason)) return leaseRefusal({ reason, key, lease });
   const shown = keyShown(key);
   if (reason === "not_home") {
     const message = `Cannot write ${shown} here: its home is ${home}`;

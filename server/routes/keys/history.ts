@@ -21,6 +21,7 @@ import {
   type EntryShape,
   expiresAtJson,
   keyJson,
+  leaseJson,
 } from "../../wire/entries.ts";
 import {
   flag,
@@ -44,6 +45,7 @@ import {
   described,
   expiresAt,
   keyProperties,
+  leaseProperties,
   listSchema,
   nullable,
   objectSchema,
@@ -91,6 +93,7 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
         ...valueProperties,
         "contentType?": "string",
         "expiresAt?": expiresAt,
+        ...leaseProperties,
         node: described("string", "Node that received the write; empty for expire and drop"),
         token: described("string", "Name of the access token; empty without one"),
         "label?": described("string", "Label of the transaction, if it had one"),
@@ -211,7 +214,7 @@ export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
   const { version, kind, value, node, token, label, cluster } = entry;
   const stored = value === undefined
     ? ""
-    : `,${contentJson(value, shape)},"expiresAt":${expiresAtJson(value)}`;
+    : `,${contentJson(value, shape)},"expiresAt":${expiresAtJson(value)}${leaseJson(value)}`;
   const writer = JSON.stringify({ node, token, label, cluster }).slice(1, -1);
   return `{"versionstamp":"${versionstampText(version)}","time":"${
     timeText(version)
@@ -224,6 +227,7 @@ export function keyVersionObject(entry: KeyVersion, shape: EntryShape): Record<s
   const stored = value === undefined ? {} : {
     ...contentObject(value, shape),
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
+    ...value.lease !== undefined && { lease: value.lease },
   };
   const versionstamp = versionstampText(version);
   const writer = { node, token, ...label !== undefined && { label }, ...cluster && { cluster } };

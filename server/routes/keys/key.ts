@@ -39,6 +39,7 @@ import { percentDecode } from "../../wire/url.ts";
 import { committedOf, identityOf, runCommand } from "./commands.ts";
 import { whenNewer } from "./key_wait.ts";
 import { mayBeJsonAsText, warnOfJsonAsText } from "./text_warnings.ts";
+import { lease, leaseProblems } from "../../wire/leases.ts";
 
 /** Beginning of the paths of keys. */
 export const keyPathPrefix = "/v1/kv/";
@@ -69,6 +70,7 @@ export const keyRoutes: readonly Route[] = tagged("Keys", [
       "Last-Modified",
       "Expires",
       "Ankylo-Expires-At",
+      "Ankylo-Lease",
       "Ankylo-Conflicts",
       "Ankylo-Stored-Type",
     ],
@@ -109,21 +111,29 @@ export const keyRoutes: readonly Route[] = tagged("Keys", [
     summary: "Set a value",
     parameters: {
       ttl: "Time to live, counted from the commit",
-      keep_ttl: "Keep the expiration time of the current value",
+      keep_ttl: "Keep the expiration time of the current value, and its lease",
+      lease: "Lease to attach the key to",
     },
     responseHeaders: ["ETag"],
-    query: { ttl, keep_ttl: flag },
+    query: { ttl, keep_ttl: flag, lease },
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: "bytes",
     answer: written,
-    problems: [...keyWriteProblems, "not_unique"],
-    handle(exchange, { ttl: ttlMicros, keep_ttl: keepsTtl }) {
+    problems: [...keyWriteProblems, ...leaseProblems, "not_unique"],
+    handle(exchange, { ttl: ttlMicros, keep_ttl: keepsTtl, lease }) {
       const key = keyOfPath(exchange, keyPathPrefix, "write");
       const contentType = typeOfBody(exchange);
       if (keepsTtl && ttlMicros !== undefined) {
         throw unreadable({ parameter: "keep_ttl" }, "it cannot be combined with ttl=");
       }
-      const put = { key, contentType, ttlMicros, keepsTtl, condition: readCondition(exchange) };
+      const put = {
+        key,
+        contentType,
+        ttlMicros,
+        keepsTtl,
+        lease,
+        condition: readCondition(exchange),
+      };
       const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
       const body = exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
       return body instanceof Promise
@@ -221,14 +231,20 @@ interface Put {
   readonly contentType: string;
   readonly ttlMicros: number | undefined;
   readonly keepsTtl: boolean | undefined;
+  readonly lease: string | undefined;
 }
 
 /** Writes the value of a `PUT`. It is not `async`, because each further promise is measurable. */
 function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Response> {
-  const { key, contentType, ttlMicros } = put;
+  const { key, contentType, ttlMicros, lease } = put;
   const scope = { pathPrefix: keyPathPrefix, key, contentType, body: bytes };
   const request = identityOfWrite(exchange, scope);
-  const value = { bytes, contentType: typeOfValue(contentType, bytes), ttlMicros };
+  const value = {
+    bytes,
+    contentType: typeOfValue(contentType, bytes),
+    ttlMicros,
+    ...lease && { lease },
+  };
   const run = (condition: Condition | undefined): Promise<Response> => {
     const command: Command = put.keepsTtl
       ? commandOfOperation({ op: "overwrite", key, value, condition })
@@ -349,7 +365,8 @@ export function answerWritten(exchange: Exchange, version: number): Response {
 }
 
 /** Appends the headers that tell a client which version it has, and until when. */
-function withValidators(response: Response, { version, expiresAt }: StoredValue): Response {
+function withValidators(response: Response, { version, expiresAt, lease }: StoredValue): Response {
+  if (lease !== undefined) appendGenerated(response, "ankylo-lease", lease);
   appendGenerated(response, "etag", entityTag(version));
   appendGenerated(response, "last-modified", httpDate(Math.floor(version / 1_000_000)));
   if (expiresAt !== undefined) {

@@ -63,6 +63,7 @@ import {
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { checkEditFields, editFields, readPatch } from "./edits.ts";
 import { numberText, responseNumber } from "../../wire/numbers.ts";
+import { lease, leaseProblems } from "../../wire/leases.ts";
 
 type Transaction = EnqueuingTransaction;
 
@@ -73,6 +74,7 @@ const mutationFields = {
   ...editFields,
   ttl,
   window: ttl,
+  lease,
 };
 const readSchema = { anyOf: [plainBytes.schema, schemaOf(keyFields)] };
 const labelPattern = /^[\x20-\x7e]{1,100}$/;
@@ -118,6 +120,7 @@ export const transactionRoutes: readonly Route[] = [route({
   }),
   problems: [
     ...keyWriteProblems,
+    ...leaseProblems,
     "key_too_large",
     "check_failed",
     "not_unique",
@@ -237,9 +240,10 @@ function readRead(given: unknown, where: string): string {
 
 function readMutation(given: unknown, where: string, sizeBytesMax: number): Mutation {
   const fields = readFields(mutationFields, given, where);
-  const { op, ttl: ttlMicros } = fields;
+  const { op, ttl: ttlMicros, lease } = fields;
   const key = readKey(fields, where);
   checkEditFields(fields, where);
+  if (op !== "set" && op !== "append") refuseFields(fields, where, ["lease"]);
   switch (op) {
     case "merge":
     case "patch":
@@ -250,7 +254,7 @@ function readMutation(given: unknown, where: string, sizeBytesMax: number): Muta
       return {
         op: fields.keepTtl ? "overwrite" : op,
         key,
-        value: { ...readValue(fields, { where, sizeBytesMax }), ttlMicros },
+        value: { ...readValue(fields, { where, sizeBytesMax }), ttlMicros, ...lease && { lease } },
       };
     case "delete":
       refuseFields(fields, where, ["value", "valueBase64", "contentType", "ttl", "window"]);

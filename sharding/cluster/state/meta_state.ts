@@ -79,6 +79,8 @@ export interface MetaState {
   readonly shards?: ShardsState;
   /** Absent until the first forced recovery of a cluster with several shards. */
   readonly reconciliation?: Reconciliation;
+  /** Protocol features that have left data behind: see `feature_gate.ts`. Absent until the first. */
+  readonly features?: readonly string[];
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -153,6 +155,8 @@ export type MetaCommand =
   | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
   /** Known since version 13. */
   | { readonly kind: "access"; readonly change: AccessChange }
+  /** Known since version 15. */
+  | { readonly kind: "feature"; readonly feature: string }
   /** Proposed by the worker of a standby. Known since version 14. */
   | {
     readonly kind: "import";
@@ -264,6 +268,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       const changed = { ...state, archives };
       return done(event === undefined ? changed : withEvent(changed, event, atMicros));
     }
+    case "feature":
+      return done({ ...state, features: [...new Set(state.features).add(command.feature)] });
     case "links":
       return done({ ...state, links: command.positions });
     case "access": {

@@ -25,6 +25,7 @@ import type { RetentionTerm } from "../model/retention_rules.ts";
 import type { NewValue, StoredValue, WriterNames } from "../model/value.ts";
 import type { TotalsState } from "./totals_state.ts";
 import type { Plan, PlanWishes } from "./query_plan.ts";
+import type { LeasePage, LeaseQuestion, LeaseRequest, LeaseResult } from "./leases.ts";
 
 export type {
   Command,
@@ -78,6 +79,8 @@ export interface Database {
   ): Promise<RangeResult<Name>>;
   /** Runs one command. Resolves once it is durable and applied. */
   run(command: Command, options: WriteOptions): Promise<CommandResult>;
+  /** Grants, renews, inspects or revokes a lease. Writes attach keys by the `lease` of their values. */
+  lease(request: LeaseRequest, options: Pick<WriteOptions, "deadlineMs">): Promise<LeaseResult>;
   /** Runs operations independently of each other, except that those on one key keep their order. */
   batch(
     operations: readonly BatchOperation[],
@@ -116,6 +119,8 @@ export interface Database {
 export interface RangeReadTypes {
   /** A page of the lost writes of linked keys. The command `resolve` decides about one. */
   conflicts: { request: ConflictQuestion; result: ConflictPage };
+  /** A page of the open leases. */
+  leases: { request: LeaseQuestion; result: LeasePage };
 }
 
 /** The name of a range read. */

@@ -53,6 +53,7 @@ import {
   partOf,
   type PartPlaces,
 } from "./part.ts";
+import { encodeLeaseWrites } from "../model/lease.ts";
 
 /** An attempt of a transaction. */
 export interface Attempt {
@@ -135,6 +136,10 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
       store,
       version,
     });
+    // Only this shard knows the keys of its leases.
+    if (effects.result.outcome === "refused" && effects.result.reason === "leased") {
+      return { outcome: "prepared", result: effects.result, validUntil: Infinity };
+    }
     // Home answers for all shards. Others may not have settled the declarations before this one.
     if (declared) return { outcome: "prepared", result: commit.committed(), validUntil: Infinity };
     const { result, writes } = effects;
@@ -249,7 +254,7 @@ function footprintOf(part: LoggedPart | Uint8Array): Footprint {
 /** Returns all keys of a part, with what it is to write once it commits. */
 export function* lockedKeys(
   { reads, writes }: Footprint,
-  { writes: effects, owners, intents, changes = [] }: PartEffects,
+  { writes: effects, owners, intents, changes = [], leases }: PartEffects,
   commit: Commit,
 ): Steps<LockedKey[]> {
   const keys = new Map<string, LockedKey>();
@@ -269,6 +274,9 @@ export function* lockedKeys(
     keys.set(key, { key, kind, envelope, intent: intents?.get(key) });
   }
   for (const [key, envelope] of changes) keys.set(key, { key, kind: LockKind.link, envelope });
+  for (const [key, ofLease] of leases ?? []) {
+    keys.set(key, { key, kind: LockKind.lease, envelope: encodeLeaseWrites(ofLease) });
+  }
   // It stands for the states of links, which only the decision writes.
   keys.delete("");
   for (const [key, owner] of owners ?? []) {

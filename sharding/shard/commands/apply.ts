@@ -42,6 +42,7 @@ import { Locks } from "./locks.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
 import { type RequestIdentity, RequestMemory, requestTreeKey } from "../model/request_memory.ts";
 import { firstTenure, type Tenure } from "./tenure.ts";
+import type { LeaseWrite } from "../model/lease.ts";
 
 const lengthSizeBytes = 4;
 
@@ -85,6 +86,8 @@ export interface AppliedEntry {
   readonly tenure: Tenure;
   /** Earliest expiry among the values that were written; `Infinity` if none expires. */
   readonly earliestDue: number;
+  /** Writes of the records of leases, if there were any. */
+  readonly leaseWrites?: readonly LeaseWrite[];
 }
 
 /** Applies entries to one tree. */
@@ -157,6 +160,7 @@ export class Applier {
     commit.following = following;
     commit.tenure = tenure;
     commit.earliestDue = Infinity;
+    commit.leaseWrites = undefined;
     commit.observed = changes;
     commit.declaredRuleCount = 0;
     this.#counted.length = 0;
@@ -179,6 +183,7 @@ export class Applier {
       following: commit.following,
       tenure: commit.tenure,
       earliestDue: commit.earliestDue,
+      leaseWrites: commit.leaseWrites,
     };
   }
 

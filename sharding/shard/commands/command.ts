@@ -43,6 +43,7 @@ import { advance } from "./upkeep.ts";
 import type { Commit } from "./commit.ts";
 import type { Footprint } from "./footprint.ts";
 import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
+import { endsLease } from "./lease_mutation.ts";
 
 /** Kinds of commands that clients ask for. */
 const clientKinds = {
@@ -161,7 +162,8 @@ export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
 }
 
 function deletesOnly(command: AnyCommand): boolean {
-  return command.kind === "transaction" && command.mutations.every(({ op }) => op === "delete");
+  return command.kind === "transaction" &&
+    command.mutations.every((one) => one.op === "delete" || (one.op === "lease" && endsLease(one)));
 }
 
 /** Applies a command, or returns the steps that do. */

@@ -55,6 +55,7 @@ import type { RequestIdentity } from "../model/request_memory.ts";
 import { withoutRule, withRule } from "../model/retention_rules.ts";
 import { firstTenure, type Tenure } from "./tenure.ts";
 import { encodeTombstone, TombstoneCause, valueExpiry, withLaterExpiry } from "../model/value.ts";
+import { decodeLeaseWrites, type LeaseWrite } from "../model/lease.ts";
 
 const noBytes = new Uint8Array(0);
 const tombstonesKeptMax = 64;
@@ -73,6 +74,8 @@ export interface Effects {
   readonly changes?: readonly (readonly [key: string, change: Uint8Array])[];
   /** States of links. Only the shard that decides has any. */
   readonly entries?: readonly EntryWrite[];
+  /** Writes of records and members of leases, by the key under which they are locked. */
+  readonly leases?: ReadonlyMap<string, readonly LeaseWrite[]>;
 }
 
 /** A change of the entry that is being applied, for watches. */
@@ -104,6 +107,8 @@ export class Commit {
   tenure: Tenure = firstTenure;
   /** Earliest expiry that was written; `Infinity` if none was. */
   earliestDue = Infinity;
+  /** Writes of the records of leases in this entry, if there are any. */
+  leaseWrites: LeaseWrite[] | undefined;
   /** Retention rules that declarations have set or removed in this entry. */
   declaredRuleCount = 0;
   /** Set once exact arithmetic has been applied since the replica opened. Not replicated. */
@@ -236,11 +241,16 @@ export class Commit {
   }
 
   /** Writes the effects of a command. */
-  *take({ writes, intents, changes, entries }: Effects): Steps {
+  *take({ writes, intents, changes, entries, leases }: Effects): Steps {
     const { links, store, version, writer } = this;
-    if (links === undefined) return yield* this.write(writes);
+    const ofLeases = leases?.size ? [...leases.values()].flat() : undefined;
+    if (links === undefined) {
+      if (ofLeases === undefined) return yield* this.write(writes);
+      const ofKeys = Array.from(writes, ([key, envelope]) => ({ key, envelope }));
+      return yield* this.writeTree([...ofLeases, ...ofKeys]);
+    }
     const context = { links, store, version, writer };
-    const all: TreeWrite[] = [...entries ?? []];
+    const all: TreeWrite[] = [...entries ?? [], ...ofLeases ?? []];
     for (const [key, envelope] of writes) {
       all.push(...localWrites({ key, envelope, intent: intents?.get(key) }, context));
       yield;
@@ -305,6 +315,7 @@ export class Commit {
     const prepared = stampOf(attempt.version);
     const settled =
       (yield* mapInSteps(writes, ({ key: locked, kind, envelope = noBytes, intent }) => {
+        if (kind === LockKind.lease) return decodeLeaseWrites(envelope);
         if (kind === LockKind.link) {
           invariant(context !== undefined, "A cluster that joins keys has settings of links");
           return changeWrites(locked, decodeLinkChange(envelope), context);
@@ -401,6 +412,9 @@ export class Commit {
     const kind = bytes === undefined ? EntryKind.tombstone : EntryKind.value;
     this.store.writeLate(entry, version, kind, bytes ?? noBytes, 0, bytes?.length ?? 0);
     record.add(entry, ChangeKind.link);
+    if (entry.startsWith(linkSpaces.lease)) {
+      (this.leaseWrites ??= []).push({ entry, bytes: bytes?.slice() });
+    }
     if (bytes === undefined || !entry.startsWith(linkSpaces.marker)) return;
     const key = linkedKeyOf(entry);
     this.observed?.push({ key, kind: ChangeKind.link, version, envelope: undefined });

@@ -41,6 +41,7 @@ import {
   isAmount,
 } from "./kind.ts";
 import { retention } from "./retention.ts";
+import { refusalOfLinking } from "./lease_mutation.ts";
 
 /** Changes the catalog. `deletedCount` is 1 if it has changed, and 0 if it was so already. */
 export interface Declare {
@@ -111,10 +112,12 @@ export const declare: CommandKind<Declare> & Evaluating<Declare> = {
     return { result, writes: noWrites };
   },
 
-  apply(command, commit) {
+  *apply(command, commit) {
     const { result } = declare.evaluate(command, commit);
-    if (result.outcome === "committed") commit.declare(command.declaration, commit.version);
-    return result;
+    if (result.outcome !== "committed") return result;
+    const refusal = yield* refusalOfLinking(command.declaration, commit);
+    if (refusal === undefined) commit.declare(command.declaration, commit.version);
+    return refusal ?? result;
   },
 };
 

@@ -34,6 +34,7 @@ import {
   type EnvelopeHead,
   expiresAtOf,
   expiryOf,
+  leaseOf,
   type NewValue,
   valueBodyStart,
   valueContentType,
@@ -71,7 +72,7 @@ export interface Patch extends KeyedCommand {
   readonly isReturned?: boolean;
 }
 
-/** A `set` that keeps the time to live. */
+/** A `set` that keeps the time to live, and the lease unless it names one. */
 export interface Overwrite<Value = NewValue> extends KeyedCommand {
   readonly op: "overwrite";
   readonly value: Value;
@@ -149,7 +150,8 @@ export function encodeEdit(out: ByteWriter, edit: Edit): void {
   encodeKeyed(out, edit);
   if ("patch" in edit) return out.bytesPrefixed(edit.patch);
   if (edit.op === "overwrite") {
-    return encodeSizedValue(out, edit.value.bytes, { contentType: edit.value.contentType });
+    const { bytes, contentType, lease } = edit.value;
+    return encodeSizedValue(out, bytes, { contentType, lease });
   }
   out.varint(edit.field.length);
   for (const name of edit.field) out.latin1Prefixed(bytesOfText(name));
@@ -240,7 +242,9 @@ function overwritten(
     return { kind: "failed", result: { outcome: "value_too_large", key } };
   }
   const contentType = valueContentType(value, 0, value.length);
-  const envelope = envelopeFor({ ...keptHead(current, writer), contentType }, bytes.length);
+  const kept = keptHead(current, writer);
+  const head = { ...kept, contentType, lease: leaseOf(value) ?? kept.lease };
+  const envelope = envelopeFor(head, bytes.length);
   envelope.set(bytes, envelope.length - bytes.length);
   return { kind: "value", envelope };
 }
@@ -290,6 +294,7 @@ function keptHead(current: Uint8Array | undefined, writer: string): EnvelopeHead
     contentType: valueContentType(current, 0, current.length),
     expiry: expiresAtOf(current, 0, current.length),
     writer,
+    lease: leaseOf(current),
   };
 }
 

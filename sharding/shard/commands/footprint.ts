@@ -50,6 +50,8 @@ export interface Footprint {
   readonly claims?: readonly string[];
   /** Names of states of links that are read and written. Set for each command `link`. */
   readonly states?: readonly string[];
+  /** Tree keys of leases and their members that are read. */
+  readonly entries?: readonly string[];
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };
 }
@@ -108,6 +110,7 @@ export function probe(
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
   }
   for (const name of footprint.claims ?? noKeys) store.get(claimSpace + name, version);
+  for (const entry of footprint.entries ?? noKeys) store.get(entry, version);
   const writes = range === undefined || isDeclaration
     ? footprint.writes
     : [...footprint.writes, ...finishSteps(liveKeysOf(range, options)).map(userKeyOf)];
@@ -141,7 +144,8 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
   const { replica, request, clock } = target;
   const isBlind = reads.length === 0 && request === undefined && past === undefined &&
     !readsBeforeWriting(replica.catalog);
-  const isLarge = reads.length + writes.length > smallKeyCountMax ||
+  const isLarge =
+    reads.length + writes.length + (footprint.entries?.length ?? 0) > smallKeyCountMax ||
     (range !== undefined && !isDeclaration) || footprint.checkedRanges !== undefined;
   if (isBlind && !isLarge && footprint.claims === undefined) return;
   return isLarge || (!isBlind && replica.readPolicy?.isSlow === true)
@@ -151,8 +155,17 @@ export function probeInSlices(footprint: Footprint, target: ProbeTarget): void |
 
 /** Probes each key of a footprint separately, so that their blocks load in parallel. Leaves out `past`. */
 export function* probeKeys(
-  { reads, writes, range, isDeclaration, claims = noKeys, states, isPlain, checkedRanges }:
-    Footprint,
+  {
+    reads,
+    writes,
+    range,
+    isDeclaration,
+    claims = noKeys,
+    entries = noKeys,
+    states,
+    isPlain,
+    checkedRanges,
+  }: Footprint,
   { replica, task }: { readonly replica: ProbedReplica; readonly task: ReadTask },
 ): LoadSteps {
   const { store, newestVersion: version, catalog } = replica;
@@ -165,6 +178,7 @@ export function* probeKeys(
   }
   for (const key of reads) yield* add({ reads: [key], writes: noKeys });
   for (const name of claims) yield* add({ reads: noKeys, writes: noKeys, claims: [name] });
+  for (const entry of entries) yield* add({ reads: noKeys, writes: noKeys, entries: [entry] });
   if (states !== undefined) yield* add({ reads: noKeys, writes: noKeys, states });
   if (!readsBeforeWriting(catalog)) return;
   const written = linksOf(catalog) === undefined ? writes : [...writes, ...found.map(userKeyOf)];

@@ -94,6 +94,11 @@ const conditionVersion = 2;
 /** Appends the key and, if there is one, the condition. */
 export function encodeKeyed(out: ByteWriter, { key, condition }: KeyedCommand): void {
   encodeUserKey(out, key);
+  encodeCondition(out, condition);
+}
+
+/** Appends a condition, if there is one. */
+export function encodeCondition(out: ByteWriter, condition: Condition | undefined): void {
   switch (condition?.kind) {
     case undefined:
       break;

@@ -14,7 +14,7 @@
  * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name,
  *           5 a change by a link, 6 the record of a request; + 128 with an intent | [intent] | 1, 3: value envelope
  *           | 4: the claim's new value, or nothing if it goes | 5: the change (`conflicts/change.ts`)
- *           | 6: the request (`round.ts`)
+ *           | 6: the request (`round.ts`) | 9, the key of a lease: its writes (`model/lease.ts`)
  * ```
  *
  * All of it is replicated state: in the tree, and once more in memory without the values.
@@ -57,6 +57,7 @@ export const LockKind = {
   claim: 4,
   link: 5,
   request: 6,
+  lease: 9,
 } as const;
 /** One of {@linkcode LockKind}. */
 export type LockKind = typeof LockKind[keyof typeof LockKind];

@@ -10,6 +10,7 @@
  * set, append, set_stamped, kv_…: varint length, value envelope | [varint length, bound, each]
  * add, min, max: varint length, operand as JSON text | [varint time to live or window]
  * touch:         varint time to live
+ * 14 lease:      see lease_mutation.ts
  * ```
  *
  * A program that does not know a code stops at it. So codes from 7 on are only written while no
@@ -51,6 +52,7 @@ import {
   type EnvelopeHead,
   expiresAtOf,
   expiryOf,
+  leaseOf,
   type NewValue,
   settledEnvelope,
   valueBodyStart,
@@ -67,6 +69,7 @@ import {
 } from "./edit.ts";
 import { ttlRefusal, valueRefusal } from "./kind.ts";
 import { changedNumber, type SumBounds } from "../model/kv_number.ts";
+import { decodeLeaseMutation, encodeLeaseMutation, type LeaseMutation } from "./lease_mutation.ts";
 
 /**
  * One change of a transaction. `add`, `min`, `max` take a JSON number. They and `append` keep the
@@ -81,6 +84,7 @@ export type Mutation<Value = NewValue> =
   | Arithmetic
   | KvArithmetic<Value>
   | Edit<Value>
+  | LeaseMutation
   /** Gives a value to the key that ends in the versionstamp of this very commit (`stampedKey`). */
   | { readonly op: "set_stamped"; readonly key: string; readonly value: Value };
 
@@ -118,6 +122,7 @@ const operationCodes = {
   kv_min: 9,
   kv_max: 10,
   set_stamped: 11,
+  lease: 14,
 } as const;
 const operationNames = { 4: "add", 5: "min", 6: "max" } as const;
 const valueOperationNames = {
@@ -178,6 +183,7 @@ export function mutationRefusal(
     case "kv_max":
       return valueRefusal(key, mutation.value, valueSizeBytesMax);
     case "delete":
+    case "lease":
       return undefined;
     case "touch":
       return ttlRefusal(key, mutation.ttlMicros);
@@ -198,6 +204,11 @@ export function encodeMutation(
   writer: string | undefined,
 ): void {
   if (isEdit(mutation)) return encodeEdit(out, mutation);
+  if (mutation.op === "lease") {
+    out.u8(operationCodes.lease);
+    encodeUserKey(out, mutation.key);
+    return encodeLeaseMutation(out, mutation);
+  }
   if (mutation.op === "touch") {
     out.u8(operationCodes.touch);
     encodeUserKey(out, mutation.key);
@@ -216,8 +227,8 @@ export function encodeMutation(
   out.u8(operationCodes[mutation.op] | flag | (isExact ? flagExact : 0));
   encodeUserKey(out, mutation.key);
   if ("value" in mutation) {
-    const { bytes, contentType, ttlMicros: expiry } = mutation.value;
-    encodeSizedValue(out, bytes, { contentType, expiry, writer });
+    const { bytes, contentType, ttlMicros: expiry, lease } = mutation.value;
+    encodeSizedValue(out, bytes, { contentType, expiry, writer, lease });
     if (bounds.lowest !== undefined) out.bytesPrefixed(bounds.lowest);
     if (bounds.highest !== undefined) out.bytesPrefixed(bounds.highest);
   } else if ("operand" in mutation) {
@@ -248,6 +259,8 @@ export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
   switch (code) {
     case operationCodes.delete:
       return { op: "delete", key };
+    case operationCodes.lease:
+      return decodeLeaseMutation(reader, key);
     case operationCodes.touch:
       return { op: "touch", key, ttlMicros: reader.varint() };
     case operationCodes.set:
@@ -325,7 +338,7 @@ export interface MutationContext {
  * @param current The key's envelope before the mutation; undefined without a value.
  */
 export function evaluateMutation(
-  mutation: Exclude<Mutation<Uint8Array>, Edit<Uint8Array>>,
+  mutation: Exclude<Mutation<Uint8Array>, Edit<Uint8Array> | LeaseMutation>,
   current: Uint8Array | undefined,
   context: MutationContext,
 ): MutationOutcome {
@@ -349,7 +362,8 @@ export function evaluateMutation(
       const { version, writer, buffers } = context;
       const contentType = valueContentType(current, 0, current.length);
       const expiry = expiryOf(version, mutation.ttlMicros);
-      const parts = { current, added: noBytes, head: () => ({ contentType, expiry, writer }) };
+      const head = () => ({ contentType, expiry, writer, lease: leaseOf(current) });
+      const parts = { current, added: noBytes, head };
       return { kind: "value", envelope: buffers.append(mutation.key, parts), number: 1 };
     }
     case "kv_sum":
@@ -381,7 +395,7 @@ function kvArithmetic(
   if (bytes.length > valueSizeBytesMax) return { kind: "value_too_large" };
   const expiry = ttlMicros === undefined ? undefined : expiryOf(version, ttlMicros);
   const out = new ByteWriter(64);
-  encodeHead(out, { contentType, expiry, writer });
+  encodeHead(out, { contentType, expiry, writer, lease: current && leaseOf(current) });
   out.bytes(bytes);
   return { kind: "value", envelope: out.copy() };
 }
@@ -402,6 +416,7 @@ function appended(
       ? expiresAtOf(current, 0, current.length)
       : expiryOf(version, ttlMicros),
     writer,
+    lease: leaseOf(value) ?? leaseOf(current),
   });
   return { kind: "value", envelope: buffers.append(key, { current, added, head }) };
 }
@@ -469,7 +484,7 @@ function arithmetic(
     return { kind: "invalid", reason: `Cannot ${op}: the value is not a JSON number` };
   }
   const expiry = endOf(ttlMicros) ?? expiresAtOf(current, 0, current.length);
-  const head = { contentType, expiry, writer };
+  const head = { contentType, expiry, writer, lease: leaseOf(current) };
   const exact = isExact ? exactArithmetic(mutation, { current, head, links }) : undefined;
   if (exact !== undefined) return exact;
   const result = op === "add" ? number + operand : Math[op](number, operand);

@@ -47,6 +47,7 @@ import type { RangeCheck } from "./range_check.ts";
 import { type Revert, revert } from "./revert.ts";
 import { type LoggedTransaction, rememberedReadsSizeBytesMax, transaction } from "./transaction.ts";
 import type { ExactNumber } from "../model/numbers.ts";
+import { refusalOfLinking } from "./lease_mutation.ts";
 
 /** Places of a part's checks, reads and new numbers among those of the whole command. */
 export interface PartPlaces {
@@ -272,7 +273,9 @@ export function hasOnlyClaims(part: LoggedPart): boolean {
 /** Evaluates a part without writing anything. */
 export function* evaluatePart(part: LoggedPart, commit: Commit): Steps<PartEffects> {
   const effects = yield* stepsOf(kindOf(part).evaluate(part, commit));
-  const refusal = commit.refusalOf(effects);
+  const refusal = part.kind === "declare" && effects.result.outcome === "committed"
+    ? yield* refusalOfLinking(part.declaration, commit)
+    : commit.refusalOf(effects);
   if (refusal !== undefined) return { result: refusal, writes: new Map() };
   const { claimChecks = [] } = part;
   const mayClaim = claimChecks.length > 0 || commit.hasUniqueIndex;

@@ -12,6 +12,7 @@ import { treeKeyOf } from "../model/key_codec.ts";
 import type { ReadStore, ReplicaStore, StoreRange, StoreValue } from "../model/replica_store.ts";
 import { neverExpires } from "./kind.ts";
 import { type LockedKey, LockKind } from "./locks.ts";
+import { decodeLeaseWrites } from "../model/lease.ts";
 
 interface PendingWrite extends LockedKey {
   readonly member: number;
@@ -42,7 +43,12 @@ export class RoundOverlay implements ReplicaStore {
   add(member: number, keys: readonly LockedKey[]): void {
     for (const locked of keys) {
       if (locked.kind === LockKind.read) continue;
-      const { key, kind } = locked;
+      const { key, kind, envelope } = locked;
+      if (kind === LockKind.lease && envelope !== undefined) {
+        const pending = { ...locked, member };
+        for (const { entry } of decodeLeaseWrites(envelope)) this.#writes.set(entry, pending);
+        continue;
+      }
       this.#writes.set(kind === LockKind.claim ? claimSpace + key : treeKeyOf(key), {
         ...locked,
         member,
@@ -96,6 +102,8 @@ export class RoundOverlay implements ReplicaStore {
   #isPredictable({ key, kind, envelope, intent }: LockedKey): boolean {
     // A claim depends on its own version.
     if (kind === LockKind.claim) return false;
+    // Its envelope holds several writes.
+    if (kind === LockKind.lease) return false;
     const links = this.#links;
     if (links === undefined || !mayHaveRecord(links, key)) return true;
     // A linked key shows the merge of its writes. Only for exact additions is that known here.

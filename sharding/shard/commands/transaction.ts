@@ -34,7 +34,7 @@ import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "./loa
 import { decodeUserKey, encodeUserKey, stampedKey, treeKeyOf } from "../model/key_codec.ts";
 import { accumulate, countOf } from "../conflicts/count.ts";
 import type { Intent } from "../conflicts/rule.ts";
-import { decodeValue, type NewValue, type StoredValue } from "../model/value.ts";
+import { decodeValue, leaseOf, type NewValue, type StoredValue } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import { evaluateEdit, isEdit } from "./edit.ts";
 import { PatchBudget } from "../patches/limits.ts";
@@ -49,6 +49,7 @@ import {
 } from "./mutation.ts";
 import { failedRangeChecks, type RangeCheck } from "./range_check.ts";
 import type { ExactNumber } from "../model/numbers.ts";
+import { entriesReadBy, evaluateLeaseMutation, type LeaseEffects } from "./lease_mutation.ts";
 
 /** Most bytes of values that one transaction or batch may read. */
 export const readsSizeBytesMax = 67_108_864;
@@ -125,6 +126,8 @@ export const transaction:
       isPlain: mutations.every((one) => one.op === "set" && neverExpires(one.value)),
       ...hasRanges(checks) &&
         { checkedRanges: rangeChecksOf(checks).filter(({ validUntil }) => validUntil !== 0) },
+      ...mutations[0]?.op === "lease" &&
+        { entries: mutations.flatMap((one) => one.op === "lease" ? entriesReadBy(one) : []) },
     }),
 
     *evaluate(command, commit) {
@@ -140,7 +143,9 @@ export const transaction:
       const overlay: Overlay = new Map();
       const numbers: ExactNumber[] = [];
       const returned: StoredValue[] = [];
-      const refusal = yield* evaluateMutations(command, { overlay, numbers, returned }, commit);
+      const leases: LeaseEffects["leases"] = new Map();
+      const effects = { overlay, numbers, returned, leases };
+      const refusal = yield* evaluateMutations(command, effects, commit);
       if (refusal !== undefined) return { result: refusal, writes: noWrites };
       // A delete of a key without a value would only be a tombstone to carry along.
       for (const [key, envelope] of overlay) {
@@ -163,12 +168,11 @@ export const transaction:
         ? answer
         : { ...answer, reads: [...returned, ...answer.reads] };
       const result = numbers.length === 0 ? shown : { ...shown, numbers };
-      if (commit.links === undefined) return { result, writes: overlay };
-      return {
-        result,
-        writes: overlay,
-        intents: intentsOf(command.mutations, commit.links.isExact),
-      };
+      if (commit.links === undefined) return { result, writes: overlay, leases };
+      const intents = intentsOf(command.mutations, commit.links.isExact);
+      // Under a formerly linked prefix, the record of a counter would rebuild the value without its lease.
+      for (const [key, envelope] of overlay) if (envelope && leaseOf(envelope)) intents.delete(key);
+      return { result, writes: overlay, leases, intents };
     },
 
     *apply(command, commit) {
@@ -222,7 +226,7 @@ function evaluateRanges({ checks }: LoggedTransaction, commit: Commit): Steps<Se
 function intentsOf(
   mutations: LoggedTransaction["mutations"],
   isExact?: boolean,
-): Effects["intents"] {
+): Map<string, Intent | undefined> {
   const intents = new Map<string, Intent | undefined>();
   for (const mutation of mutations) {
     const { key } = mutation;
@@ -253,8 +257,7 @@ type Overlay = Map<string, Uint8Array | undefined>;
 /** Fills the overlay, the numbers and the values that patches return. Returns the answer if a mutation fails. */
 function* evaluateMutations(
   { mutations, valueSizeBytesMax }: LoggedTransaction,
-  { overlay, numbers, returned }: {
-    readonly overlay: Overlay;
+  { overlay, numbers, returned, leases }: LeaseEffects & {
     readonly numbers: ExactNumber[];
     readonly returned: StoredValue[];
   },
@@ -272,6 +275,11 @@ function* evaluateMutations(
   };
   let sizeBytes = 0;
   for (const mutation of mutations) {
+    if (mutation.op === "lease") {
+      const refusal = yield* evaluateLeaseMutation(mutation, { overlay, leases }, commit);
+      if (refusal !== undefined) return refusal;
+      continue;
+    }
     const { op } = mutation;
     const key = op === "set_stamped" ? stampedKey(mutation.key, version) : mutation.key;
     const isBlind = op === "set" || op === "delete" || op === "set_stamped";

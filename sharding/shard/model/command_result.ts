@@ -20,6 +20,7 @@
  *  13 not_unique:        varint length, key | varint length, field [0, values] | [declaration, to the end]
  *  14 unclaimed:         notes (index/claim_plan.ts) | [declaration, to the end]
  *  15 refused:           u8 reason | varint length, key | varint length, home | varint length, its address
+ *                        | of the reasons of leases: varint length, lease
  *  16 prepared_round:    answers, to the end: u64 version | varint length, indexes needed | varint length, result
  *  17 deferred:          nothing
  *  18 patch_failed:      see patch_failure.ts
@@ -87,7 +88,7 @@ export type CommandResult =
     /** Only between shards: the index is being built, and this ends it. */
     readonly failure?: Declaration;
   }
-  /** Links forbid it. `key` is the key, or the prefix that is in the way. */
+  /** Links or a lease forbid it. `key` is the key, or the prefix that is in the way. */
   | {
     readonly outcome: "refused";
     readonly reason: typeof refusalReasons[number];
@@ -95,6 +96,8 @@ export type CommandResult =
     /** Of `not_home`: the cluster that takes the write, and its address if that is known. */
     readonly home?: string;
     readonly url?: string;
+    /** Of a {@linkcode LeaseRefusal}. */
+    readonly lease?: string;
   }
   /** The request id is remembered with another body. */
   | { readonly outcome: "request_mismatch" };
@@ -164,16 +167,33 @@ const outcomeCodes = {
   patch_failed: 18,
 } as const;
 
+const leaseRefusals = [
+  "lease_not_found",
+  "lease_not_owned",
+  "lease_full",
+  "lease_linked",
+  "leased",
+] as const;
+
+/** A reason for which a key cannot be attached to a lease; `leased` is that of a link over an attached key. */
+export type LeaseRefusal = typeof leaseRefusals[number];
+
 const refusalReasons = [
   "not_home",
   "conflicts_open",
   "linked",
   "indexed_unique",
   "partitioned",
+  ...leaseRefusals,
 ] as const;
 
 /** Reads of a result that has none. */
 export const noReads: readonly (StoredValue | undefined)[] = Object.freeze([]);
+
+/** Tells whether the reason of a refusal is about a lease. */
+export function isLeaseRefusal(reason: string): reason is LeaseRefusal {
+  return leaseRefusals.some((known) => known === reason);
+}
 
 /** Appends a result. Never called with a mismatch. */
 export function encodeResult(out: ByteWriter, result: AppliedResult): void {
@@ -205,6 +225,7 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
         encodeSizedValue(out, read.bytes, {
           contentType: read.contentType,
           expiry: read.expiresAt,
+          lease: read.lease,
         });
       }
       for (const number of result.numbers ?? []) out.latin1Prefixed(String(number));
@@ -241,6 +262,7 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
     case "refused":
       out.u8(refusalReasons.indexOf(result.reason));
       for (const text of [result.key, result.home, result.url]) out.latin1Prefixed(text ?? "");
+      if (isLeaseRefusal(result.reason)) out.latin1Prefixed(result.lease ?? "");
       break;
     case "version_vacuumed":
       out.u64(result.oldestVersion);
@@ -368,7 +390,8 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
       const reason = refusalReasons.at(reader.u8());
       if (reason === undefined) throw new UnknownFormatError("A refusal has an unknown reason");
       const [key, home, url] = [0, 1, 2].map(() => reader.latin1Prefixed());
-      return { outcome: "refused", reason, key, ...home && { home }, ...url && { url } };
+      const leased = isLeaseRefusal(reason) && { lease: reader.latin1Prefixed() };
+      return { outcome: "refused", reason, key, ...home && { home }, ...url && { url }, ...leased };
     }
     default:
       throw new UnknownFormatError(

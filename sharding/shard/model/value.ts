@@ -11,8 +11,8 @@
  *              A write that came over a link has the name of its cluster as a third line
  * ```
  *
- * Code 63 is free for an envelope with more fields: behind the writer, and with the code of the content type among them.
- * A code that is not known is refused, and bits 6 and 7 keep their meaning beside it.
+ * With code 63, more fields follow the writer: `u8 "L" | varint length, lease id | u8 code of the content type`.
+ * Another first byte, or a code that is not known, is refused.
  *
  * Common content types cost one byte. The writer is stored with the value, because the
  * history of a key names it as long as the value is kept. On disk since format 1: codes
@@ -60,6 +60,8 @@ const contentTypes: readonly string[] = [
 const codes = new Map(contentTypes.map((name, code) => [name, code]));
 const codeExplicit = 0;
 const codeMask = 0x3f;
+const codeExtended = 63;
+const fieldLease = 0x4c;
 /** The bit of an envelope that expires. The tree looks for it too. */
 export const expiryFlag = 0x40;
 const flagWriter = 0x80;
@@ -73,6 +75,8 @@ export interface NewValue {
   readonly contentType: string;
   /** Time to live after the commit, in microseconds of versions, from 1; for ever by default. */
   readonly ttlMicros?: number;
+  /** ID of the lease to attach the key to. */
+  readonly lease?: string;
 }
 
 /** A value with everything that was stored beside it. */
@@ -83,6 +87,8 @@ export interface StoredValue {
   readonly version: number;
   /** Version from which on the key has no value any more; undefined if it stays. */
   readonly expiresAt: number | undefined;
+  /** ID of the lease with which the key is deleted; absent if it has none. */
+  readonly lease?: string;
 }
 
 /** The part of an envelope in front of the bytes. */
@@ -92,23 +98,31 @@ export interface EnvelopeHead {
   readonly expiry?: number;
   /** One character a byte; empty if there is none. */
   readonly writer?: string;
+  readonly lease?: string;
 }
 
 /** Appends a command's envelope of a value. The bytes are copied. */
 export function encodeValue(out: ByteWriter, value: NewValue, writer?: string): void {
-  encodeHead(out, { contentType: value.contentType, expiry: value.ttlMicros, writer });
+  const { contentType, ttlMicros: expiry, lease } = value;
+  encodeHead(out, { contentType, expiry, writer, lease });
   out.bytes(value.bytes);
 }
 
 /** Appends the head of an envelope. */
 export function encodeHead(out: ByteWriter, head: EnvelopeHead): void {
-  const { contentType, expiry, writer = "" } = head;
+  const { contentType, expiry, writer = "", lease } = head;
   const code = codes.get(contentType) ?? codeExplicit;
   out.u8(
-    code | (expiry === undefined ? 0 : expiryFlag) | (writer === "" ? 0 : flagWriter),
+    (lease === undefined ? code : codeExtended) | (expiry === undefined ? 0 : expiryFlag) |
+      (writer === "" ? 0 : flagWriter),
   );
   if (expiry !== undefined) out.u64(expiry);
   if (writer !== "") out.latin1Prefixed(writer);
+  if (lease !== undefined) {
+    out.u8(fieldLease);
+    out.latin1Prefixed(lease);
+    out.u8(code);
+  }
   if (code === codeExplicit) out.bytesPrefixed(new TextEncoder().encode(contentType));
 }
 
@@ -131,6 +145,7 @@ export function encodeSizedValue(out: ByteWriter, bytes: Uint8Array, head: Envel
  */
 export function valueBodyStart(source: Uint8Array, start: number, end: number): number {
   const position = contentTypeStart(source, start, end);
+  if (isExtended(source[start])) return extendedHead(source, position, end).bodyStart;
   if (checkedCode(source[start]) !== codeExplicit) return position;
   const reader = new ByteReader(source, position, end);
   reader.bytesPrefixed();
@@ -140,6 +155,7 @@ export function valueBodyStart(source: Uint8Array, start: number, end: number): 
 /** Returns the content type of the envelope [start, end) of `source`. */
 export function valueContentType(source: Uint8Array, start: number, end: number): string {
   const position = contentTypeStart(source, start, end);
+  if (isExtended(source[start])) return extendedHead(source, position, end).contentType;
   const code = checkedCode(source[start]);
   if (code !== codeExplicit) return contentTypes[code];
   return new TextDecoder().decode(new ByteReader(source, position, end).bytesPrefixed());
@@ -166,6 +182,20 @@ export function expiresAtOf(
   return expiry === Infinity ? undefined : expiry;
 }
 
+/** Returns the lease of the envelope [start, end) of `source`; undefined if it has none. */
+export function leaseOf(source: Uint8Array, start = 0, end = source.length): string | undefined {
+  if (!isExtended(source[start])) return undefined;
+  return extendedHead(source, contentTypeStart(source, start, end), end).lease;
+}
+
+/** Adds a lease to a value. Most have none, and keep their shape. */
+export function withLease<Value extends StoredValue>(
+  value: Value,
+  lease: string | undefined,
+): Value {
+  return lease === undefined ? value : { ...value, lease };
+}
+
 /** Returns the writer of the envelope [start, end) of `source`; empty if it names none. */
 export function valueWriter(source: Uint8Array, start: number, end: number): string {
   if (start >= end || (source[start] & flagWriter) === 0) return "";
@@ -179,12 +209,12 @@ export function valueWriter(source: Uint8Array, start: number, end: number): str
  * @throws {MalformedBytesError} if it is no envelope.
  */
 export function decodeValue(envelope: Uint8Array, version: number): StoredValue {
-  return {
+  return withLease({
     bytes: envelope.subarray(valueBodyStart(envelope, 0, envelope.length)),
     contentType: valueContentType(envelope, 0, envelope.length),
     version,
     expiresAt: expiresAtOf(envelope, 0, envelope.length),
-  };
+  }, leaseOf(envelope));
 }
 
 /**
@@ -231,6 +261,30 @@ function contentTypeStart(source: Uint8Array, start: number, end: number): numbe
   }
   if (position > end) throw new MalformedBytesError("A value ends inside its header");
   return position;
+}
+
+function isExtended(first: number): boolean {
+  return (first & codeMask) === codeExtended;
+}
+
+/** Reads the fields that follow the writer under code 63. */
+function extendedHead(
+  source: Uint8Array,
+  position: number,
+  end: number,
+): { readonly lease: string; readonly contentType: string; readonly bodyStart: number } {
+  const reader = new ByteReader(source, position, end);
+  if (reader.remaining === 0 || reader.u8() !== fieldLease) {
+    throw new UnknownFormatError(
+      `A value has code ${codeExtended}, which requires a newer release`,
+    );
+  }
+  const lease = reader.latin1Prefixed();
+  const code = checkedCode(reader.u8());
+  const contentType = code === codeExplicit
+    ? new TextDecoder().decode(reader.bytesPrefixed())
+    : contentTypes[code];
+  return { lease, contentType, bodyStart: reader.position };
 }
 
 function checkedCode(first: number): number {

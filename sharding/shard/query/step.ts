@@ -36,7 +36,14 @@ import {
 import { type WalkOptions, walkRange } from "../model/range_walk.ts";
 import type { ReadStore, StoreRange } from "../model/replica_store.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
-import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../model/value.ts";
+import {
+  contentTypeJson,
+  expiresAtOf,
+  leaseOf,
+  valueBodyStart,
+  valueContentType,
+  withLease,
+} from "../model/value.ts";
 import {
   type Document,
   documentForm,
@@ -529,17 +536,18 @@ class Examiner {
   #entry(value: WalkedEntry, key: string, document: Examined | undefined): Ranked["entry"] {
     const { source, valueStart, valueEnd, version } = value;
     const expiresAt = expiresAtOf(source, valueStart, valueEnd);
+    const lease = leaseOf(source, valueStart, valueEnd);
     if (this.#select !== undefined) {
       const bytes = encoder.encode(
         document?.selected ?? finishSteps(this.#select(document?.json ?? "{}")),
       );
-      return { key, bytes, contentType: contentTypeJson, version, expiresAt };
+      return withLease({ key, bytes, contentType: contentTypeJson, version, expiresAt }, lease);
     }
     const bytes = this.#step.isKeysOnly
       ? noBytes
       : this.#copy(source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd));
     const contentType = valueContentType(source, valueStart, valueEnd);
-    return { key, bytes, contentType, version, expiresAt };
+    return withLease({ key, bytes, contentType, version, expiresAt }, lease);
   }
 
   /** Copies a value: a view would keep a whole block in memory for each match. */

@@ -12,12 +12,14 @@ import { rangeChangesRead } from "./range_changes.ts";
 import type { RangeAt, RangeRead } from "./range_read.ts";
 import { countRead, scanRead } from "./scan.ts";
 import { valuesRead } from "./values.ts";
+import { leasesRead } from "./leases.ts";
 
 /** The reads that `Database.read` runs by name. */
 export const rangeReads: {
   readonly [Name in RangeReadName]: RangeRead<RangeRequest<Name> & RangeAt, RangeResult<Name>>;
 } = {
   conflicts: conflictsRead,
+  leases: leasesRead,
 };
 
 /** The reads that have a method of their own. */

@@ -9,7 +9,13 @@ import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/data
 import { Heap } from "../model/heap.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
-import { expiresAtOf, valueBodyStart, valueContentType } from "../model/value.ts";
+import {
+  expiresAtOf,
+  leaseOf,
+  valueBodyStart,
+  valueContentType,
+  withLease,
+} from "../model/value.ts";
 import type {
   PlacedExecutor,
   ReadContext,
@@ -78,13 +84,13 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
     hasMore = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
     if (hasMore) return false;
     const bodyStart = valueBodyStart(source, valueStart, valueEnd);
-    entries.push({
+    entries.push(withLease({
       key: userKeyOf(key),
       bytes: keysOnly === true ? noBytes : source.subarray(bodyStart, valueEnd),
       contentType: valueContentType(source, valueStart, valueEnd),
       version: cursor.version,
       expiresAt: expiresAtOf(source, valueStart, valueEnd),
-    });
+    }, leaseOf(source, valueStart, valueEnd)));
     return true;
   });
   return { entries, hasMore, version };

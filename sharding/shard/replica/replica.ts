@@ -81,6 +81,7 @@ import { requestHorizon } from "../model/request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "../model/retention_rules.ts";
 import { type Sample, Samples } from "../statistics/sample.ts";
 import { emptyTenure, firstTenure, type Tenure, versionLimitOf } from "../commands/tenure.ts";
+import type { LeaseWrite } from "../model/lease.ts";
 
 /** The part of the tree that a replica uses. */
 export type ReplicaEngine =
@@ -115,6 +116,7 @@ export interface ReplicaObserver {
     /** Values are valid only during the call. */
     readonly changes: readonly AppliedChange[];
     readonly earliestDue: number;
+    readonly leaseWrites?: readonly LeaseWrite[];
   }): void;
   /** The tree has become another's: what lies between was not told. */
   restored(): void;
@@ -513,6 +515,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#observer?.applied({
       changes: this.#observer.wantsChanges ? changes : noChanges,
       earliestDue: applied.earliestDue,
+      leaseWrites: applied.leaseWrites,
     });
     return applied.results;
   }

@@ -87,6 +87,8 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["POST", "PUT", "DELETE"].map((method) => `${method} /v1/queue/{queue}`),
     ...["POST /v1/queue/{queue}/take", "GET /v1/queue/{queue}", "GET /v1/queues"],
     ...["POST /v1/queues/{queue}/release", "POST /v1/queues/{queue}/redrive"],
+    ...["POST /v1/leases", "GET /v1/leases"],
+    ...["GET", "PUT", "DELETE"].map((method) => `${method} /v1/leases/{id}`),
     "GET /v1/admin/quotas",
     ...["POST /", "POST /db/{name}"],
     ...["snapshot_read", "atomic_write", "watch"].flatMap((call) =>

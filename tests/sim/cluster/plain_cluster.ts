@@ -11,8 +11,11 @@ import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 
 /** A fixed layout. */
-export interface PlainLayout
-  extends Pick<MemberWorld, "shardCount" | "replicaCount" | "options" | "protocolVersion"> {
+export interface PlainLayout extends
+  Pick<
+    MemberWorld,
+    "shardCount" | "replicaCount" | "options" | "protocolVersion" | "tokensOf" | "isHeadless"
+  > {
   /** Of the founders. */
   readonly roles: readonly MemberRole[];
   /** Of members that join them. */

@@ -18,6 +18,7 @@ import {
   type Holder,
   type KeyHistory,
   type KeyRange,
+  type NewValue,
   type QueryOptions,
   type QueryResult,
   type RangeReadName,
@@ -52,6 +53,7 @@ import { listHolders, type MemoryHold } from "./memory_holders.ts";
 import { draftOf, holds, mutate, numberOf } from "./memory_mutations.ts";
 import { type Change, type Draft, MemoryVersions } from "./memory_versions.ts";
 import { MemoryWatch } from "./memory_watch.ts";
+import type { RangeAt } from "../../../sharding/shard/reads/range_read.ts";
 
 const ruleCountMax = 64;
 const retentionMicros = 600_000_000;
@@ -352,7 +354,17 @@ export class MemoryDatabase implements Database {
     name: Name,
     request: RangeRequest<Name>,
   ): Promise<RangeResult<Name>> {
-    return Promise.resolve(rangeReads[name].merge([], { ...request, at: this.#close() }));
+    return Promise.resolve(
+      rangeReads[name].merge(
+        [],
+        { ...request, at: this.#close() } as RangeRequest<Name> & RangeAt,
+      ),
+    );
+  }
+
+  /** Leases need a real node. */
+  lease(): ReturnType<Database["lease"]> {
+    return Promise.resolve({ outcome: "lease_not_found" });
   }
 
   catalog(): Promise<Catalog> {
@@ -407,7 +419,7 @@ export class MemoryDatabase implements Database {
     }
   }
 
-  #asItWas(command: Extract<Command, { kind: "revert" }>) {
+  #asItWas(command: Extract<Command, { kind: "revert" }>): NewValue | CommandResult {
     const { key, toVersion, ttlMicros } = command;
     try {
       const value = this.#versions.read(key, toVersion);

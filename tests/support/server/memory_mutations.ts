@@ -67,6 +67,7 @@ export function mutate(
     case "kv_min":
     case "kv_max":
     case "set_stamped":
+    case "lease":
       throw new Error(`Use a real node for ${mutation.op}`);
     default: {
       const number = before === undefined ? undefined : numberOf(before);

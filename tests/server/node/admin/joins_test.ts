@@ -25,6 +25,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["reconciliation", /forced recovery/, (parts) => withState(parts, { reconciliation: {} })],
   ["configurationImport", /import/, (parts) => withState(parts, { standby: { imported: {} } })],
   ["exactJson", /exact numbers/, () => ({ usesExactJson: yes })],
+  ["leases", /leases/, (parts) => withState(parts, { features: ["leases"] })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
   ["compoundUnique", /several fields/, () => ({ hasCompoundUnique: yes })],
   ["rounds", /cross-shard transactions/, () => ({ mayHaveRounds: yes })],

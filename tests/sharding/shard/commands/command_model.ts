@@ -219,6 +219,7 @@ function mutate(
     values.set(key, { ...after, expiresAt: after.expiresAt ?? old?.expiresAt });
     return undefined;
   }
+  if (mutation.op === "lease") throw new Error("Leases have a simulation of their own");
   if (!("operand" in mutation)) {
     const { bytes, contentType, ttlMicros } = mutation.value;
     // What was appended to is no number any more.

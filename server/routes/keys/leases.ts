@@ -1,0 +1,202 @@
+/**
+ * `/v1/leases`: grants, renews, inspects, lists and revokes leases.
+ *
+ * @module
+ */
+import {
+  type Database,
+  grantVersionOf,
+  isLeaseId,
+  leaseLimits,
+  type LeaseRequest,
+  type LeaseResult,
+  type LeaseSummary,
+} from "../../node/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { forbidden } from "../../access/rights.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
+import { traits } from "../../middleware/route_traits.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { integerText, readFields, required, schemaOf, textField, time } from "../../wire/fields.ts";
+import { keyText } from "../../wire/keys.ts";
+import { leaseRefusal } from "../../wire/leases.ts";
+import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
+import { timeText } from "../../wire/times.ts";
+import { identityOf, refusalOf } from "./commands.ts";
+
+type Done = Extract<LeaseResult, { outcome: "done" }>;
+
+const pathPrefix = "/v1/leases/";
+const pageCountDefault = 100;
+const pageCountMax = 1_000;
+
+const grantFields = { ttl: required(time(leaseLimits.ttlMsMin, leaseLimits.ttlMsMax)) };
+const cursor = textField("the cursor of a page", (given) => isLeaseId(given) ? given : undefined);
+const text = { type: "string" };
+const parameters = { id: "Lease ID" };
+const granted = {
+  id: "string",
+  ttlMs: described("integer", "Time to live after each renewal"),
+} as const;
+const summary = {
+  ...granted,
+  token: described("string", "ID of the token that owns it; empty without authentication"),
+  grantedAt: described("string", "Time of the grant"),
+} as const;
+const lease = objectSchema("Lease", granted);
+
+/** Routes of leases. */
+export const leaseRoutes: readonly Route[] = tagged("Leases", [
+  route({
+    method: "POST",
+    path: "/v1/leases",
+    operation: "grantLease",
+    traits: { ...traits.dataWrite, retry: "generated_key" },
+    workload: "write",
+    access: "token",
+    summary: "Grant a lease",
+    headers: ["Idempotency-Key"],
+    body: { title: "LeaseGrant", ...schemaOf(grantFields) },
+    answer: lease,
+    problems: [...writeProblems, "lease_not_found", "lease_limit_exceeded"],
+    async handle(exchange) {
+      if (exchange.caller.rights.granted.every(({ can }) => can === "read")) {
+        throw forbidden("write", "some prefix");
+      }
+      const ttlMs = Math.ceil(readFields(grantFields, (await exchange.readMessage()).value).ttl);
+      const identity = identityOf(
+        exchange,
+        () => ({ scope: ["POST", "/v1/leases"], content: [String(ttlMs)] }),
+      );
+      const id = (identity?.id ?? crypto.getRandomValues(new Uint8Array(16))).toHex();
+      const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id };
+      const token = exchange.caller.id;
+      const done = await run(exchange, {
+        op: "grant",
+        lease: id.slice(0, 8),
+        token,
+        ttlMs,
+        request,
+      });
+      return exchange.answerObject({ id: done.id, ttlMs });
+    },
+  }),
+  route({
+    method: "GET",
+    path: "/v1/leases",
+    operation: "listLeases",
+    traits: traits.dataRead,
+    workload: "read",
+    access: "token",
+    summary: "List the token's leases, or all for an administrator",
+    query: { limit: integerText(1, pageCountMax), cursor },
+    answer: objectSchema("Leases", {
+      leases: listSchema(objectSchema("LeaseSummary", summary)),
+      cursor: nullable(text),
+    }),
+    problems: [...readProblems, "upgrading"],
+    async handle(exchange, { limit = pageCountDefault, cursor: after }) {
+      const { caller, context, deadlineMs } = exchange;
+      // Leases belong to no key, so the owner filters them instead of key permissions.
+      const database = context.database as Pick<Database, "read">;
+      const owner = caller.rights.isAll ? undefined : caller.id;
+      const question = { range: {}, limit, after, owner };
+      const { leases, hasMore } = await database.read("leases", question, { deadlineMs });
+      return exchange.answerObject({
+        leases: leases.map(summaryOf),
+        cursor: hasMore ? leases[leases.length - 1].id : null,
+      });
+    },
+  }),
+  route({
+    method: "PUT",
+    path: "/v1/leases/{id}",
+    operation: "renewLease",
+    // It writes nothing, and a refusal could cost the holder its keys.
+    traits: { ...traits.dataRead, isRateLimited: false },
+    isNeverShed: true,
+    access: "token",
+    summary: "Renew a lease",
+    parameters,
+    answer: lease,
+    problems: [...readProblems, "upgrading", "lease_not_found"],
+    async handle(exchange) {
+      const { id, ttlMs } = await runOnPath(exchange, "renew");
+      return exchange.answerObject({ id, ttlMs });
+    },
+  }),
+  route({
+    method: "GET",
+    path: "/v1/leases/{id}",
+    operation: "getLease",
+    traits: traits.dataRead,
+    workload: "read",
+    access: "token",
+    summary: "Show a lease and its keys",
+    parameters,
+    answer: objectSchema("LeaseDetails", {
+      ...summary,
+      remainingMs: described("integer", "Time left without a renewal"),
+      keys: described(listSchema(text), "The attached keys that are UTF-8, in order"),
+      "keysBase64?": described(listSchema(text), "Base64 of the other attached keys"),
+    }),
+    problems: [...readProblems, "upgrading", "lease_not_found"],
+    async handle(exchange) {
+      const { keys = [], remainingMs, ...found } = await runOnPath(exchange, "inspect");
+      // The token may have lost a permission since it attached them.
+      const shown = keys.filter((key) => exchange.caller.rights.has("read", key));
+      const binary = shown.filter((key) => keyText(key) === undefined);
+      return exchange.answerObject({
+        ...summaryOf(found),
+        remainingMs,
+        keys: shown.flatMap((key) => keyText(key) ?? []),
+        ...binary.length > 0 && { keysBase64: binary.map((key) => latin1Bytes(key).toBase64()) },
+      });
+    },
+  }),
+  route({
+    method: "DELETE",
+    path: "/v1/leases/{id}",
+    operation: "revokeLease",
+    traits: traits.dataWrite,
+    workload: "write",
+    access: "token",
+    summary: "Revoke a lease and delete its keys",
+    parameters,
+    answer: objectSchema("LeaseRevoked", { id: "string", revoked: { const: true } }),
+    problems: [...writeProblems, "lease_not_found"],
+    async handle(exchange) {
+      const { id } = await runOnPath(exchange, "revoke");
+      return exchange.answerObject({ id, revoked: true });
+    },
+  }),
+]);
+
+function summaryOf({ id, ttlMs, owner }: LeaseSummary): object {
+  return { id, ttlMs, token: owner, grantedAt: timeText(grantVersionOf(id)) };
+}
+
+function runOnPath(exchange: Exchange, op: "renew" | "inspect" | "revoke"): Promise<Done> {
+  const lease = exchange.path.slice(pathPrefix.length);
+  if (!isLeaseId(lease)) throw leaseRefusal({ reason: "lease_not_found", lease });
+  const { id: token, rights: { isAll: isAdmin } } = exchange.caller;
+  return run(exchange, { op, lease, token, isAdmin });
+}
+
+async function run({ context, deadlineMs }: Exchange, request: LeaseRequest): Promise<Done> {
+  const result = await context.database.lease(request, { deadlineMs });
+  const { outcome } = result;
+  if (outcome === "done") return result;
+  if (outcome === "request_mismatch") throw refusalOf({ outcome });
+  if (outcome !== "too_many_leases") {
+    throw leaseRefusal({
+      reason: outcome,
+      lease: request.op === "grant" ? undefined : request.lease,
+    });
+  }
+  const limit = leaseLimits.leaseCountMax;
+  const message =
+    `Cannot grant a lease: the shard has ${limit} already; revoke some, or share them`;
+  throw new RequestError("lease_limit_exceeded", message, { limit });
+}

@@ -1,0 +1,227 @@
+/**
+ * The mutation `lease`: every change of a client lease is a part of a transaction. Clients never send it; the
+ * proposer (`leases/attachment.ts`) and the shard's leader (`leases/keeper.ts`) do.
+ *
+ * | action    | key             | effect                                                    |
+ * | --------- | --------------- | --------------------------------------------------------- |
+ * | `grant`   | that of a lease | creates the record                                        |
+ * | `attach`  | that of a lease | adds members, if the lease is open and the token may      |
+ * | `detach`  | that of a lease | removes members; checks prove that they are not attached  |
+ * | `close`   | that of a lease | ends the lease for clients, and so fixes its members      |
+ * | `end`     | that of a lease | removes a closed lease with its members                   |
+ * | `release` | a user key      | deletes the key if it is attached to the lease            |
+ * | `require` | a user key      | the condition of a put that became a transaction          |
+ *
+ * The **key of a lease** (`leaseKeyOf`) has no value. It only routes and locks.
+ *
+ * ```
+ * after the key:  u8 action | varint length, lease | varint length, UTF-8 token | varint TTL in ms
+ *                 | varint count: varint length, key | require: condition
+ * ```
+ *
+ * @module
+ */
+import {
+  ByteReader,
+  type ByteWriter,
+  type Steps,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+import { leaseKeyOf } from "../../../storage/mod.ts";
+import { isLinked, type LinkSettings } from "../conflicts/settings.ts";
+import type { CommandResult, LeaseRefusal } from "../model/command_result.ts";
+import { entriesOf } from "../model/cursor_entries.ts";
+import type { Declaration } from "../model/declarations.ts";
+import {
+  decodeLeaseRecord,
+  encodeLeaseRecord,
+  keyOfMember,
+  leaseIdOf,
+  leaseLimits,
+  leaseOfEntry,
+  type LeaseRecord,
+  type LeaseWrite,
+  mayUseLease,
+  memberEntryOf,
+  memberRangeOf,
+  recordEntryOf,
+} from "../model/lease.ts";
+import { leaseOf } from "../model/value.ts";
+import type { Commit } from "./commit.ts";
+import { liveTreeKeys, noKeys, skippedPerStep } from "./footprint.ts";
+import { type Condition, decodeCondition, encodeCondition, unmetCondition } from "./kind.ts";
+
+// On disk: the place in the list is the code; never renumber.
+const actions = ["grant", "attach", "detach", "close", "end", "release", "require"] as const;
+
+/** One change of a lease. A transaction changes the record of a lease at most once. */
+export interface LeaseMutation {
+  readonly op: "lease";
+  readonly key: string;
+  readonly action: typeof actions[number];
+  /** The ID. Of `grant`, its digits that select the shard. */
+  readonly lease: string;
+  /** Of `grant` and `attach`. */
+  readonly token?: string;
+  /** Of `grant`. */
+  readonly ttlMs?: number;
+  /** Of `attach` and `detach`, each once. */
+  readonly keys?: readonly string[];
+  /** Of `require`. */
+  readonly condition?: Condition;
+}
+
+/** What the mutations of a transaction have done so far. */
+export interface LeaseEffects {
+  readonly overlay: Map<string, Uint8Array | undefined>;
+  /** By the key of the lease. */
+  readonly leases: Map<string, LeaseWrite[]>;
+}
+
+const noBytes = new Uint8Array(0);
+
+/** Returns a mutation of the record or the members of a lease. */
+export function onLease(fields: Omit<LeaseMutation, "op" | "key">): LeaseMutation {
+  return { op: "lease", key: leaseKeyOf(fields.lease), ...fields };
+}
+
+/** Appends what follows the key. */
+export function encodeLeaseMutation(out: ByteWriter, mutation: LeaseMutation): void {
+  const { action, lease, token = "", ttlMs = 0, keys = noKeys, condition } = mutation;
+  out.u8(actions.indexOf(action));
+  out.latin1Prefixed(lease);
+  out.bytesPrefixed(token === "" ? noBytes : new TextEncoder().encode(token));
+  out.varint(ttlMs);
+  out.varint(keys.length);
+  for (const key of keys) out.latin1Prefixed(key);
+  encodeCondition(out, condition);
+}
+
+/** Reads what follows the key. @throws {MalformedBytesError} */
+export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutation {
+  const code = reader.u8();
+  const action = actions.at(code);
+  if (action === undefined) {
+    throw new UnknownFormatError(`A lease has action ${code}, which requires a newer release`);
+  }
+  const lease = reader.latin1Prefixed();
+  const tokenBytes = reader.bytesPrefixed();
+  const token = tokenBytes.length === 0 ? "" : new TextDecoder().decode(tokenBytes);
+  const ttlMs = reader.varint();
+  const keys: string[] = [];
+  for (let count = reader.varint(); count > 0; count--) keys.push(reader.latin1Prefixed());
+  const condition = action === "require" ? decodeCondition(reader) : undefined;
+  return { op: "lease", key, action, lease, token, ttlMs, keys, condition };
+}
+
+/** Tells whether a mutation only helps to delete keys. A full disk lets it pass. */
+export function endsLease({ action }: LeaseMutation): boolean {
+  return action === "close" || action === "end" || action === "release";
+}
+
+/** Returns the tree keys of records and members that a mutation looks up. */
+export function entriesReadBy({ action, lease, keys = noKeys }: LeaseMutation): readonly string[] {
+  if (action === "grant" || action === "release" || action === "require") return noKeys;
+  return [recordEntryOf(lease), ...keys.map((key) => memberEntryOf(lease, key))];
+}
+
+/** Adds the effects of a mutation. Returns the answer if the transaction fails. */
+export function* evaluateLeaseMutation(
+  mutation: LeaseMutation,
+  { overlay, leases }: LeaseEffects,
+  commit: Commit,
+): Steps<CommandResult | undefined> {
+  const { key, action, lease } = mutation;
+  if (action === "require") return unmetCondition(mutation, commit);
+  if (action === "release") {
+    const current = commit.get(key)?.bytes;
+    if (current !== undefined && leaseOf(current) === lease) overlay.set(key, undefined);
+    if (commit.meter.isDue()) yield;
+    return undefined;
+  }
+  const writes = yield* writesOf(mutation, commit);
+  if (!Array.isArray(writes)) return writes;
+  // Two leases may have one key.
+  if (writes.length > 0) leases.set(key, leases.get(key)?.concat(writes) ?? writes);
+  return undefined;
+}
+
+/** Returns the refusal of a declaration that links a member of a lease in this shard. */
+export function* refusalOfLinking(
+  declaration: Declaration,
+  { store, version, links, meter }: Commit,
+): Steps<CommandResult | undefined> {
+  if (declaration.action !== "set_links") return undefined;
+  const { prefixes }: LinkSettings = JSON.parse(declaration.settings);
+  const added = prefixes.filter((prefix) => links?.prefixes.includes(prefix) !== true);
+  if (added.length === 0) return undefined;
+  const range = { ...memberRangeOf(), version, pauseAfterCount: skippedPerStep };
+  for (const member of entriesOf(store, range)) {
+    if (member !== undefined) {
+      const key = keyOfMember(member.key);
+      if (added.some((prefix) => key.startsWith(prefix))) {
+        return refused("leased", leaseOfEntry(member.key), key);
+      }
+    }
+    if (member === undefined || meter.isDue()) yield;
+  }
+  return undefined;
+}
+
+function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] | CommandResult> {
+  const { action, lease, token = "", ttlMs = 0 } = mutation;
+  const { store, version } = commit;
+  if (action === "grant") {
+    const record = { ttlMs, owner: token, isClosed: false, memberCount: 0, memberSizeBytes: 0 };
+    return [recordWrite(leaseIdOf(lease, version), record)];
+  }
+  const found = store.get(recordEntryOf(lease), version);
+  const record = found && decodeLeaseRecord(new ByteReader(found.bytes));
+  if (action === "attach") {
+    if (record === undefined || record.isClosed) return refused("lease_not_found", lease);
+    if (!mayUseLease(record, token)) return refused("lease_not_owned", lease);
+    const { links } = commit;
+    const linked = links && mutation.keys?.find((key) => isLinked(links, key));
+    if (linked !== undefined) return refused("lease_linked", lease, linked);
+  }
+  if (record === undefined) return [];
+  if (action === "close") {
+    return record.isClosed ? [] : [recordWrite(lease, { ...record, isClosed: true })];
+  }
+  if (action !== "end") return yield* memberWrites(mutation, record, commit);
+  const range = { ...memberRangeOf(lease), version };
+  const members = yield* liveTreeKeys(store, range, { keyCountMax: Infinity });
+  return [recordEntryOf(lease), ...members].map((entry) => ({ entry, bytes: undefined }));
+}
+
+function* memberWrites(
+  { action, lease, keys = noKeys }: LeaseMutation,
+  record: LeaseRecord,
+  { store, version, meter }: Commit,
+): Steps<LeaseWrite[] | CommandResult> {
+  const isAdded = action === "attach";
+  const writes: LeaseWrite[] = [];
+  let { memberCount, memberSizeBytes } = record;
+  for (const key of keys) {
+    const entry = memberEntryOf(lease, key);
+    if ((store.get(entry, version) === undefined) === isAdded) {
+      writes.push({ entry, bytes: isAdded ? noBytes : undefined });
+      memberCount += isAdded ? 1 : -1;
+      memberSizeBytes += isAdded ? key.length : -key.length;
+    }
+    if (meter.isDue()) yield;
+  }
+  if (memberCount > leaseLimits.keyCountMax || memberSizeBytes > leaseLimits.keySizeBytesMax) {
+    return refused("lease_full", lease);
+  }
+  if (writes.length === 0) return writes;
+  return [recordWrite(lease, { ...record, memberCount, memberSizeBytes }), ...writes];
+}
+
+function recordWrite(id: string, record: LeaseRecord): LeaseWrite {
+  return { entry: recordEntryOf(id), bytes: encodeLeaseRecord(record) };
+}
+
+function refused(reason: LeaseRefusal, lease: string, key = ""): CommandResult {
+  return { outcome: "refused", reason, key, lease };
+}

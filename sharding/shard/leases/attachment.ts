@@ -1,0 +1,58 @@
+/**
+ * Prepares the commands whose values name a lease: each becomes a transaction that also adds the members.
+ *
+ * The mutation of the first lease comes first, so its shard decides the transaction and needs no lock. Writes under
+ * one lease therefore do not contend.
+ *
+ * @module
+ */
+import type { Command, CommandResult, Mutation, RequestIdentity } from "../api/database.ts";
+import { onLease } from "../commands/lease_mutation.ts";
+
+/** Tells whether a command attaches a key, or changes a lease. */
+export function involvesLease(command: Command): boolean {
+  if (command.kind === "put") return command.value.lease !== undefined;
+  return command.kind === "transaction" &&
+    command.mutations.some((one) => one.op === "lease" || leaseNamedBy(one) !== undefined);
+}
+
+/** Returns a command with the mutations that its leases need. @param token The ID of the client's. */
+export function withAttachments(command: Command, token = ""): Command {
+  if (!involvesLease(command)) return command;
+  if (command.kind === "put") {
+    const { key, value, condition } = command;
+    const mutations: Mutation[] = [{ op: "set", key, value }];
+    if (condition !== undefined) {
+      mutations.unshift({ op: "lease", action: "require", key, lease: "", condition });
+    }
+    return withAttachments({ kind: "transaction", checks: [], mutations, reads: [] }, token);
+  }
+  if (command.kind !== "transaction") return command;
+  const attachments: Mutation[] = [];
+  for (const [lease, mutations] of Map.groupBy(command.mutations, leaseNamedBy)) {
+    if (lease === undefined) continue;
+    const keys = [...new Set(mutations.map(({ key }) => key))];
+    attachments.push(onLease({ action: "attach", lease, token, keys }));
+  }
+  return { ...command, mutations: [...attachments, ...command.mutations] };
+}
+
+/** Returns the refusal of a prepared command that writes the key under which one of its leases is locked. */
+export function refusalOfAttachments(command: Command): CommandResult | undefined {
+  if (command.kind !== "transaction") return undefined;
+  const isAttachment = (one: Mutation) => one.op === "lease" && one.action === "attach";
+  const locked = new Set(command.mutations.filter(isAttachment).map(({ key }) => key));
+  const key = command.mutations.find((one) => !isAttachment(one) && locked.has(one.key))?.key;
+  const reason = "the key is reserved in a transaction with this lease";
+  return key === undefined ? undefined : { outcome: "invalid", key, reason };
+}
+
+/** Returns the identity for a second attempt, whose result is remembered beside the refusal of the first. */
+export function secondIdentityOf({ id, fingerprint }: RequestIdentity): RequestIdentity {
+  return { id: id.map((byte) => ~byte), fingerprint };
+}
+
+function leaseNamedBy(mutation: Mutation): string | undefined {
+  const { op } = mutation;
+  return op === "set" || op === "append" || op === "overwrite" ? mutation.value.lease : undefined;
+}

@@ -1,0 +1,125 @@
+/**
+ * The work of a shard's leader on the keys of its leases: lists them, sweeps the detached ones, and deletes them.
+ *
+ * None of it depends on leadership. Each transaction checks what it relies on.
+ *
+ * @module
+ */
+import type { Clock } from "../../../storage/env/mod.ts";
+import type { Check, CommandResult, Database, Mutation } from "../api/database.ts";
+import { onLease } from "../commands/lease_mutation.ts";
+import { keyOfMember, memberRangeOf } from "../model/lease.ts";
+import type { TreeRange } from "../model/key_codec.ts";
+import { type WalkOptions, walkRange } from "../model/range_walk.ts";
+import { readHolder } from "../reads/range_read.ts";
+import type { Replica } from "../replica/replica.ts";
+
+/** The shard of the leases, and the database of their keys. */
+export interface MemberContext {
+  readonly replica: Replica;
+  readonly database: Pick<Database, "getMany" | "run">;
+  readonly clock: Clock;
+  readonly deadlineMs: number;
+}
+
+/** Values that are read at once, to see which lease they name. */
+const readCountMax = 64;
+
+/** Returns the options for a walk over the applied state of the shard. */
+export function walkOfApplied(
+  range: TreeRange,
+  { replica, clock, deadlineMs }: Omit<MemberContext, "database">,
+): WalkOptions {
+  const { store, lastVersion: version } = replica;
+  const hold = () => replica.hold(readHolder, { version, isEarly: true });
+  return { store, clock, range, version, deadlineMs, hold };
+}
+
+/** Returns the keys that are attached to a lease, in order. */
+export async function attachedKeys(lease: string, context: MemberContext): Promise<string[]> {
+  const attached: string[] = [];
+  for await (const members of readMembers(lease, context)) {
+    for (const { key, isAttached } of members) if (isAttached) attached.push(key);
+  }
+  return attached;
+}
+
+/** Removes the members of a lease whose keys were deleted or overwritten. Returns those keys. */
+export async function sweepMembers(lease: string, context: MemberContext): Promise<string[]> {
+  const swept: string[] = [];
+  for await (const members of readMembers(lease, context)) {
+    const stale = members.filter(({ isAttached }) => !isAttached);
+    if (stale.length === 0) continue;
+    const keys = stale.map(({ key }) => key);
+    // A key that is attached again meanwhile has another version.
+    const checks = stale.map(({ key, version }) => ({ key, version }));
+    const mutations = [onLease({ action: "detach", lease, keys })];
+    const { outcome } = await commit({ checks, mutations }, context);
+    if (outcome === "committed") swept.push(...keys);
+  }
+  return swept;
+}
+
+/** Deletes closed leases and their keys in one commit. @throws {ShardError} */
+export async function removeLeases(
+  leases: readonly string[],
+  context: MemberContext,
+): Promise<void> {
+  const releases: Mutation[] = [];
+  for (const lease of leases) {
+    for (const key of await membersOf(lease, context)) {
+      releases.push({ op: "lease", action: "release", key, lease });
+    }
+  }
+  const ends = leases.map((lease) => onLease({ action: "end", lease }));
+  const remove = async (ends: readonly Mutation[], releases: readonly Mutation[]) => {
+    const label = leases.length === 1 ? `lease ${leases[0]} ended` : "leases ended";
+    const { outcome } = await commit({ mutations: [...ends, ...releases], label }, context);
+    if (outcome === "committed") return;
+    // Indexed values can exceed what one commit may change. They must not stay for ever.
+    const half = releases.length >> 1;
+    if (outcome !== "invalid" || leases.length > 1 || half === 0) {
+      throw new Error(`Cannot delete the keys of a lease: the result is ${outcome}`);
+    }
+    await remove([], releases.slice(0, half));
+    await remove(ends, releases.slice(half));
+  };
+  await remove(ends, releases);
+}
+
+async function membersOf(lease: string, context: MemberContext): Promise<string[]> {
+  const keys: string[] = [];
+  await walkRange(walkOfApplied(memberRangeOf(lease), context), ({ key }) => {
+    keys.push(keyOfMember(key));
+    return true;
+  });
+  return keys;
+}
+
+async function* readMembers(
+  lease: string,
+  context: MemberContext,
+): AsyncGenerator<{ key: string; version: number | null; isAttached: boolean }[]> {
+  const { database, deadlineMs } = context;
+  const all = await membersOf(lease, context);
+  for (let start = 0; start < all.length; start += readCountMax) {
+    const keys = all.slice(start, start + readCountMax);
+    const { values } = await database.getMany(keys, { deadlineMs });
+    yield values.map((value, at) => ({
+      key: keys[at],
+      version: value?.version ?? null,
+      isAttached: value?.lease === lease,
+    }));
+  }
+}
+
+function commit(
+  { checks = [], mutations, label }: {
+    readonly checks?: readonly Check[];
+    readonly mutations: readonly Mutation[];
+    readonly label?: string;
+  },
+  { database, deadlineMs }: MemberContext,
+): Promise<CommandResult> {
+  return database.run({ kind: "transaction", checks, mutations, reads: [] }, { deadlineMs, label });
+}

@@ -1,0 +1,334 @@
+/**
+ * The leases of one shard during one leadership: their timers, and the work that ends them.
+ *
+ * ```
+ * open ── deadline or revocation ─▶ ending ── close ─▶ closed ── one transaction ─▶ gone with its keys
+ *                                  (memory)           (logged)
+ * ```
+ *
+ * Invariants, which `tests/models/lease_expiry` checks:
+ *
+ *  1. Every timer starts at its full TTL, after this leadership has begun. So renewals need not be logged.
+ *  2. A lease that is ending is never renewed, and its close is proposed only in this leader's term.
+ *  3. Its members are read after the close is applied, when no key can be attached any more.
+ *
+ * Without leases it has no timer and sends nothing.
+ *
+ * @module
+ */
+import {
+  ByteReader,
+  type ByteWriter,
+  type Clock,
+  InvariantError,
+  type Logger,
+  PeriodicTask,
+} from "../../../storage/env/mod.ts";
+import type { Database } from "../api/database.ts";
+import { encodeCommand, footprint } from "../commands/command.ts";
+import { onLease } from "../commands/lease_mutation.ts";
+import {
+  decodeLeaseRecord,
+  leaseOfEntry,
+  type LeaseRecord,
+  type LeaseWrite,
+  recordRange,
+} from "../model/lease.ts";
+import { walkRange } from "../model/range_walk.ts";
+import type { Leader } from "../replica/leader.ts";
+import type { DataGroup } from "../replica/leadership.ts";
+import type { Replica } from "../replica/replica.ts";
+import { removeLeases, sweepMembers, walkOfApplied } from "./members.ts";
+import { LeaseTimers, tickMs, type TimedLease } from "./timers.ts";
+
+/** Counts of the leaders on one node. They only rise. */
+export interface LeaseCounts {
+  grantedCount: number;
+  renewedCount: number;
+  revokedCount: number;
+  expiredCount: number;
+}
+
+/** Dependencies of a {@linkcode Reaper}. */
+export interface ReaperConfig {
+  readonly replica: Replica;
+  readonly group: DataGroup;
+  readonly leader: Pick<Leader, "decide">;
+  /** All shards. */
+  readonly database: Pick<Database, "getMany" | "run">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly counts: LeaseCounts;
+  /** Resolves once all members are known to support leases. @throws {ShardError} `upgrading`. */
+  enable(deadlineMs: number): Promise<void> | undefined;
+  /** Is told what reading failed with. */
+  met(error: unknown): void;
+}
+
+/** A lease with the work on it. */
+export interface LedLease extends TimedLease {
+  /** Set while it is ending or closed. */
+  end?: { job?: Promise<void>; failureCount: number; retryAtMs: number };
+  sweeping?: Promise<string[]>;
+  /** It is swept once it has so many members. */
+  sweptAtCount: number;
+}
+
+/** A tick that is later than this means that the process was paused, and could not take renewals. */
+const stallMsMin = 400;
+/** The leader checks this often that it has a quorum. A check that takes this much longer than usual is an outage. */
+const quorumCheckMs = 1_000;
+const jobMsMax = 10_000;
+/** A shared commit gives up early: it may wait for a shard that only one of its leases needs. */
+const sharedJobMsMax = 2_000;
+const jobCountMax = 32;
+const batchLeaseCountMax = 500;
+const batchKeyCountMax = 1_000;
+const retryMsMax = 2_000;
+const sweptAtCountMin = 64;
+
+/** Ends the leases of one shard in one term. */
+export class Reaper {
+  readonly term: number;
+  readonly leases = new Map<string, LedLease>();
+  readonly #config: ReaperConfig;
+  readonly #timers = new LeaseTimers<LedLease>();
+  readonly #ending = new Set<LedLease>();
+  readonly #unswept = new Set<LedLease>();
+  #sweeping: Promise<void> | undefined;
+  readonly #task: PeriodicTask;
+  /** The changes that were applied while the records are being read. */
+  #pending: LeaseWrite[] | undefined = [];
+  #loading: Promise<void> | undefined;
+  #jobCount = 0;
+  #retryJobCount = 0;
+  #tickedAtMs = 0;
+  #confirmedAtMs = 0;
+  #confirmationMs = 0;
+  #isQuorumLost = false;
+  #loggedAtMs = -Infinity;
+
+  constructor(config: ReaperConfig) {
+    const { clock, group } = this.#config = config;
+    this.term = group.term;
+    this.#task = new PeriodicTask({ clock, periodMs: tickMs, run: () => this.#tick() });
+    this.#task.startNow();
+  }
+
+  /** Leases that have expired or were revoked, and whose keys are not deleted yet. */
+  get endingCount(): number {
+    return this.#ending.size;
+  }
+
+  /** Stops. Work that is under way ends by itself, and starts no more. */
+  stop(): void {
+    this.#task.stop();
+  }
+
+  /** Resolves once `leases` has all that are applied; undefined if it has. @throws {StorageError} */
+  whenLoaded(): Promise<void> | undefined {
+    if (this.#pending === undefined) return undefined;
+    return this.#loading ??= this.#load().finally(() => this.#loading = undefined);
+  }
+
+  /** Takes the writes of records in an applied entry. */
+  applied(writes: readonly LeaseWrite[]): void {
+    for (const write of writes) {
+      if (this.#pending !== undefined) this.#pending.push(write);
+      else this.#update(write.entry, write.bytes && decodeLeaseRecord(new ByteReader(write.bytes)));
+    }
+  }
+
+  /** Ends a lease now. Resolves after one attempt, which has succeeded if the lease is gone. */
+  revoke(lease: LedLease): Promise<void> {
+    if (lease.end === undefined) this.#config.counts.revokedCount++;
+    const end = this.#beginEnd(lease);
+    if (end.job === undefined) this.#startJob([lease]);
+    return Promise.resolve(end.job);
+  }
+
+  /** Sweeps the members of a lease, or joins the sweep that is running. */
+  sweep(lease: LedLease): Promise<string[]> {
+    const deadlineMs = this.#config.clock.monotonicMs() + jobMsMax;
+    return lease.sweeping ??= sweepMembers(lease.id, { ...this.#config, deadlineMs }).finally(
+      () => {
+        lease.sweeping = undefined;
+        lease.sweptAtCount = Math.max(sweptAtCountMin, 2 * lease.record.memberCount);
+      },
+    );
+  }
+
+  async #load(): Promise<void> {
+    const records: [string, LeaseRecord][] = [];
+    this.#pending = [];
+    const walk = walkOfApplied(recordRange, { ...this.#config, deadlineMs: Infinity });
+    const onPause = () => {
+      if (this.#task.isStopped) throw new Error("The leadership has ended");
+    };
+    await walkRange({ ...walk, onPause }, ({ key, source, valueStart, valueEnd }) => {
+      records.push([key, decodeLeaseRecord(new ByteReader(source, valueStart, valueEnd))]);
+      return true;
+    });
+    for (const [entry, record] of records) this.#update(entry, record);
+    const pending = this.#pending;
+    this.#pending = undefined;
+    this.applied(pending);
+    // After a restore, the cluster has leases that its metadata does not know of.
+    const deadlineMs = this.#config.clock.monotonicMs() + jobMsMax;
+    if (records.length > 0) this.#config.enable(deadlineMs)?.catch((error) => this.#failed(error));
+  }
+
+  #update(entry: string, record: LeaseRecord | undefined): void {
+    const id = leaseOfEntry(entry);
+    let lease = this.leases.get(id);
+    if (record === undefined) {
+      if (lease === undefined) return;
+      this.leases.delete(id);
+      this.#timers.remove(lease);
+      this.#unswept.delete(lease);
+      return void this.#ending.delete(lease);
+    }
+    if (lease === undefined) {
+      const nowMs = this.#config.clock.monotonicMs();
+      if (this.leases.size === 0) this.#tickedAtMs = this.#confirmedAtMs = nowMs;
+      const deadlineMs = nowMs + record.ttlMs;
+      const sweptAtCount = Math.max(sweptAtCountMin, 2 * record.memberCount);
+      this.leases.set(id, lease = { id, record, deadlineMs, bucket: 0, sweptAtCount });
+      this.#timers.add(lease);
+      this.#task.start();
+    }
+    lease.record = record;
+    if (record.isClosed) this.#beginEnd(lease);
+    else if (record.memberCount >= lease.sweptAtCount) this.#unswept.add(lease);
+  }
+
+  #beginEnd(lease: LedLease): NonNullable<LedLease["end"]> {
+    this.#timers.remove(lease);
+    this.#ending.add(lease);
+    return lease.end ??= { failureCount: 0, retryAtMs: 0 };
+  }
+
+  async #tick(): Promise<"idle" | undefined> {
+    const { clock, counts } = this.#config;
+    try {
+      await this.whenLoaded();
+      if (this.leases.size === 0) return "idle";
+      const nowMs = clock.monotonicMs();
+      const lateMs = nowMs - this.#tickedAtMs;
+      this.#tickedAtMs = nowMs;
+      if (lateMs > stallMsMin) this.#timers.extend({ nowMs, outageMs: lateMs });
+      if (this.#timers.due(nowMs).length > 0 || nowMs - this.#confirmedAtMs >= quorumCheckMs) {
+        await this.#confirmQuorum(nowMs);
+        if (this.#task.isStopped) return "idle";
+        for (const lease of this.#timers.due(nowMs)) {
+          this.#beginEnd(lease);
+          counts.expiredCount++;
+        }
+      }
+      this.#startJobs();
+      if (this.#unswept.size > 0) {
+        this.#sweeping ??= this.#sweepInTurn().finally(() => this.#sweeping = undefined);
+      }
+    } catch (error) {
+      this.#failed(error);
+    }
+    return undefined;
+  }
+
+  /** Checks that holders can renew, and extends their leases if they could not. @throws {ConsensusError} */
+  async #confirmQuorum(startMs: number): Promise<void> {
+    const { clock, group } = this.#config;
+    const wasLost = this.#isQuorumLost;
+    this.#isQuorumLost = true;
+    await group.confirmRead({ deadlineMs: startMs + jobMsMax });
+    this.#isQuorumLost = false;
+    const nowMs = clock.monotonicMs();
+    // A cluster that is always slow must still end leases.
+    if (wasLost || nowMs - startMs > quorumCheckMs + 2 * this.#confirmationMs) {
+      this.#timers.extend({ nowMs, outageMs: nowMs - this.#confirmedAtMs });
+    }
+    this.#confirmationMs = nowMs - startMs;
+    this.#tickedAtMs = this.#confirmedAtMs = nowMs;
+  }
+
+  /** Ends the waiting leases, many in one commit. After a failure each goes alone, so that none holds up another. */
+  #startJobs(): void {
+    const nowMs = this.#config.clock.monotonicMs();
+    let batch: LedLease[] = [];
+    let keyCount = 0;
+    for (const lease of this.#ending) {
+      const { end, record: { memberCount } } = lease;
+      if (this.#jobCount - this.#retryJobCount >= jobCountMax) break;
+      if (end === undefined || end.job !== undefined || end.retryAtMs > nowMs) continue;
+      if (end.failureCount > 0 || memberCount > batchKeyCountMax) {
+        if (end.failureCount === 0 || this.#retryJobCount < batchLeaseCountMax) {
+          this.#startJob([lease]);
+        }
+        continue;
+      }
+      keyCount += memberCount;
+      if (batch.push(lease) < batchLeaseCountMax && keyCount < batchKeyCountMax) continue;
+      this.#startJob(batch);
+      [batch, keyCount] = [[], 0];
+    }
+    if (batch.length > 0) this.#startJob(batch);
+  }
+
+  /** Sweeps the leases whose members have doubled, one at a time. Never rejects. */
+  async #sweepInTurn(): Promise<void> {
+    for (const lease of this.#unswept) {
+      if (this.#task.isStopped) break;
+      if (lease.end === undefined) await this.sweep(lease).catch((error) => this.#failed(error));
+      this.#unswept.delete(lease);
+    }
+  }
+
+  /** Starts one attempt to end some leases, as the `job` of each. */
+  #startJob(leases: readonly LedLease[]): void {
+    const ends = leases.map((lease) => this.#beginEnd(lease));
+    const retryCount = ends[0].failureCount > 0 ? 1 : 0;
+    this.#jobCount++;
+    this.#retryJobCount += retryCount;
+    const job = this.#end(leases).catch((error) => this.#failed(error)).then(() => {
+      this.#jobCount--;
+      this.#retryJobCount -= retryCount;
+      const nowMs = this.#config.clock.monotonicMs();
+      for (const end of ends) {
+        end.job = undefined;
+        end.retryAtMs = nowMs + Math.min(tickMs * end.failureCount++, retryMsMax);
+      }
+    });
+    for (const end of ends) end.job = job;
+  }
+
+  async #end(leases: readonly LedLease[]): Promise<void> {
+    const { clock, enable } = this.#config;
+    const deadlineMs = clock.monotonicMs() + (leases.length > 1 ? sharedJobMsMax : jobMsMax);
+    await enable(deadlineMs);
+    const open = leases.filter(({ record }) => !record.isClosed);
+    await Promise.all(open.map(({ id }) => this.#close(id, deadlineMs)));
+    // A lock may have blocked a close.
+    const closed = leases.filter(({ record }) => record.isClosed).map(({ id }) => id);
+    if (closed.length === 0 || this.#task.isStopped) return;
+    await removeLeases(closed, { ...this.#config, deadlineMs });
+  }
+
+  async #close(lease: string, deadlineMs: number): Promise<void> {
+    if (this.#task.isStopped) return;
+    const mutations = [onLease({ action: "close", lease })];
+    const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
+    const encode = (out: ByteWriter) => encodeCommand(out, command, { valueSizeBytesMax: 0 });
+    const proposal = { encode, touched: footprint(command), freesRoom: true };
+    await this.#config.leader.decide(proposal, { term: this.term, deadlineMs });
+  }
+
+  #failed(error: unknown): void {
+    if (error instanceof InvariantError) throw error;
+    if (this.#task.isStopped) return;
+    this.#config.met(error);
+    const nowMs = this.#config.clock.monotonicMs();
+    if (nowMs < this.#loggedAtMs + jobMsMax) return;
+    this.#loggedAtMs = nowMs;
+    this.#config.logger.log("warn", "lease_upkeep_failed", { error: String(error) });
+  }
+}
