@@ -44,6 +44,7 @@ import { cipherBugs } from "./cipher_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
+import { leaseBugs } from "./lease_bugs.ts";
 import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
 import { simBugs } from "./sim_bugs.ts";
@@ -647,6 +648,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...clusterBugs,
   ...shardBugs,
   ...reshardBugs,
+  ...leaseBugs,
   ...placementBugs,
   ...placedRouterBugs,
   ...backupBugs,

@@ -1,0 +1,93 @@
+/**
+ * Mutants of client leases.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./mutant_runner.ts";
+
+const keeper = "sharding/shard/leases/keeper.ts";
+const reaper = "sharding/shard/leases/reaper.ts";
+const mutation = "sharding/shard/commands/lease_mutation.ts";
+const folder = "tests/sim/cluster/leases";
+const routes = (filter: string) => ({ tests: [`${folder}/routes_test.ts`], filter });
+const expiry = (filter: string) => ({ tests: [`${folder}/expiry_test.ts`], filter });
+const simulation = { tests: [`${folder}/simulate_leases_test.ts`], filter: "fixed seed" };
+
+/** Every one of them. */
+export const leaseBugs: readonly PlantedBug[] = [
+  {
+    ...simulation,
+    name: "a new leader starts a lease's timer at half its TTL",
+    file: reaper,
+    find: "const deadlineMs = nowMs + record.ttlMs;",
+    replace: "const deadlineMs = nowMs + record.ttlMs / 2;",
+    more: [{
+      file: keeper,
+      find: "    this.#restart(reaper.leases.get(id), token);\n    await",
+      replace: "    await",
+    }],
+  },
+  {
+    ...simulation,
+    name: "a renewal of a lease does not restart its timer",
+    file: keeper,
+    find: 'if (op === "renew") this.#restart(reaper.leases.get(id), token);',
+    replace: "",
+  },
+  {
+    ...simulation,
+    name: "the keys of a lease go in several commits",
+    file: "sharding/shard/leases/members.ts",
+    find: "  await remove(ends, releases);",
+    replace: "  for (const one of releases) await remove([], [one]);\n  await remove(ends, []);",
+  },
+  {
+    ...simulation,
+    name: "the end of a lease deletes detached keys",
+    file: mutation,
+    find: " && leaseOf(current) === lease",
+    replace: "",
+  },
+  {
+    ...simulation,
+    name: "a participant forgets the members of a lease",
+    file: "sharding/shard/commands/commit.ts",
+    find: "return decodeLeaseWrites(envelope);",
+    replace: "return [];",
+  },
+  {
+    ...expiry("deposed leader"),
+    name: "a deposed leader renews a lease",
+    file: keeper,
+    find: "if (!group.holdsLease()) await group.confirmRead({ deadlineMs });",
+    replace: "",
+  },
+  {
+    ...expiry("its only node"),
+    name: "a pause gives leases no grace period",
+    file: reaper,
+    find: "if (lateMs > stallMsMin)",
+    replace: "if (false)",
+  },
+  {
+    ...expiry("closed before"),
+    name: "a new leader takes a closed lease for an open one",
+    file: reaper,
+    find: "if (record.isClosed) this.#beginEnd(lease);\n    else if",
+    replace: "if",
+  },
+  {
+    ...expiry("closed before"),
+    name: "a closed lease takes keys",
+    file: mutation,
+    find: "record === undefined || record.isClosed",
+    replace: "record === undefined",
+  },
+  {
+    ...routes("never linked"),
+    name: "only the first shard keeps a link from leased keys",
+    file: "sharding/shard/commands/across.ts",
+    find: 'effects.result.reason === "leased"',
+    replace: "false",
+  },
+];
