@@ -33,7 +33,7 @@ export class ReadSet {
   /** Returns the checks, once the reads in progress have ended. */
   async checks(): Promise<Check[]> {
     await this.#last;
-    return [...this.#checks.values()];
+    return this.#distinct();
   }
 
   /** Reads a key, once. */
@@ -64,6 +64,17 @@ export class ReadSet {
     if (this.#checks.size > 0) await this.#inTurn(() => this.#send([]));
   }
 
+  /** A transaction may check only 100 ranges, so one that was read repeatedly counts once, from its oldest version. */
+  #distinct(): Check[] {
+    const checks = new Map<string, Check>();
+    for (const check of this.#checks.values()) {
+      const name = JSON.stringify([check.key, check.prefix, check.start, check.end]);
+      const other = checks.get(name);
+      if (!other || `${check.unchangedSince}` < `${other.unchangedSince}`) checks.set(name, check);
+    }
+    return [...checks.values()];
+  }
+
   #inTurn<Result>(request: () => Promise<Result>): Promise<Result> {
     const result = this.#last.then(request);
     this.#last = result;
@@ -81,7 +92,7 @@ export class ReadSet {
   }
 
   #send(reads: readonly string[]): Promise<Committed> {
-    const moreChecks = [...this.#checks.values()];
+    const moreChecks = this.#distinct();
     return this.#budget.measure((failed) =>
       new CommitRequest(this.#connection).send(this.#options, { reads, moreChecks, failed })
     );

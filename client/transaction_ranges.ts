@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { rangeCheckOf } from "./atomic.ts";
+import { type Check, rangeCheckOf } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { type Document, filterOf, orderOf } from "./documents.ts";
 import { AnkyloError } from "./errors.ts";
@@ -76,7 +76,7 @@ export async function* listWithin(
       : reverse
       ? { start: reached }
       : { end: `${reached}\0` };
-    await reads.cover(reader, rangeCheckOf({ ...bounds, ...part }, versionstamp));
+    await reads.cover(reader, checkOf({ ...bounds, ...part }, versionstamp));
     yield { entries: page };
     if (left === 0) return;
   }
@@ -94,8 +94,15 @@ export async function countWithin(
     matching(own.map(([, pending]) => pending), options),
   ]);
   const { count, versionstamp } = await countOf(connection, range, options);
-  await reads.cover({}, rangeCheckOf(range, versionstamp));
+  await reads.cover({}, checkOf(range, versionstamp));
   return count - before.length + after.length;
+}
+
+/** A list treats bounds in the wrong order as an empty range, while a check rejects them. */
+function checkOf(range: Bounds, version: string): Check {
+  const { prefix, start = "", end } = range;
+  const isEmpty = end !== undefined && inOrder(end, start) < 0;
+  return rangeCheckOf(isEmpty ? { prefix, start, end: start } : range, version);
 }
 
 async function matching(entries: readonly Pending[], { where = [] }: Selecting): Promise<Shown[]> {

@@ -18,6 +18,7 @@ export const commandGroups: Readonly<Record<string, readonly string[]>> = {
   "Keys": [
     "get",
     "put",
+    "patch",
     "del",
     "list",
     "incr",

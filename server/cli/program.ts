@@ -32,6 +32,7 @@ import { addIncrement } from "./keys/increment_verb.ts";
 import { addIndex } from "./admin/index_verb.ts";
 import { addKeyForms } from "./keys/key_forms.ts";
 import { addKeyVerbs } from "./keys/key_verbs.ts";
+import { addPatch } from "./keys/patch_verb.ts";
 import { addLink } from "./admin/link_verb.ts";
 import { addList } from "./keys/list_verb.ts";
 import { addLocks } from "./keys/lock_holders.ts";
@@ -128,6 +129,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addLocks(program, io);
   addQueue(program, io);
   addIncrement(program, io);
+  addPatch(program, io);
   addExpiryVerbs(program, io);
   addShell(program, io, runCli);
   addImport(program, io);

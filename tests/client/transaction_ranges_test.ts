@@ -1,6 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { type Client, connect, type Transaction } from "../../client/mod.ts";
+import { withClient } from "./real_client.ts";
 import { patient, recorded } from "./stand_ins.ts";
 
 const range = { prefix: "k/" };
@@ -26,6 +27,7 @@ async function isRerun(read: (tx: Transaction) => Promise<unknown>, key: string)
   return runCount > 1;
 }
 
+// Guarantee: CON-9
 Deno.test("tx.list() conflicts with writes in the part that it has read, and with no others", async () => {
   const list = (options: object) => (tx: Transaction) => tx.list(range, options).toArray();
   const first = (tx: Transaction) => tx.list(range)[Symbol.asyncIterator]().next();
@@ -135,3 +137,13 @@ Deno.test("a transaction reads the last of many additions to one key", async () 
   });
   equal(sum, 5_000);
 });
+
+Deno.test("a transaction may read one range often, and a range whose bounds are reversed", () =>
+  withClient(async (db) => {
+    await db.transaction(async (tx) => {
+      for (let count = 0; count < 101; count++) await tx.count(range);
+      deepEqual(await tx.list({ end: "b" }, { after: "c" }).toArray(), []);
+      tx.set("done", true);
+    });
+    equal(await db.get("done"), true);
+  }));

@@ -113,4 +113,25 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "this.#since = instant();",
     tests: ["tests/client/lock_queue_test.ts"],
   },
+  {
+    name: "a limited list in a transaction leaves its last key unchecked",
+    file: "client/transaction_ranges.ts",
+    find: "{ end: `${reached}\\0` }",
+    replace: "{ end: reached }",
+    tests: ["tests/client/transaction_ranges_test.ts"],
+  },
+  {
+    name: "a range read in a transaction does not validate the earlier reads",
+    file: "client/read_set.ts",
+    find: "if (this.#checks.size > 1) await",
+    replace: "if (false) await",
+    tests: ["tests/client/transaction_ranges_test.ts"],
+  },
+  {
+    name: "a transaction gives up on a where that it chose from stale reads",
+    file: "client/transaction.ts",
+    find: "await reads.validate();",
+    replace: "",
+    tests: ["tests/client/transaction_ranges_test.ts"],
+  },
 ];

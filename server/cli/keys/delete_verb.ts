@@ -9,6 +9,7 @@
 import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
+import { withWhere, writeWhere } from "./conditional_write.ts";
 import type { CliIo } from "../cli_io.ts";
 import {
   keyBehind,
@@ -29,6 +30,7 @@ interface DeleteOptions extends ServerVerbOptions, KeyFormOptions {
   readonly ifMatch?: string;
   readonly idempotencyKey?: string;
   readonly yes?: boolean;
+  readonly where?: readonly string[];
 }
 
 /** A step reads its values, which may be large. A retry must still find its idempotency record. */
@@ -50,14 +52,14 @@ export function addDelete(program: Command, io: CliIo): void {
       "unique request ID that makes a retry safe: a duplicate is not applied again",
     )
     .option("-y, --yes", "skip the confirmation prompt");
-  withServer(command, ["del greeting", "del --prefix city/AT/ --yes"]);
+  withServer(withWhere(command), ["del greeting", "del --prefix city/AT/ --yes"]);
   command.action(async (key: string | undefined, options: DeleteOptions) => {
     if ((key === undefined) === (options.prefix === undefined)) {
       throw usageError("Specify either a key or --prefix");
     }
     if (key !== undefined) return await deleteKey(io, key, options);
-    if (options.ifMatch !== undefined || options.idempotencyKey !== undefined) {
-      throw usageError("--prefix cannot be combined with --if-match or --idempotency-key");
+    if ((options.where ?? options.ifMatch ?? options.idempotencyKey) !== undefined) {
+      throw usageError("--prefix cannot be combined with --where, --if-match or --idempotency-key");
     }
     await deletePrefix(io, options.prefix ?? "", options);
   });
@@ -67,8 +69,11 @@ async function deleteKey(io: CliIo, key: string, options: DeleteOptions): Promis
   const headers: Record<string, string> = {};
   if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
-  const path = keyPath(keyBytes(key, options.keyBase64 === true));
-  const answer = await clientOf(io, options).json(path, { method: "DELETE", headers });
+  const [client, bytes] = [clientOf(io, options), keyBytes(key, options.keyBase64 === true)];
+  const answer: Record<string, unknown> = options.where === undefined
+    ? await client.json(keyPath(bytes), { method: "DELETE", headers })
+    : await writeWhere(client, { op: "delete", key: bytes }, options)
+      .then(({ versionstamp }) => ({ deleted: true, versionstamp }));
   if (options.output === "json") return await printJson(io, answer);
   await io.write(answer.deleted === true ? "deleted\n" : "there was no such key\n");
 }

@@ -11,6 +11,7 @@ import { utf8Text } from "../../node/mod.ts";
 import { exactNumber } from "../../wire/exact_json.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
+import { withWhere, writeWhere } from "./conditional_write.ts";
 import { remainingTtl } from "./expiry_verbs.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
@@ -20,9 +21,11 @@ import { clientOf, type KeyVerbOptions, ttl, withServer } from "../support/verb_
 interface IncrementOptions extends KeyVerbOptions {
   readonly ttl?: string;
   readonly window?: string;
+  readonly field?: string;
+  readonly where?: readonly string[];
 }
 
-interface Increment extends Pick<IncrementOptions, "ttl" | "window"> {
+interface Increment extends Pick<IncrementOptions, "ttl" | "window" | "field" | "where"> {
   readonly key: Uint8Array;
   readonly amount: string;
 }
@@ -38,15 +41,17 @@ export function addIncrement(program: Command, io: CliIo): void {
     .argument("<key>", "the key, as text")
     .argument("[amount]", "number to add, which may be negative", amountOf, "1")
     .option("--key-base64", "the key is base64-encoded")
+    .option("--field <field>", "add to this field of a JSON document, such as stock or price.net")
     .option("--ttl <duration>", "new time to live (default: keep the expiry)", ttl)
     .addOption(
       new Option("--window <duration>", "time to live if the key is created").argParser(ttl)
         .conflicts("ttl"),
     );
-  withServer(command, [
+  withServer(withWhere(command), [
     "incr visits",
     "incr stock/7 -2",
     "incr rate/ada --window 1m",
+    "incr product/mug -1 --field stock --where 'stock>=1'",
   ]);
   command.action(async (text: string, amount: string, options: IncrementOptions) => {
     const key = keyBytes(text, options.keyBase64 === true);
@@ -64,8 +69,13 @@ function amountOf(text: string): string {
 
 async function increment(
   client: ServerCalls,
-  { key, amount, ttl, window }: Increment,
+  { key, amount, ttl, window, field, where }: Increment,
 ): Promise<{ value: unknown; versionstamp: unknown }> {
+  if ((field ?? where) !== undefined) {
+    const mutation = { op: "add", key, value: exactNumber(amount), field, ttl, window };
+    const { results, versionstamp } = await writeWhere(client, mutation, { where });
+    return { value: (results as unknown[])[0], versionstamp };
+  }
   const mutations = [{
     op: "add",
     keyBase64: key.toBase64(),

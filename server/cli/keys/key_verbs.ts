@@ -12,8 +12,10 @@ import { parseTime, parseVersionstamp } from "../../wire/times.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";
 import { givenPrefix } from "./key_forms.ts";
 import { runList } from "./list_verb.ts";
+import { type StalenessOptions, stalenessQuery, withStaleness } from "./staleness.ts";
 import { printJson, visible } from "../support/output.ts";
 import { givenValue, type ValueOptions, withValue } from "../support/value_argument.ts";
 import {
@@ -25,16 +27,15 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 
-interface GetOptions extends KeyVerbOptions {
+interface GetOptions extends KeyVerbOptions, StalenessOptions {
   readonly at?: string;
   readonly prefix?: string | true;
 }
 
-interface PutOptions extends KeyVerbOptions, ValueOptions {
+interface PutOptions extends KeyVerbOptions, ValueOptions, ConditionOptions {
   readonly ttl?: string;
-  readonly ifMatch?: string;
+  readonly keepTtl?: boolean;
   readonly ifAbsent?: boolean;
-  readonly idempotencyKey?: string;
 }
 
 export function addKeyVerbs(program: Command, io: CliIo): void {
@@ -47,7 +48,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     .option("--prefix [prefix]", "list the keys with this prefix instead, as `list` does")
     .option("--key-base64", "the key is base64-encoded")
     .option("--at <version>", atHelp, moment);
-  withServer(get, [
+  withServer(withStaleness(get), [
     "get greeting",
     "get city/AT/Wien --output json",
     "get greeting --at 2026-11-23T08:00:00Z",
@@ -65,8 +66,9 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     )
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is base64-encoded");
-  withValue(put)
+  withWhere(withValue(put))
     .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
+    .option("--keep-ttl", "keep the key's current expiry")
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
     .option("--if-absent", "write only if the key does not exist")
     .option(
@@ -86,8 +88,16 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
 
 async function runGet(io: CliIo, text: string, options: GetOptions): Promise<void> {
   const key = keyBytes(text, options.keyBase64 === true);
-  const path = keyPath(key) + queryOf({ at: options.at });
-  const response = await clientOf(io, options).send(path);
+  const path = keyPath(key) + queryOf({ at: options.at, ...stalenessQuery(options) });
+  await printValue(io, { key, response: await clientOf(io, options).send(path) }, options);
+}
+
+/** Prints the value in a response: its bytes or, with `--output json`, its entry. */
+export async function printValue(
+  io: CliIo,
+  { key, response }: { readonly key: Uint8Array; readonly response: Response },
+  options: KeyVerbOptions,
+): Promise<void> {
   const bytes = await response.bytes();
   if (options.output === "table") {
     // A serialized Deno KV value is unreadable on a terminal. A pipe always gets the stored bytes.
@@ -118,15 +128,26 @@ async function runPut(
   if (options.ifMatch !== undefined && options.ifAbsent === true) {
     throw usageError("--if-match and --if-absent are mutually exclusive");
   }
-  const path = keyPath(keyBytes(given.key, options.keyBase64 === true)) +
-    queryOf({ ttl: options.ttl });
+  if (options.where !== undefined && options.ifAbsent === true) {
+    throw usageError("--where and --if-absent are mutually exclusive");
+  }
+  const key = keyBytes(given.key, options.keyBase64 === true);
+  const { keepTtl } = options;
+  const lifetime = { ttl: options.ttl };
+  const path = keyPath(key) + queryOf({ ...lifetime, keep_ttl: keepTtl ? "true" : undefined });
   const { body, contentType } = await givenValue(io, given.value, options);
   const headers: Record<string, string> = { "content-type": contentType };
   if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);
   if (options.ifAbsent === true) headers["if-none-match"] = "*";
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
   const client = clientOf(io, options);
-  const answer = await client.json(path, { method: "PUT", headers, body });
+  const answer = options.where === undefined
+    ? await client.json(path, { method: "PUT", headers, body })
+    : await writeWhere(
+      client,
+      { op: "set", key, valueBase64: body.toBase64(), contentType, keepTtl, ...lifetime },
+      options,
+    ).then(({ versionstamp }) => ({ versionstamp }));
   if (options.output === "json") return await printJson(io, answer);
   await io.write(`${answer.versionstamp}\n`);
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { Buffer } from "node:buffer";
 import type { Explanation } from "../../../client/mod.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -19,6 +19,7 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
+import { type StalenessOptions, stalenessQuery, withStaleness } from "./staleness.ts";
 import {
   printTotals,
   type TotalsOptions,
@@ -26,7 +27,9 @@ import {
   withTotalsOptions,
 } from "./totals_table.ts";
 
-interface ListOptions extends ServerVerbOptions, KeyFormOptions, TotalsOptions {
+interface ListOptions extends ServerVerbOptions, KeyFormOptions, TotalsOptions, StalenessOptions {
+  readonly cursor?: string;
+  readonly delimiter?: string;
   readonly start?: string;
   readonly end?: string;
   readonly at?: string;
@@ -54,8 +57,19 @@ export function addList(program: Command, io: CliIo): void {
     .option(
       "-a, --all",
       "stream all keys from one snapshot as NDJSON, or as one object with -o json",
+    )
+    .addOption(
+      new Option("--cursor <cursor>", "continue the same list from the cursor that -o json printed")
+        .conflicts(["all", "count"]),
+    )
+    .addOption(
+      new Option(
+        "-d, --delimiter <text>",
+        "list names only, grouped into folders at this text, such as /",
+      )
+        .conflicts(["all", "count", "cursor"]),
     );
-  withServer(list, [
+  withServer(withStaleness(list), [
     "list city/AT/ --limit 10",
     "list --start a --end m --keys-only",
     "list city/ --count",
@@ -111,7 +125,11 @@ function pathOf(prefix: string | undefined, options: ListOptions, explain?: "tru
   };
   const range = rangeOf(prefix, options);
   const query = { where, order, select, ...totalsQueryOf(options), index, explain };
-  return `/v1/kv${queryOf({ ...range, ...shape, ...query })}`;
+  const { cursor, delimiter } = options;
+  const paging = { cursor, renew: flag(cursor !== undefined), delimiter };
+  return `/v1/kv${
+    queryOf({ ...range, ...shape, ...query, ...paging, ...stalenessQuery(options) })
+  }`;
 }
 
 function rangeOf(prefix: string | undefined, options: ListOptions): CountedRange {
@@ -159,7 +177,7 @@ export async function runList(
   if (options.count === true || totals !== undefined) {
     const { where, order, select, index } = options;
     const answer: Record<string, unknown> =
-      (where ?? order ?? select ?? totals ?? index) === undefined
+      (where ?? order ?? select ?? totals ?? index ?? options.maxStaleness) === undefined
         ? { ...await countRange(io, client, rangeOf(prefix, options)) }
         : await readRange(io, client, path);
     if (options.output === "json") return await printJson(io, answer);
@@ -173,6 +191,7 @@ export async function runList(
   }
   const page = await readRange(io, client, path);
   if (options.output === "json") return await printJson(io, page);
+  if (options.delimiter !== undefined) return await printFolders(io, page);
   const entries = page.entries as ListedEntry[];
   const columns = columnsOf(entries, options.keysOnly === true);
   await printTable(
@@ -182,6 +201,16 @@ export async function runList(
   );
   const ways = options.order === undefined ? "--limit, --start or --all" : "--limit or --all";
   if (page.cursor !== null) io.writeError(`there are more keys: use ${ways}\n`);
+}
+
+async function printFolders(io: CliIo, page: Record<string, unknown>): Promise<void> {
+  const folders = (page.folders as { prefix?: string; prefixBase64?: string }[])
+    .map((
+      { prefix, prefixBase64 },
+    ) => [shownKey({ key: prefix, keyBase64: prefixBase64 }), "folder"]);
+  const keys = (page.entries as ListedEntry[]).map((entry) => [shownKey(entry), "key"]);
+  await printTable(io, ["name", "kind"], [...folders, ...keys]);
+  if (page.next !== null) io.writeError("there are more names: use --limit or --start\n");
 }
 
 /** Prints all entries as one page, in the form of a page of the API. */

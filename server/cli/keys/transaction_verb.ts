@@ -28,6 +28,8 @@ export function addTransaction(program: Command, io: CliIo): void {
     "txn transfer.json",
     `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],\n` +
     `      "mutations":[{"op":"set","key":"a","value":1}]}'`,
+    `txn - <<< '{"checks":[{"key":"mug","where":["stock>=1"]}],\n` +
+    `      "mutations":[{"op":"add","key":"mug","field":"stock","value":-1}]}'`,
   ]);
   command.action((file: string, options: TransactionOptions) => runTransaction(io, file, options));
 }
@@ -58,6 +60,7 @@ async function runTransaction(
   }
   if (options.output === "json") return;
   await io.write(`committed ${answer.versionstamp}\n`);
+  if (Array.isArray(answer.results)) await io.write(`results ${JSON.stringify(answer.results)}\n`);
   const reads = answer.reads as (Record<string, unknown> | null)[];
   if (reads.length === 0) return;
   const rows = reads.map((read) =>

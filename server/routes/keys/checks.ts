@@ -4,6 +4,7 @@
  * @module
  */
 import { type Check, filterOf, QuerySyntaxError } from "../../node/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
   type Field,
@@ -21,6 +22,7 @@ import {
 } from "../../wire/limits.ts";
 import { readRange } from "../../wire/parameters.ts";
 import { parseConditionVersion, parseVersionstamp } from "../../wire/times.ts";
+import { warnOfConditions } from "./condition_warnings.ts";
 
 const checkedVersion: Field<number | null> = {
   rule: "a versionstamp, or null for a key without a value",
@@ -56,10 +58,11 @@ const rangeCheckNames = Object.keys(rangeCheckFields);
 export const checkFields = { ...keyCheckFields, ...rangeCheckFields };
 
 /** Reads the checks of a transaction. @throws {RequestError} */
-export function readChecks(given: readonly unknown[]): Check[] {
+export function readChecks(given: readonly unknown[], exchange: Exchange): Check[] {
   const checks = given.map((check, index) => {
     const path = `checks[${index}]`;
     const fields = readFields(checkFields, check, path);
+    if (fields.where !== undefined) warnOfConditions(exchange, fields.where);
     const isOfRange = rangeCheckNames.some((name) => name in fields);
     return isOfRange ? readRangeCheck(fields, path) : readKeyCheck(fields, path);
   });

@@ -8,11 +8,14 @@
 import { tryParseJson } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { keyText } from "../../wire/keys.ts";
-import { querySizeBytesMax } from "../../wire/limits.ts";
 import { excerpt } from "../../wire/warnings.ts";
 
 type Rule = readonly [pattern: RegExp, advice: string];
 
+/** Longer conditions are not typed by hand, and a transaction may have thousands. */
+const lengthMax = 512;
+/** A plain field and an integer or simple quoted text, which need no further look. */
+const usualPattern = /^!?[\w.]+(?:(?:[<>!^]?=|[<>])(?:-?\d+|"[^"\\]*"))?$/;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const partsPattern = new RegExp(`^!?((?:${quoted}|[^=<>:!^"])*)(!=|<=|>=|\\^=|[=<>:])?(.*)$`, "s");
 const quotedPattern = new RegExp(quoted, "g");
@@ -79,13 +82,12 @@ const textRules: readonly Rule[] = [
 
 /** Warns of each suspect condition. @param conditions UTF-8, one character per byte, as in a query string. */
 export function warnOfConditions(exchange: Exchange, conditions: readonly string[]): void {
-  for (const bytes of conditions) warnOfCondition(exchange, keyText(bytes) ?? "");
-}
-
-/** Warns if a condition is written as in SQL. */
-export function warnOfCondition(exchange: Pick<Exchange, "warn">, condition: string): void {
-  const advice = condition.length > querySizeBytesMax ? undefined : adviceFor(condition);
-  if (advice !== undefined) exchange.warn("sql_condition", `in ${excerpt(condition)}, ${advice}`);
+  for (const bytes of conditions) {
+    if (bytes.length > lengthMax || usualPattern.test(bytes)) continue;
+    const condition = keyText(bytes) ?? "";
+    const advice = adviceFor(condition);
+    if (advice !== undefined) exchange.warn("sql_condition", `in ${excerpt(condition)}, ${advice}`);
+  }
 }
 
 function adviceFor(condition: string): string | undefined {

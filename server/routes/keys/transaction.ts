@@ -207,7 +207,7 @@ function* readTransaction(
   const { valueSizeBytesMax } = exchange.context.config;
   return {
     kind: "transaction",
-    checks: readChecks(checks),
+    checks: readChecks(checks, exchange),
     mutations: yield* mapInSteps(
       mutations,
       (given, index) =>

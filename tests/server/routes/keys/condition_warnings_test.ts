@@ -1,5 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { harness } from "../../../support/server/harness.ts";
+import { withApp } from "../../../support/server/real_node.ts";
+import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 
 async function ask(...conditions: string[]): Promise<{ status: number; warning: string | null }> {
   const query = conditions.map((one) => `where=${encodeURIComponent(one)}`).join("&");
@@ -76,3 +78,23 @@ Deno.test("each suspect condition has its own warning, and results do not change
   const { entries } = await (await h.send("GET", "/v1/kv?where=s='CA'")).json();
   deepEqual(entries.map(({ key }: { key: string }) => key), ["'CA'"]);
 });
+
+Deno.test("a check with a condition written as in SQL gets a warning, whether or not it holds", () =>
+  withApp(new MemoryDisk(), async (app) => {
+    const post = (body: object) =>
+      app.request("http://127.0.0.1/v1/txn", {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body: JSON.stringify(body),
+      });
+    await post({ mutations: [{ op: "set", key: "a", value: { s: "CA" } }] });
+    const cases = [["s='CA'", 409, true], ["s!='CA'", 200, true], ["s = CA", 400, true], [
+      "s=CA",
+      200,
+      false,
+    ]];
+    for (const [condition, ...expected] of cases) {
+      const { status, headers } = await post({ checks: [{ key: "a", where: [condition] }] });
+      deepEqual([status, headers.has("ankylo-warning")], expected, `${condition}`);
+    }
+  }));
