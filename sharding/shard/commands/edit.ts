@@ -213,7 +213,7 @@ export function* evaluateEdit(
   }
   if (edit.op === "overwrite") return overwritten(edit, current, context);
   try {
-    if ("field" in edit) return calculated(edit, current, context);
+    if ("field" in edit) return yield* calculated(edit, current, context);
     return { kind: "value", envelope: yield* patchedEnvelope(edit, current, context) };
   } catch (error) {
     if (!(error instanceof PatchError)) throw error;
@@ -261,16 +261,16 @@ function* patchedEnvelope(
   budget.spend(edit.patch.length);
   const patch = scanPatch(edit);
   const by = edit.op === "merge"
-    ? merged(root, patch, budget)
+    ? yield* merged(root, patch, budget)
     : yield* patched(root, yield* parseJsonPatch(patch), { budget, sizeBytesMax });
   return spliced({ replaced: root, by }, head, context);
 }
 
-function calculated(
+function* calculated(
   edit: FieldArithmetic,
   current: Uint8Array | undefined,
   context: EditContext,
-): EditOutcome {
+): Steps<EditOutcome> {
   const { key, field, digits, ttlMicros, windowMicros } = edit;
   const { version, writer, budget } = context;
   const op = arithmeticOps[edit.op];
@@ -278,7 +278,7 @@ function calculated(
   const kept = keptHead(current, writer);
   const head = lifeMicros === undefined ? kept : { ...kept, expiry: expiryOf(version, lifeMicros) };
   const root = rootOf(current === undefined ? emptyObject : bodyOf(current), head, budget);
-  const changed = changedField(root, { op, field, digits }, budget);
+  const changed = yield* changedField(root, { op, field, digits }, budget);
   if (typeof changed === "string") {
     const reason = `Cannot ${op} ${fieldText(field)}: ${changed}`;
     return { kind: "failed", result: { outcome: "invalid", key, reason } };

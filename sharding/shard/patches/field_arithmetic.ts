@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Decode, type Steps } from "../../../storage/env/mod.ts";
 import { calculate, decimalLengthMax } from "../model/decimal.ts";
 import { Editor } from "./json_patch.ts";
 import { isNumber, Mark, memberOf, type Span } from "./json_scan.ts";
@@ -31,38 +31,43 @@ export interface FieldEdit {
  * @returns The edit, or why there is none.
  * @throws {PatchError} at a limit.
  */
-export function changedField(
+export function* changedField(
   root: Span,
   change: FieldChange,
   budget: PatchBudget,
-): FieldEdit | string {
+): Steps<FieldEdit | string> {
   let found: Span | undefined = root;
   for (const name of change.field) {
     budget.spend(sizeOf(found));
+    if (budget.isPauseDue()) yield;
     found = memberOf(found, name);
-    if (found === undefined) return changedInTree(root, change, budget);
+    if (found === undefined) return yield* changedInTree(root, change, budget);
   }
   const result = calculated(found, change);
   return typeof result === "string" ? result : { ...result, replaced: found, by: result.number };
 }
 
 /** The slower way, for a field that is missing or inside an array. */
-function changedInTree(root: Span, change: FieldChange, budget: PatchBudget): FieldEdit | string {
+function* changedInTree(
+  root: Span,
+  change: FieldChange,
+  budget: PatchBudget,
+): Steps<FieldEdit | string> {
   const { field } = change;
   const editor = new Editor(root, budget);
   let found: JsonNode | undefined = root;
   for (let length = 1; length <= field.length; length++) {
     const isInObject = found === undefined || firstByteOf(found) === Mark.objectStart;
     const path = field.slice(0, length);
-    found = editor.find(path);
+    found = yield* editor.find(path);
     if (found !== undefined) continue;
     if (!isInObject) return "the field is not inside an object";
-    if (length < field.length) editor.add(path, new Container(true));
+    if (length < field.length) yield* editor.add(path, new Container(true));
   }
   const result = calculated(found, change);
   if (typeof result === "string") return result;
-  if (found === undefined) editor.add(field, spanOf(result.number));
-  else editor.replace(field, spanOf(result.number));
+  if (found === undefined) yield* editor.add(field, spanOf(result.number));
+  else yield* editor.replace(field, spanOf(result.number));
   return { ...result, replaced: root, by: editor.root };
 }
 

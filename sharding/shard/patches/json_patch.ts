@@ -73,14 +73,13 @@ export function* patched(
   // A document above a lowered limit may shrink in several operations.
   const runningSizeBytesMax = Math.max(sizeBytesMax, sizeOf(root));
   for (const [index, operation] of operations.entries()) {
-    const { spentBytes } = budget;
     try {
-      editor.apply(operation);
+      yield* editor.apply(operation);
       checkSize(sizeOf(editor.root), runningSizeBytesMax);
     } catch (error) {
       throw naming(error, { index, op: operation.op, path: operation.pointer });
     }
-    if (meter.isDue(budget.spentBytes - spentBytes)) yield;
+    if (meter.isDue() || budget.isPauseDue()) yield;
   }
   return editor.root;
 }
@@ -102,51 +101,56 @@ export class Editor {
   }
 
   /** @throws {PatchError} */
-  apply(operation: PatchOperation): void {
+  *apply(operation: PatchOperation): Steps {
     const { path } = operation;
     switch (operation.op) {
       case "add":
-        return this.add(path, operation.value);
+        return yield* this.add(path, operation.value);
       case "replace":
-        this.#existing(path, "path");
-        return this.replace(path, operation.value);
+        yield* this.#existing(path, "path");
+        return yield* this.replace(path, operation.value);
       case "remove":
-        this.#existing(path, "path");
-        return this.#remove(path);
+        yield* this.#existing(path, "path");
+        return yield* this.#remove(path);
       case "test":
-        if (areEqual(this.#existing(path, "path"), operation.value, this.#budget)) return;
+        if (yield* areEqual(yield* this.#existing(path, "path"), operation.value, this.#budget)) {
+          return;
+        }
         throw new PatchError("test_failed", "the document has another value there");
       case "copy":
-        return this.add(path, this.#existing(operation.from, "from"));
+        return yield* this.add(path, yield* this.#existing(operation.from, "from"));
       case "move": {
         const { from } = operation;
-        const value = this.#existing(from, "from");
+        const value = yield* this.#existing(from, "from");
         if (startsWith(path, from)) return;
-        this.#remove(from);
-        return this.#put(path, path.length > from.length ? this.#fitted(value, path) : value);
+        yield* this.#remove(from);
+        return yield* this.#put(
+          path,
+          path.length > from.length ? this.#fitted(value, path) : value,
+        );
       }
     }
   }
 
   /** Returns the value at a path, if there is one. @throws {PatchError} */
-  find(path: readonly string[]): JsonNode | undefined {
-    const parent = this.#parentsOf(path)?.at(-1);
+  *find(path: readonly string[]): Steps<JsonNode | undefined> {
+    const parent = (yield* this.#parentsOf(path))?.at(-1);
     return parent?.get(placeIn(parent, path.at(-1)))?.value;
   }
 
   /** Sets a member, or inserts an element. @throws {PatchError} */
-  add(path: readonly string[], value: JsonNode): void {
-    this.#put(path, this.#fitted(value, path));
+  *add(path: readonly string[], value: JsonNode): Steps {
+    yield* this.#put(path, this.#fitted(value, path));
   }
 
   /** Replaces a value that exists. @throws {PatchError} */
-  replace(path: readonly string[], given: JsonNode): void {
+  *replace(path: readonly string[], given: JsonNode): Steps {
     const value = this.#fitted(given, path);
-    this.#change(path, (parent, place) => parent.replace(place, value));
+    yield* this.#change(path, (parent, place) => parent.replace(place, value));
   }
 
-  #put(path: readonly string[], value: JsonNode): void {
-    this.#change(path, (parent, place) => {
+  *#put(path: readonly string[], value: JsonNode): Steps {
+    yield* this.#change(path, (parent, place) => {
       if (path.length === 0) parent.remove(0);
       if (typeof place === "string") return parent.set(place, value);
       const { length } = parent.members as unknown[];
@@ -156,8 +160,8 @@ export class Editor {
     });
   }
 
-  #remove(path: readonly string[]): void {
-    this.#change(path, (parent, place) => {
+  *#remove(path: readonly string[]): Steps {
+    yield* this.#change(path, (parent, place) => {
       const { members } = parent;
       if (Array.isArray(members)) this.#budget.spend(members.length - (place as number));
       parent.remove(place);
@@ -172,18 +176,18 @@ export class Editor {
     throw tooDeep();
   }
 
-  #existing(path: readonly string[], member: "path" | "from"): JsonNode {
-    const found = this.find(path);
+  *#existing(path: readonly string[], member: "path" | "from"): Steps<JsonNode> {
+    const found = yield* this.find(path);
     if (found !== undefined) return found;
     const shown = member === "path" ? "the path" : `from, ${shortened(pointerOf(path))},`;
     throw new PatchError("path_not_found", `${shown} does not exist`);
   }
 
-  #change(
+  *#change(
     path: readonly string[],
     change: (parent: Container, place: string | number) => void,
-  ): void {
-    const parents = this.#parentsOf(path);
+  ): Steps {
+    const parents = yield* this.#parentsOf(path);
     const parent = parents?.pop();
     if (parents === undefined || parent === undefined) {
       throw new PatchError("path_not_found", "its parent is not an existing object or array");
@@ -194,11 +198,11 @@ export class Editor {
   }
 
   /** Opens the containers around a path, from the holder inwards. Returns undefined if one is missing. */
-  #parentsOf(path: readonly string[]): Container[] | undefined {
+  *#parentsOf(path: readonly string[]): Steps<Container[] | undefined> {
     const parents = [this.#holder];
     for (let depth = 0; depth < path.length; depth++) {
       const member = parents[depth].get(placeIn(parents[depth], path[depth - 1]));
-      const container = member && opened(member.value, this.#budget);
+      const container = member && (yield* opened(member.value, this.#budget));
       if (member === undefined || container === undefined) return undefined;
       // Opening drops repeated names.
       const grownBytes = sizeOf(container) - sizeOf(member.value);

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Decode, type Steps } from "../../../storage/env/mod.ts";
 import { isNumber, Mark, spaceEnd, type Span, stringOf, valueEnd } from "./json_scan.ts";
 import { memberWorkBytes, type PatchBudget } from "./limits.ts";
 
@@ -35,6 +35,11 @@ export class Container {
 
   constructor(isObject: boolean) {
     this.members = isObject ? new Map() : [];
+  }
+
+  get count(): number {
+    const { members } = this;
+    return members instanceof Map ? members.size : members.length;
   }
 
   /** Adds a member to an object, or replaces its value. */
@@ -99,7 +104,7 @@ export function sizeOf(node: JsonNode): number {
 }
 
 /** Returns an array or an object with its members; undefined for any other value. @throws {PatchError} */
-export function opened(node: JsonNode, budget: PatchBudget): Container | undefined {
+export function* opened(node: JsonNode, budget: PatchBudget): Steps<Container | undefined> {
   if (node instanceof Container) return node;
   const { bytes, start, end } = node;
   const isObject = bytes[start] === Mark.objectStart;
@@ -111,6 +116,7 @@ export function opened(node: JsonNode, budget: PatchBudget): Container | undefin
     let at = spaceEnd(bytes, headStart);
     if (at === end - 1) break;
     budget.spend(memberWorkBytes);
+    if (budget.isPauseDue()) yield;
     let place: string | number = index;
     if (isObject) {
       const nameEnd = valueEnd(bytes, at);
@@ -129,10 +135,7 @@ export function opened(node: JsonNode, budget: PatchBudget): Container | undefin
 /** Returns a value as a span. @throws {PatchError} */
 export function flattened(node: JsonNode, budget: PatchBudget): Span {
   if (!(node instanceof Container)) return node;
-  const { members } = node;
-  budget.spend(
-    sizeOf(node) + memberWorkBytes * (members instanceof Map ? members.size : members.length),
-  );
+  budget.spend(sizeOf(node) + memberWorkBytes * node.count);
   const bytes = new Uint8Array(sizeOf(node));
   return { bytes, start: 0, end: print(node, bytes, 0) };
 }
@@ -158,18 +161,17 @@ export function print(node: JsonNode, out: Uint8Array, start: number): number {
 }
 
 /** Compares as the `test` of RFC 6902 does, and numbers with all their digits. @throws {PatchError} */
-export function areEqual(left: JsonNode, right: JsonNode, budget: PatchBudget): boolean {
-  const one = opened(left, budget)?.members;
-  const other = opened(right, budget)?.members;
-  if (one instanceof Map && other instanceof Map) {
-    return one.size === other.size && one.entries().every(([name, { value }]) => {
-      const match = other.get(name);
-      return match !== undefined && areEqual(value, match.value, budget);
-    });
-  }
-  if (Array.isArray(one) && Array.isArray(other)) {
-    return one.length === other.length &&
-      one.every(({ value }, at) => areEqual(value, other[at].value, budget));
+export function* areEqual(left: JsonNode, right: JsonNode, budget: PatchBudget): Steps<boolean> {
+  const one = yield* opened(left, budget);
+  const other = yield* opened(right, budget);
+  if (one !== undefined && other !== undefined) {
+    if (firstByteOf(one) !== firstByteOf(other) || one.count !== other.count) return false;
+    for (const [place, { value }] of one.members.entries()) {
+      const match = other.get(place);
+      if (match === undefined || !(yield* areEqual(value, match.value, budget))) return false;
+      if (budget.isPauseDue()) yield;
+    }
+    return true;
   }
   if (one !== undefined || other !== undefined) return false;
   budget.spend(sizeOf(left) + sizeOf(right));

@@ -16,6 +16,7 @@ export const patchDepthMax = 64;
 /** Most work of one command in one shard: the bytes that it scans, and `memberWorkBytes` for each member indexed. */
 export const patchWorkBytesMax = 67_108_864;
 export const memberWorkBytes = 32;
+const stepWorkBytes = 32_768;
 
 /** A patch that cannot be applied. The message is stored in idempotency records: never reword one. */
 export class PatchError extends Error {
@@ -31,12 +32,20 @@ export class PatchError extends Error {
 
 /** The work that is left to the patches of one command. */
 export class PatchBudget {
-  spentBytes = 0;
+  #spentBytes = 0;
+  #pausedAtBytes = 0;
+
+  /** Returns true if the caller should yield. */
+  isPauseDue(): boolean {
+    if (this.#spentBytes - this.#pausedAtBytes < stepWorkBytes) return false;
+    this.#pausedAtBytes = this.#spentBytes;
+    return true;
+  }
 
   /** @throws {PatchError} */
   spend(sizeBytes: number): void {
-    this.spentBytes += sizeBytes;
-    if (this.spentBytes <= patchWorkBytesMax) return;
+    this.#spentBytes += sizeBytes;
+    if (this.#spentBytes <= patchWorkBytesMax) return;
     throw new PatchError("too_much_work", `the work exceeds ${patchWorkBytesMax} bytes`);
   }
 }

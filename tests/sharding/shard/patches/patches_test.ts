@@ -18,16 +18,18 @@ const names = ["a", "b", "", "0", "-", "a/b", "~1", "é", '"', "😀"];
 const scalars = [null, true, false, 0, 1, -2.5, 1e21, "", "1", "a,]}\\", "é\n", "\ud800"];
 const seeds = numbersTo(10_000);
 
-/** Returns the new text, or the reason and the index of the failed operation. */
-function apply(op: Patch["op"], document: string, patch: string): string | unknown[] {
+function stepsOf(op: Patch["op"], document: string, patch: string) {
   const current = new ByteWriter();
   encodeValue(current, { bytes: encoder.encode(document), contentType: "application/json" });
-  const outcome = finishSteps(
-    evaluateEdit({ op, key: "k", patch: encoder.encode(patch) }, current.view(), {
-      ...{ version: 1, writer: "", valueSizeBytesMax: 2 ** 20, budget: new PatchBudget() },
-      before: { get: () => undefined },
-    }),
-  );
+  return evaluateEdit({ op, key: "k", patch: encoder.encode(patch) }, current.view(), {
+    ...{ version: 1, writer: "", valueSizeBytesMax: 2 ** 20, budget: new PatchBudget() },
+    before: { get: () => undefined },
+  });
+}
+
+/** Returns the new text, or the reason and the index of the failed operation. */
+function apply(op: Patch["op"], document: string, patch: string): string | unknown[] {
+  const outcome = finishSteps(stepsOf(op, document, patch));
   if (outcome.kind === "value") {
     return new TextDecoder().decode(decodeValue(outcome.envelope, 1).bytes);
   }
@@ -200,6 +202,12 @@ Deno.test("scanJson() accepts exactly the valid sequences of UTF-8", () => {
       }
     }
   }
+});
+
+Deno.test("An edit of a container with many members pauses while it indexes them", () => {
+  const document = JSON.stringify({ l: Array(50_000).fill(1) });
+  const steps = stepsOf("patch", document, '[{"op":"add","path":"/l/-","value":2}]');
+  ok([...steps].length > 40);
 });
 
 Deno.test("test compares numbers by all their digits", () => {
