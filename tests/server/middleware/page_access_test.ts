@@ -12,7 +12,8 @@ function ask(method: string, headers: Record<string, string>): Promise<Response>
 Deno.test("allowPages() answers a browser's question, and lets the page see answers", async () => {
   const question = await ask("OPTIONS", { origin, "access-control-request-method": "PUT" });
   equal(question.status, 204);
-  match(question.headers.get("access-control-allow-headers") ?? "", /authorization/);
+  match(question.headers.get("access-control-allow-headers") ?? "", /authorization.*prefer/);
+  match(question.headers.get("access-control-allow-methods") ?? "", /PATCH/);
   equal(question.headers.get("access-control-allow-origin"), origin);
   const answered = await ask("GET", { origin });
   equal(await answered.text(), "answered");
