@@ -5,6 +5,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
+import { enqueueOf } from "./queue.ts";
 import { conditionsOf } from "./range.ts";
 import type { Atomic, Checked, Conditional, Key, Range, Requirement, Writes } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
@@ -84,6 +85,10 @@ export function atomicOver(connection: Connection): Atomic {
     }),
     check(target: Checked, requirement: Requirement) {
       request.checks.push(checkOf(target, requirement));
+      return atomic;
+    },
+    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, options?: object) {
+      void request.write(enqueueOf(queue, value, { owner: "atomic()", options }));
       return atomic;
     },
     read(key) {

@@ -40,6 +40,8 @@ export interface RouteRequest<Answer> {
   readonly url?: string;
   /** Sends the first attempt to the leader of this key, if that is known. */
   readonly key?: string;
+  /** Further time for each attempt, for a request that the server may hold. */
+  readonly waitMs?: number;
   readonly options: Timed;
   /**
    * Reads the answer; the JSON in it by default. If that fails, there is another try. `doubt` is the failure of an
@@ -169,6 +171,7 @@ export class Connection {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
     // Any node can answer these as well as the leader.
     const isStale = isLast || /consistency|watch|cluster/.test(path);
+    const { waitMs = 0 } = request;
     const { signal, attemptMsMax = 6e5 } = options;
     const endsAt = Math.min(
       isLast ? Infinity : this.endOf(options),
@@ -190,7 +193,10 @@ export class Connection {
       this.closing.signal.throwIfAborted();
       const url = request.url || (!tryCount && leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
-      const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, attemptMsMax));
+      const tryMs = Math.max(
+        1,
+        Math.min(endsAt - now(), 1_000 * 2 ** tryCount + waitMs, attemptMsMax),
+      );
       const triedAt = now();
       const late = alarm(isLast ? Infinity : tryMs, signal);
       // On a congested link probes are slow too, so each round of silence doubles their time.

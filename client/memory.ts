@@ -2,7 +2,7 @@
  * A `fetch` that answers as a node does, from memory, for tests of programs.
  *
  * It knows the routes that the client uses: lists, counts and deletes of ranges, batches, transactions,
- * histories and watches, but no queries or indexes. Each `memory()` is a database of its own.
+ * histories, watches and queues, but no queries or indexes. Each `memory()` is a database of its own.
  *
  * @module
  */
@@ -18,8 +18,10 @@ import {
   versionOf,
 } from "./memory_log.ts";
 import { MemoryLeases } from "./memory_leases.ts";
+import { MemoryQueues } from "./memory_queues.ts";
 import { documentOf, mutated, numberAfter } from "./mutations.ts";
 import { JsonCodec } from "./numbers.ts";
+import { sleep } from "./time.ts";
 import { inOrder, isIn } from "./wire.ts";
 
 /** Options of {@linkcode memory}. */
@@ -39,6 +41,8 @@ export function memory({ loseAnswers = 0 }: MemoryOptions = {}): typeof fetch {
     const body = await request.text();
     const signal = init?.signal ?? request.signal;
     signal.throwIfAborted();
+    const waits = store.queues.waiting(request.url);
+    while (waits()) await sleep(pollMs, signal);
     const answer = store.answer(request, body, signal);
     if (Math.random() >= loseAnswers) return answer;
     await answer.body?.cancel();
@@ -50,6 +54,8 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** Most answers and cursors that are remembered. */
 const rememberedCountMax = 10_000;
+/** Time between the looks of a take that waits for an item. */
+const pollMs = 20;
 const historyPath = "/v1/history/";
 
 /** A database in memory. Nothing in it waits, so that each request sees one state. */
@@ -70,6 +76,10 @@ class MemoryStore {
     remove: (keys) => this.#commit(() => keys.map((key) => [key, "delete"])),
     refusal,
   });
+  readonly queues = new MemoryQueues({
+    values: this.#values,
+    commit: (make) => this.#commit(make),
+  });
   #lastMicros = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -83,6 +93,7 @@ class MemoryStore {
       const known = name === null ? undefined : this.#answers.get(name);
       const route = `${method} ${pathname}`;
       const answer = known ?? this.#leases.answer(route, body) ??
+        this.queues.answer(route, query, body) ??
         (pathname.startsWith(historyPath)
           ? this.#history(decodeURIComponent(pathname.slice(historyPath.length)), {
             query,
@@ -125,7 +136,7 @@ class MemoryStore {
       case "POST /v1/batch":
         return {
           results: this.#json.parse<{ operations: Fields[] }>(body).operations.map((one) =>
-            this.#operate(one)
+            one.op === "enqueue" ? this.#enqueue(one) : this.#operate(one)
           ),
         };
       case "POST /v1/txn":
@@ -234,6 +245,15 @@ class MemoryStore {
     }
   }
 
+  #enqueue(operation: Fields): Fields {
+    try {
+      const set = this.queues.asSet(operation);
+      return { ...this.#operate(set), id: String(set.key).split("/").at(-1) };
+    } catch (error) {
+      return problemOf(error);
+    }
+  }
+
   #transact({ checks = [], reads = [], mutations = [], label }: Record<string, Fields[]>): Fields {
     const failedChecks = checks.flatMap((check, at) => this.#holds(check) ? [] : [at]);
     if (failedChecks.length > 0) {
@@ -247,7 +267,7 @@ class MemoryStore {
     const results: unknown[] = [];
     const versionstamp = this.#commit((version) => {
       const after = new Map<string, Change[1]>();
-      for (const mutation of mutations) {
+      for (const mutation of mutations.map((one) => this.queues.asSet(one))) {
         const key = String(mutation.key);
         const current = after.get(key) ?? this.#values.get(key);
         const now = this.#changed(

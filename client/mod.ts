@@ -22,6 +22,7 @@ import { AnkyloError } from "./errors.ts";
 import { historyOf, revert } from "./history.ts";
 import { createIndex, dropIndex, indexesOf } from "./indexes.ts";
 import { keyCallsOver } from "./key_calls.ts";
+import { queueOf } from "./queue.ts";
 import { holdLease } from "./lease.ts";
 import { holdLock } from "./lock.ts";
 import {
@@ -73,6 +74,8 @@ export type {
   ConflictSide,
   ConnectOptions,
   Duration,
+  Enqueues,
+  Enqueuing,
   Entries,
   Entry,
   Explanation,
@@ -82,11 +85,13 @@ export type {
   Holding,
   Index,
   Input,
+  Job,
   Key,
   KeyCalls,
   KeyOf,
   Keys,
   Lease,
+  LeasedItem,
   LeaseOptions,
   Lifetime,
   Listing,
@@ -97,12 +102,19 @@ export type {
   Page,
   PatchOperation,
   Plan,
+  Queue,
+  QueueItem,
+  QueueStats,
+  QueueWorker,
   Range,
   Reading,
+  Releasing,
+  Retrying,
   Revision,
   Scalar,
   SchemaResult,
   StandardSchemaV1,
+  Taking,
   Totaling,
   Totals,
   Transaction,
@@ -110,6 +122,7 @@ export type {
   Value,
   Warning,
   Watching,
+  WorkOptions,
   Writes,
 } from "./types.ts";
 export { type Commit, commitsOf } from "./watch.ts";
@@ -203,6 +216,8 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       mirrorOf(connection, range, options) as Promise<never>,
     atomic: () => atomicOver(connection),
     transaction: (run, options) => connection.during(() => transact(connection, run, options)),
+    queue: (name: Key, defaults?: object) =>
+      queueOf({ connection, calls: queue }, name, defaults) as never,
     lease(ttl, options) {
       checkOptions("lease", options, ["grace"]);
       return connection.during(() => holdLease(connection, ttl, options));

@@ -9,6 +9,7 @@ import { AnkyloError, asConflict, isConflict } from "./errors.ts";
 import { exactJson, mutated, type Mutation } from "./mutations.ts";
 import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
+import { enqueueOf } from "./queue.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
@@ -107,6 +108,10 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     ...writesTo<Transaction>("tx", write),
     get: async (key: Key, options?: unknown) => (await getEntry(key, options))?.value,
     getEntry,
+    enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, options?: object) {
+      void request.write(enqueueOf(queue, value, { owner: "tx", options }));
+      return tx;
+    },
     check(key: Key, requirement: Parameters<Transaction["check"]>[1]) {
       request.checks.push(checkOf(key, requirement));
       return tx;

@@ -345,7 +345,7 @@ export interface Writes {
 }
 
 /** Writes that happen together or not at all. Checks and reads see the state before them. */
-export interface Atomic extends Writes {
+export interface Atomic extends Writes, Enqueues {
   /** Requires a version of a key (null: no value), or a value that meets conditions. */
   check(key: Key, required: string | null | Required<Conditional>): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
@@ -369,7 +369,7 @@ export type TransactionEntry<Stored = unknown> = Omit<Entry<Stored>, "version"> 
 };
 
 /** One run of a transaction. It reads one version, and what it has written itself. */
-export interface Transaction extends Writes {
+export interface Transaction extends Writes, Enqueues {
   get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
   getEntry<T = unknown>(key: string): Promise<TransactionEntry<Named<T>> | undefined>;
@@ -601,6 +601,10 @@ export interface Client extends KeyCalls, AsyncDisposable {
   atomic(): Atomic;
   /** Runs until nobody else has changed what it read. */
   transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: Committing): Promise<T>;
+  /** Names a queue, and the attempts and backoff of the items that it adds. It sends no request. */
+  queue<T = unknown>(name: string, defaults?: Retrying): Queue<T>;
+  /** As above, with a schema for its items. */
+  queue<K extends Key>(name: K, defaults?: Retrying): Queue<Value<K>, Input<K>>;
   /** Grants a lease, or adopts the one with an ID, and renews it until it is disposed of or the client closes. */
   lease(ttl: Duration | { readonly id: string }, options?: LeaseOptions): Promise<Lease>;
   /** Runs while it holds a lock. Without `wait` it waits as long as it takes. Its key is `prefix` or "lock/", and its name. */
@@ -635,4 +639,126 @@ export interface ConnectOptions {
   readonly onWarning?: (warning: Warning) => void;
   /** Sends the requests: `memory()` in tests. */
   readonly fetch?: typeof fetch;
+}
+
+/** How often an item is delivered before it moves to the dead-letter queue. */
+export interface Retrying {
+  /** 6 by default, at most 99. */
+  readonly attempts?: number;
+  /** Up to ten delays after failed attempts. The last one repeats. */
+  readonly backoff?: Duration | readonly Duration[];
+}
+
+/** Options of a new item. */
+export interface Enqueuing extends Retrying {
+  /** Time before the item becomes available. */
+  readonly delay?: Duration;
+}
+
+/** Adds items in a commit. */
+export interface Enqueues {
+  /** Adds an item if the commit succeeds. */
+  enqueue<Given>(queue: Queue<unknown, Given>, value: NoInfer<Given>, options?: Enqueuing): this;
+  /** As above, by name. */
+  enqueue<K extends Key>(queue: K, value: Input<K>, options?: Enqueuing): this;
+}
+
+/** Options of `take`. */
+export interface Taking extends Call {
+  /** Time until the item is redelivered; "30s" by default. */
+  readonly lease?: Duration;
+  /** Waits this long for an item, at most "5m". */
+  readonly wait?: Duration;
+}
+
+/** Options of `release`. */
+export interface Releasing {
+  /** Shown on the next take and on the dead item. */
+  readonly reason?: string;
+  /** Replaces the backoff. */
+  readonly delay?: Duration;
+  /** Moves the item to the dead-letter queue, whatever attempts it has left. */
+  readonly dead?: boolean;
+}
+
+/** An item of a queue. */
+export interface QueueItem<T = unknown> {
+  /** Changes with each lease and extension. */
+  readonly id: string;
+  readonly value: T;
+  /** Attempts so far, including the current one. */
+  readonly tries: number;
+  /** Why a worker last released it. */
+  readonly reason?: string;
+}
+
+/** A leased item. `extend` updates its `id` and `until`. */
+export interface LeasedItem<T = unknown> extends QueueItem<T> {
+  readonly until: Date;
+}
+
+/** The depth of a queue. The server caches counts above 10,000. */
+export interface QueueStats {
+  readonly ready: number;
+  /** Items that wait for their delay, or for a retry after a release. */
+  readonly delayed: number;
+  readonly leased: number;
+  readonly dead: number;
+  /** Time for which the first item has been ready; null if none is. */
+  readonly oldestAgeMs: number | null;
+}
+
+/** An item that a worker's handler processes. */
+export interface Job<T = unknown> extends Omit<QueueItem<T>, "id"> {
+  /** Aborts before another worker can get the item, and when the grace of `stop` is over. */
+  readonly signal: AbortSignal;
+  /** Fails the attempt with these options once the handler ends, whether it returns or throws. */
+  release(options?: Releasing): void;
+}
+
+/** Options of `work`. */
+export interface WorkOptions {
+  /** Handlers that run at once; 1 by default. */
+  readonly concurrency?: number;
+  /** Time after which the items of a crashed worker are redelivered; "30s" by default. */
+  readonly lease?: Duration;
+  /** Stops the worker, and aborts the signals of its jobs. */
+  readonly signal?: AbortSignal;
+  /** Hears of failed handlers, lost items and outages. By default they are printed. */
+  readonly onError?: (error: unknown, job?: Job) => void;
+}
+
+/** A running worker. Disposing of it stops it. */
+export interface QueueWorker extends AsyncDisposable {
+  /** Resolves once it has stopped. Rejects if it cannot go on, such as without permission. */
+  readonly done: Promise<void>;
+  /** Stops taking items, and waits for the running jobs. After `grace`, it aborts their signals. */
+  stop(options?: { readonly grace?: Duration }): Promise<void>;
+}
+
+/** A work queue with at-least-once delivery. */
+export interface Queue<T = unknown, Given = T> {
+  readonly name: string;
+  /** The dead-letter queue, a queue of its own. */
+  readonly dead: Queue<T, Given>;
+  /** Enqueues a value, and returns its ID. Calls keep their order. */
+  add(value: Given, options?: Enqueuing & Call): Promise<string>;
+  /** Leases up to `limit` items. One that fails the schema is released instead. */
+  take(options: Taking & { readonly limit: number }): Promise<LeasedItem<T>[]>;
+  /** Leases the next item, if there is one. */
+  take(options?: Taking): Promise<LeasedItem<T> | undefined>;
+  /** Deletes an item. Returns false if it was redelivered or acknowledged before. */
+  ack(item: { readonly id: string } | string, options?: Call): Promise<boolean>;
+  /** Fails an attempt. Returns false if the item was redelivered or acknowledged before. */
+  release(item: { readonly id: string } | string, options?: Releasing & Call): Promise<boolean>;
+  /** Renews a lease, and returns the new ID. Rejects with `gone` if the item is lost. */
+  extend(item: { readonly id: string } | string, lease?: Duration, options?: Call): Promise<string>;
+  /** Returns the first items, 100 by default, without leasing them. No schema checks them. */
+  peek(options?: Call & { readonly limit?: number }): Promise<QueueItem[]>;
+  /** Returns the depth. `fresh` bypasses the server's cache. */
+  stats(options?: Call & { readonly fresh?: boolean }): Promise<QueueStats>;
+  /** Requeues all dead items, the oldest `limit`, or the one with an `id`. Returns their number. */
+  redrive(options?: Call & { readonly limit?: number; readonly id?: string }): Promise<number>;
+  /** Runs a handler for each item. An item is acknowledged if it returns, and released if it throws. */
+  work(handler: (job: Job<T>) => unknown, options?: WorkOptions): QueueWorker;
 }

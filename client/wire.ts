@@ -27,22 +27,30 @@ export interface Operation {
   readonly [field: string]: unknown;
 }
 
+const valueOps = ["set", "merge", "patch", "append", "enqueue"];
+
 /** Returns an operation as JSON, once its schema has let the value pass. */
 export async function jsonOf(
   operation: Operation,
   codec: JsonCodec = new JsonCodec(),
 ): Promise<string> {
   const json = uncheckedJsonOf(operation, codec);
-  if (operation.op === "set") await parse(operation.key, operation.given);
+  if (operation.op === "set" || operation.op === "enqueue") {
+    await parse(operation.key, operation.given);
+  }
   return json;
 }
 
 /** Returns an operation as JSON without consulting its schema. */
 export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string {
   const { op, key, given } = operation;
-  const fields = { ...operation, key: nameOf(key), given: undefined };
+  const fields = {
+    ...operation,
+    key: op === "enqueue" ? undefined : nameOf(key),
+    given: undefined,
+  };
   const json = "value" in operation ? codec.stringify(fields) : JSON.stringify(fields);
-  if (op !== "set" && op !== "merge" && op !== "patch" && op !== "append") return json;
+  if (!valueOps.includes(op)) return json;
   return `${json.slice(0, -1)},${valueJson(given, codec)}}`;
 }
 

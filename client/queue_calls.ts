@@ -1,0 +1,234 @@
+/**
+ * The requests of one queue.
+ *
+ * @module
+ */
+import { batchPath, type CallQueue } from "./call_queue.ts";
+import type { Connection, Timed } from "./connection.ts";
+import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { millisecondsOf, now } from "./time.ts";
+import type { Duration, LeasedItem, QueueItem, QueueStats, Releasing, Taking } from "./types.ts";
+import { pathOf, type Shown, valueOf } from "./wire.ts";
+
+interface ShownItem extends Partial<Shown> {
+  readonly id: string;
+  readonly tries: number;
+  readonly until: string;
+  readonly reason?: string;
+}
+
+/** An enqueue that waits for its batch. */
+interface Addition {
+  readonly json: Promise<string>;
+  readonly options: Timed & { readonly endsAt: number };
+  resolve(id: string): void;
+  reject(error: unknown): void;
+}
+
+/** The server's limit for one take, peek or redrive. */
+export const itemCountMax = 1_000;
+const batchCountMax = 256;
+const batchLengthMax = 262_144;
+/** Deadlines that differ by less than this share of the time left share a batch. */
+const slackShare = 0.1;
+/** An abandoned take may have leased items, which then wait for their lease to expire. */
+const takePatienceMs = 4_000;
+
+/** The enqueues that wait, by client and queue. A queue has an entry while one of its batches is in flight. */
+const additions = new WeakMap<Connection, Map<string, Addition[]>>();
+
+/** Sends the requests of a queue. */
+export class QueueCalls {
+  readonly connection: Connection;
+  readonly #calls: CallQueue;
+  readonly #name: string;
+  readonly #encoded: string;
+  /** Sends all workers to one node, where they do not compete for the same items. */
+  readonly #key: string;
+
+  constructor(connection: Connection, calls: CallQueue, name: string) {
+    this.connection = connection;
+    this.#calls = calls;
+    this.#name = name;
+    this.#encoded = encodeURIComponent(name);
+    this.#key = `${name}/0`;
+  }
+
+  /** Enqueues in order. One batch is in flight, and the calls made meanwhile form the next. */
+  add(json: Promise<string>, options: Timed): Promise<string> {
+    const { connection } = this;
+    const queues = additions.get(connection) ?? new Map<string, Addition[]>();
+    additions.set(connection, queues);
+    // Its batch reports a failure.
+    json.catch(() => {});
+    return new Promise((resolve, reject) => {
+      const timed = { signal: options.signal, endsAt: connection.endOf(options) };
+      const addition = { json, options: timed, resolve, reject };
+      if (queues.get(this.#name)?.push(addition)) return;
+      const waiting = [addition];
+      queues.set(this.#name, waiting);
+      void (async () => {
+        while (waiting.length > 0) await this.#sendBatch(waiting);
+        queues.delete(this.#name);
+      })();
+    });
+  }
+
+  async take(
+    limit: number,
+    options: Taking & { readonly failed?: () => void },
+  ): Promise<LeasedItem[]> {
+    const { lease, wait } = options;
+    const waitMs = wait ? millisecondsOf(wait) : 0;
+    const items = await this.connection.send<ShownItem[]>({
+      path: pathOf(`/v1/queue/${this.#encoded}/take`, { for: lease, wait, limit }),
+      method: "POST",
+      key: this.#key,
+      waitMs: waitMs + takePatienceMs,
+      failed: options.failed,
+      options: { signal: options.signal, endsAt: this.connection.endOf(options) + waitMs },
+      read: async (answer) =>
+        answer.status === 204
+          ? []
+          : (await this.connection.json.read<{ items: ShownItem[] }>(answer)).items,
+    });
+    return items.map((item) => ({ ...itemOf(item), until: new Date(item.until) }));
+  }
+
+  /** Acknowledgments are deletes, so that they share batches. */
+  async ack(id: string, options: Timed): Promise<boolean> {
+    const key = `${this.#name}/${checkedId(id)}`;
+    return (await this.#calls.add({ op: "delete", key }, options)).deleted === true;
+  }
+
+  async release(id: string, options: Releasing & Timed): Promise<boolean> {
+    const { delay, dead } = options;
+    const body = JSON.stringify({
+      id: checkedId(id),
+      reason: options.reason?.slice(0, 1_000),
+      delay,
+      dead,
+    });
+    const path = `/v1/queues/${this.#encoded}/release`;
+    return await this.connection.send({ path, body, key: this.#key, isWrite: true, options })
+      .then(() => true, (error) => isLost(error) ? false : Promise.reject(error));
+  }
+
+  async extend(
+    id: string,
+    lease: Duration | undefined,
+    options: Timed,
+  ): Promise<{ readonly id: string; readonly until: Date }> {
+    const kept = await this.connection.send<ShownItem>({
+      path: pathOf(`/v1/queue/${this.#encoded}/${encodeURIComponent(checkedId(id))}`, {
+        for: lease,
+      }),
+      method: "PUT",
+      key: this.#key,
+      isWrite: true,
+      options,
+    }).catch((error) => {
+      throw isLost(error) ? new AnkyloError("gone", error.message, error.problem) : error;
+    });
+    return { id: kept.id, until: new Date(kept.until) };
+  }
+
+  async inspect(
+    query: { readonly peek?: number; readonly fresh?: boolean },
+    options: Timed,
+  ): Promise<{ readonly stats: QueueStats; readonly items: QueueItem[] }> {
+    const path = pathOf(`/v1/queue/${this.#encoded}`, query);
+    const { ready, delayed, leased, dead, oldestAgeMs, items = [] } = await this.connection
+      .send<QueueStats & { items?: ShownItem[] }>({ path, key: this.#key, options });
+    return { stats: { ready, delayed, leased, dead, oldestAgeMs }, items: items.map(itemOf) };
+  }
+
+  async redrive(
+    options: Timed & { readonly limit?: number; readonly id?: string },
+  ): Promise<number> {
+    const { limit = Infinity, id } = options;
+    let count = 0;
+    let before: string | undefined;
+    while (count < limit) {
+      const query = { limit: Math.min(limit - count, itemCountMax), id, before };
+      const page = await this.connection.send<{ redriven: number; more: boolean; before: string }>({
+        path: pathOf(`/v1/queues/${this.#encoded}/redrive`, query),
+        method: "POST",
+        key: this.#key,
+        isWrite: true,
+        waitMs: takePatienceMs,
+        options,
+      }).catch((error) => isLost(error) ? undefined : Promise.reject(error));
+      count += page?.redriven ?? 0;
+      if (!page?.more) break;
+      before = page.before;
+    }
+    return count;
+  }
+
+  /** Sends the first enqueues. Never rejects. */
+  async #sendBatch(waiting: Addition[]): Promise<void> {
+    const [{ options }] = waiting;
+    const batch: Addition[] = [];
+    const texts: string[] = [];
+    for (let length = 0; waiting.length > 0 && length < batchLengthMax;) {
+      const [next] = waiting;
+      const { signal, endsAt } = next.options;
+      const isAlike = signal === options.signal &&
+        Math.abs(endsAt - options.endsAt) <= Math.max(0, endsAt - now()) * slackShare;
+      if (!isAlike || batch.length === batchCountMax) break;
+      waiting.shift();
+      try {
+        const json = await next.json;
+        signal?.throwIfAborted();
+        if (endsAt < now()) {
+          throw new AnkyloError("unavailable", "Request timed out in the client queue");
+        }
+        length += json.length;
+        texts.push(json);
+        batch.push(next);
+      } catch (error) {
+        next.reject(error);
+      }
+    }
+    if (batch.length === 0) return;
+    await this.connection.send({
+      path: batchPath,
+      body: `{"operations":[${texts}]}`,
+      key: this.#key,
+      isWrite: true,
+      options,
+      read: async (answer, doubt) => {
+        const { results } = await this.connection.json.read<{ results: (Shown & ShownItem)[] }>(
+          answer,
+        );
+        let failure: AnkyloError | undefined;
+        results.forEach((result, at) => {
+          if (result.status === 200) return batch[at].resolve(result.id);
+          const error = errorOf(result, true);
+          if (isFinal(error)) batch[at].reject(error.code === "quota_exceeded" && doubt || error);
+          else if (failure?.code !== "unknown") failure = error;
+        });
+        // The retry has the same `Idempotency-Key`, so only the failed operations run again.
+        if (failure) throw failure;
+      },
+    }).catch((error) => batch.forEach(({ reject }) => reject(error)));
+  }
+}
+
+function itemOf(shown: ShownItem): QueueItem {
+  const { id, tries, reason } = shown;
+  return { id, value: valueOf(shown), tries, ...reason !== undefined && { reason } };
+}
+
+/** An acknowledgment with any other text would delete a key that is no item. */
+function checkedId(id: string): string {
+  if (/^(dead\/)?[\da-f]{16}-[\da-f]{8}-\d\d$/.test(id)) return id;
+  throw new AnkyloError("invalid", `Cannot use ${id}: it is not the ID of a queue item`);
+}
+
+/** An older node has no route for a release or a redrive, which it reports with the same code. */
+function isLost(error: unknown): error is AnkyloError {
+  return error instanceof AnkyloError && error.problem?.code === "not_found" &&
+    !error.message.startsWith("No such path");
+}

@@ -1,0 +1,114 @@
+import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { z } from "zod";
+import { memory } from "../../client/memory.ts";
+import { type Client, connect, keys, type Queue } from "../../client/mod.ts";
+import { withApp } from "../support/server/real_node.ts";
+import { MemoryDisk } from "../support/storage/memory_disk.ts";
+import { patient, recorded } from "./stand_ins.ts";
+
+/** Runs a test against a node with two shards and the in-memory database. Every third response is lost. */
+function testBoth(name: string, test: (db: Client) => Promise<void>): void {
+  const run = async (inner: typeof globalThis.fetch) => {
+    let count = 0;
+    const { fetch } = recorded(async (input, init) => {
+      const answer = await inner(input, init);
+      // A lost take waits for its lease, and a lost redrive is not counted.
+      if (/\/(take|redrive)\?/.test(String(input)) || ++count % 3 > 0) return answer;
+      await answer.body?.cancel();
+      throw new TypeError("The connection closed");
+    });
+    await using db = connect("http://127.0.0.1", { fetch, ...patient });
+    await test(db);
+  };
+  Deno.test(`${name}, in memory`, () => run(memory()));
+  Deno.test(`${name}, on a node`, () =>
+    withApp(
+      new MemoryDisk(),
+      (app) => run(async (input, init) => await app.fetch(new Request(input, init))),
+      2,
+    ));
+}
+
+async function depthOf(queue: Queue<unknown, never>): Promise<number[]> {
+  const { ready, delayed, leased, dead } = await queue.stats();
+  return [ready, delayed, leased, dead];
+}
+
+testBoth("a queue delivers concurrent additions once and in order", async (db) => {
+  const queue = db.queue("my jobs/take");
+  const values = [new Uint8Array([0, 255]), "text", ...Array(280).keys()];
+  const ids = await Promise.all(values.map((value) => queue.add(value)));
+  deepEqual((await queue.peek({ limit: 2 })).map(({ id }) => id), ids.slice(0, 2));
+  const items = await queue.take({ limit: 1_000 });
+  deepEqual(items.map(({ value }) => value), values);
+  ok((await Promise.all(items.map((item) => queue.ack(item)))).every(Boolean));
+  deepEqual([await queue.ack(items[0]), await queue.take(), await db.count({})], [
+    false,
+    undefined,
+    0,
+  ]);
+});
+
+testBoth("an item is extended, released, dead-lettered and redriven", async (db) => {
+  const queue = db.queue<string>("jobs", { attempts: 2, backoff: ["0s"] });
+  await queue.add("a");
+  await queue.add("later", { delay: "1h" });
+  for (const tries of [1, 2]) {
+    const [item] = await queue.take({ limit: 5, lease: "1m" });
+    deepEqual([item.value, item.tries, item.reason], ["a", tries, [undefined, "no 1"][tries - 1]]);
+    const { id, until } = item;
+    equal(await queue.extend(item, "1h"), item.id);
+    ok(item.until > until);
+    await rejects(queue.extend(id), { code: "gone" });
+    equal(await queue.release(id), false);
+    deepEqual(await depthOf(queue), [0, 1, 1, 0]);
+    equal(await queue.release(item, { reason: `no ${tries}` }), true);
+  }
+  deepEqual(await depthOf(queue), [0, 1, 0, 1]);
+  const [dead] = await queue.dead.peek();
+  deepEqual([dead.value, dead.reason], ["a", "no 2"]);
+  deepEqual([await queue.redrive({ id: dead.id }), await queue.redrive({ id: dead.id })], [1, 0]);
+  const again = await queue.take();
+  deepEqual([again?.tries, again?.reason], [1, undefined]);
+  await queue.release(again ?? "", { dead: true });
+  deepEqual([await queue.redrive(), await depthOf(queue)], [1, [1, 1, 0, 0]]);
+});
+
+testBoth("enqueue commits with its transaction, and uses the defaults of a queue", async (db) => {
+  const queue = db.queue<number>("jobs", { attempts: 1 });
+  const order = () => db.atomic().check("order", null).enqueue(queue, 1).set("order", 1).commit();
+  await order();
+  await rejects(order(), { code: "conflict" });
+  await db.transaction(async (tx) =>
+    void tx.enqueue("jobs", await tx.get("order"), { delay: "1h" })
+  );
+  deepEqual(await depthOf(queue), [1, 1, 0, 0]);
+  await queue.release(await queue.take() ?? "");
+  deepEqual(await depthOf(queue), [0, 1, 0, 1]);
+});
+
+testBoth("a schema checks what is added, and a take releases what fails it", async (db) => {
+  const queue = db.queue(keys("queue/", z.number())("n"));
+  const bad = "x" as unknown as number;
+  const results = await Promise.allSettled([
+    queue.add(bad),
+    queue.add(1),
+    queue.add(2, { attempts: 0 }),
+  ]);
+  deepEqual(results.map(({ status }) => status), ["rejected", "fulfilled", "rejected"]);
+  await rejects(db.atomic().enqueue(queue, bad).commit(), { code: "invalid" });
+  await db.queue("queue/n").add(bad, { attempts: 1 });
+  deepEqual((await queue.take({ limit: 5 })).map(({ value }) => value), [1]);
+  ok((await queue.dead.peek())[0].reason?.includes("number"));
+});
+
+Deno.test("a queue refuses bad names and IDs without a request", async () => {
+  const { asked, fetch } = recorded();
+  await using db = connect("http://test", { fetch });
+  for (const name of ["", "/", "..", "\ud800", undefined]) {
+    throws(() => db.queue(name as string), { code: "invalid" });
+  }
+  await rejects(db.queue("user").ack("1"), { code: "invalid" });
+  throws(() => db.queue("jobs").work(() => {}, { concurrency: 0 }), { code: "invalid" });
+  equal(asked.length, 0);
+});
