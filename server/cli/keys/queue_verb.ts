@@ -1,14 +1,16 @@
 /**
- * `ankylo queue`: enqueues, leases, acknowledges and lists the items of a queue.
+ * `ankylo queue`: works with the items of a queue, and shows the depth of queues.
  *
  * @module
  */
 import type { Command } from "commander";
+import { durationText } from "../../wire/durations.ts";
+import { queueItemCountMax } from "../../wire/limits.ts";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { itemType, openItem, parseItemName } from "../../wire/queue_item.ts";
 import { timeText } from "../../wire/times.ts";
-import { CliError } from "../support/cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue, storedBytes } from "../support/entry_text.ts";
 import { keyBytes, percentEncode, queryOf } from "../support/key_argument.ts";
@@ -29,6 +31,21 @@ interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly lease?: string;
   readonly wait?: string;
   readonly limit?: number;
+  readonly attempts?: number;
+  readonly backoff?: string;
+  readonly reason?: string;
+  readonly dead?: boolean;
+  readonly id?: string;
+  readonly prefix?: string;
+}
+
+type Payload = EntryFields & { readonly reason?: string };
+
+interface ListedItem extends Payload {
+  readonly id: string;
+  readonly tries: number;
+  readonly due?: string;
+  readonly until?: string;
 }
 
 const leaseHelp = "time until the item is redelivered (default 30s)";
@@ -49,11 +66,14 @@ export function addQueue(program: Command, io: CliIo): void {
   withValue(subcommand("add", "mail hello --delay 5m"))
     .description("enqueue an item and print its ID")
     .option("--delay <duration>", "time before the item becomes available", duration)
+    .option("--attempts <n>", "deliveries before it is dead-lettered (default 6)", wholeNumber(1))
+    .option("--backoff <durations>", "delays between attempts, such as 1s,1m; the last repeats")
     .action(async (queue: string, value: string | undefined, options: QueueOptions) => {
       const { body, contentType } = await givenValue(io, value, options);
       const request = { method: "POST", headers: { "content-type": contentType }, body };
+      const { delay, attempts, backoff } = options;
       const added = await clientOf(io, options).json(
-        pathOf(queue) + queryOf({ delay: options.delay }),
+        pathOf(queue) + queryOf({ delay, attempts: attempts?.toString(), backoff }),
         request,
       );
       await (options.output === "json" ? printJson(io, added) : io.write(`${added.id}\n`));
@@ -64,6 +84,7 @@ export function addQueue(program: Command, io: CliIo): void {
     )
     .option("--lease <duration>", leaseHelp, duration)
     .option("--wait <duration>", "wait up to this long for an item, at most 5m", duration)
+    .option("-l, --limit <n>", "lease up to this many items, and print a table", wholeNumber(1))
     .action((queue: string, options: QueueOptions) => runTake(io, queue, options));
   subcommand("extend", "mail ID --lease 5m")
     .description("extend the lease on an item and print its new ID")
@@ -87,6 +108,32 @@ export function addQueue(program: Command, io: CliIo): void {
       }
       await (options.output === "json" ? printJson(io, ended) : io.write("acknowledged\n"));
     });
+  subcommand("release", 'mail ID --reason "mailbox full"')
+    .description("fail an attempt, so that the item is retried or dead-lettered")
+    .argument("<id>", idHelp)
+    .option("--reason <text>", "shown on the next take and on the dead item")
+    .option("--delay <duration>", "time before the retry, instead of the backoff", duration)
+    .option("--dead", "move it to the dead-letter queue now")
+    .action(async (queue: string, id: string, options: QueueOptions) => {
+      const { reason, delay, dead } = options;
+      const released = await clientOf(io, options).json(actionPathOf(queue, "release"), {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body: JSON.stringify({ id, reason, delay, dead }),
+      });
+      const text = released.dead ? "moved to the dead-letter queue" : `due at ${released.due}`;
+      await (options.output === "json" ? printJson(io, released) : io.write(`${text}\n`));
+    });
+  subcommand("redrive", "mail")
+    .description("move dead items back to their queue, with all their attempts")
+    .option("-l, --limit <n>", "move only the oldest", wholeNumber(1))
+    .option("--id <id>", "move only this item of the dead-letter queue")
+    .action((queue: string, options: QueueOptions) => runRedrive(io, queue, options));
+  withServer(group.command("stats"), ["queue stats", "queue stats mail"])
+    .description("show the depth and the oldest age of one queue, or of all")
+    .argument("[queue]", "name of the queue")
+    .option("--prefix <prefix>", "only queues whose name starts with this")
+    .action((queue: string | undefined, options: QueueOptions) => runStats(io, queue, options));
   subcommand("list", "mail/dead")
     .description("list items in delivery order without leasing them")
     .option("-l, --limit <n>", "maximum number of items", wholeNumber(1), 100)
@@ -101,9 +148,15 @@ function pathOf(...segments: string[]): string {
   return `/v1/queue/${encoded.join("/")}`;
 }
 
+function actionPathOf(queue: string, action: string): string {
+  return pathOf(queue, action).replace("/queue/", "/queues/");
+}
+
 async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise<void> {
   const isJson = options.output === "json";
-  const query = queryOf({ for: options.lease, wait: options.wait, exact: String(!isJson) });
+  const { lease, wait, limit } = options;
+  const exact = String(!isJson && limit === undefined);
+  const query = queryOf({ for: lease, wait, limit: limit?.toString(), exact });
   const request = { method: "POST", headers: { accept: "application/json" } };
   const response = await clientOf(io, options).send(pathOf(queue, "take") + query, request);
   const json = await response.text();
@@ -111,7 +164,13 @@ async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise
     throw new CliError("queue_empty", `No item is available in ${JSON.stringify(queue)}`);
   }
   if (isJson) return await io.write(`${json.trimEnd()}\n`);
+  if (limit !== undefined) {
+    return await printItems(io, (parseExactJson(json) as { items: ListedItem[] }).items, "until");
+  }
   const item = JSON.parse(json);
+  if (item.reason !== undefined) {
+    io.writeError(`last released with ${JSON.stringify(item.reason)}\n`);
+  }
   await io.write(`${item.id}\n`);
   await io.write(storedBytes(json, item));
   if (io.isOutputTerminal) await io.write("\n");
@@ -129,15 +188,80 @@ async function runList(io: CliIo, queue: string, options: QueueOptions): Promise
   });
   if (page.cursor !== null) io.writeError("more results are available: raise --limit\n");
   if (options.output === "json") return await printJson(io, { items });
-  const rows = items.map((item) => [item.id, shownValue(item), String(item.tries), item.due]);
-  await printTable(io, ["id", "value", "tries", "due"], rows);
+  await printItems(io, items, "due");
+}
+
+async function printItems(
+  io: CliIo,
+  items: readonly ListedItem[],
+  time: "due" | "until",
+): Promise<void> {
+  const hasReason = items.some(({ reason }) => reason !== undefined);
+  const rows = items.map((item) => [
+    ...[item.id, shownValue(item), String(item.tries), item[time] ?? ""],
+    ...hasReason ? [item.reason === undefined ? "" : JSON.stringify(item.reason)] : [],
+  ]);
+  await printTable(io, ["id", "value", "tries", time, ...hasReason ? ["reason"] : []], rows);
+}
+
+async function runRedrive(io: CliIo, queue: string, options: QueueOptions): Promise<void> {
+  const { limit = Infinity, id } = options;
+  const client = clientOf(io, options);
+  let redriven = 0;
+  let before: string | undefined;
+  while (redriven < limit) {
+    const query = queryOf({
+      limit: String(Math.min(limit - redriven, queueItemCountMax)),
+      id,
+      before,
+    });
+    const page = await client.json(actionPathOf(queue, "redrive") + query, { method: "POST" });
+    redriven += Number(page.redriven);
+    if (page.more !== true) break;
+    before = String(page.before);
+  }
+  await (options.output === "json"
+    ? printJson(io, { redriven })
+    : io.write(`redriven: ${redriven}\n`));
+}
+
+async function runStats(io: CliIo, name: string | undefined, options: QueueOptions): Promise<void> {
+  if (name !== undefined && options.prefix !== undefined) {
+    throw usageError("Give a queue or --prefix, not both");
+  }
+  const client = clientOf(io, options);
+  const queues: Record<string, unknown>[] = [];
+  let complete = true;
+  if (name !== undefined) queues.push({ name, ...await client.json(pathOf(name)) });
+  for (let more = name === undefined; more;) {
+    const after = queues.at(-1)?.name as string | undefined;
+    const page = await client.json(`/v1/queues${queryOf({ prefix: options.prefix, after })}`);
+    queues.push(...page.queues as typeof queues);
+    complete &&= page.complete === true;
+    more = page.more === true;
+  }
+  if (!complete) io.writeError("some keys were not searched for queues: narrow it with --prefix\n");
+  if (options.output === "json") {
+    return await printJson(io, name === undefined ? { queues, complete } : queues[0]);
+  }
+  const columns = ["name", "ready", "delayed", "leased", "dead"];
+  const rows = queues.map((queue) => [
+    ...columns.map((column) => String(queue[column])),
+    queue.oldestAgeMs === null ? "-" : ageText(Number(queue.oldestAgeMs)),
+  ]);
+  await printTable(io, [...columns, "oldest"], rows);
+}
+
+function ageText(ageMs: number): string {
+  return durationText(ageMs < 1_000 ? ageMs : ageMs - ageMs % 1_000);
 }
 
 /** Unwraps an item that has its own retry schedule. */
-function payloadOf({ value, valueBase64, contentType }: EntryFields): EntryFields {
+function payloadOf({ value, valueBase64, contentType }: EntryFields): Payload {
   if (contentType !== itemType) return { value, valueBase64, contentType };
   const item = openItem({ bytes: Uint8Array.fromBase64(valueBase64 ?? ""), contentType });
-  return parseExactJson(
+  const content = parseExactJson(
     `{${contentJson({ ...item.value, version: 0, expiresAt: undefined })}}`,
   ) as EntryFields;
+  return { ...content, reason: item.terms.reason };
 }

@@ -112,6 +112,23 @@ Deno.test("data commands against one node", (t) =>
       equal(await codeOf("queue", "take", queue), "queue_empty");
     });
 
+    await t.step("a queue releases, counts and redrives its items", async () => {
+      const queue = "retry/release";
+      const counts = async () =>
+        (await out("queue", "stats", "--prefix", "retry")).replaceAll(/[^\w/-]+/g, " ");
+      for (const value of ["a", "b"]) {
+        await out("queue", "add", queue, value, "--attempts", "2", "--backoff", "1h");
+      }
+      const [a, b] = (await out("queue", "take", queue, "-l", "5")).match(/\w{16}-\w{8}-01/g) ?? [];
+      match(await out("queue", "release", queue, `${a}`), /^due at 2/);
+      await out("queue", "release", queue, b, "--dead", "--reason", "no such user");
+      equal(await codeOf("queue", "release", queue, b), "not_found");
+      match(await counts(), / retry\/release 0 1 0 1 - /);
+      match(await out("queue", "list", `${queue}/dead`), /"no such user"/);
+      equal(await out("queue", "redrive", queue), "redriven: 1");
+      equal(JSON.parse(await out("queue", "stats", queue, "-o", "json")).ready, 1);
+    });
+
     await t.step("watch --exec passes keys and values as data", async () => {
       await out("put", "w/$(echo 1)", marked);
       await out("put", "w/2\0", document, "-t", "json");
