@@ -10,6 +10,7 @@ import {
   noIndex,
   oneShard,
   plainPuts,
+  smallBacklog,
   tenthOfKeys,
   unaudited,
   undisturbed,
@@ -97,6 +98,13 @@ export const goals: readonly Goal[] = [
   ...["text", "numbers"].map((what) =>
     atMost(`filter on ${what}, no index`, `filter on ${what} over all places`, "SQLite", 1.5)
   ),
+  ...["1 x 32", "32 x 1"].flatMap((shape) => {
+    const [name, metric] = [`jobs/s, ${shape} handlers`, `queue, ${shape} handlers: rate`];
+    return [
+      { ...atLeast(name, metric, smallBacklog, 0.7), required: 0.7 },
+      atLeast(name, metric, "BullMQ", 1),
+    ];
+  }),
   atMost("analyze of ten times the keys", "analyze", tenthOfKeys, 1.5),
   ...["text", "numbers"].flatMap((what) =>
     Object.entries({ PostgreSQL: 0.7, "Deno KV": 3 }).map(([peer, goal]) =>

@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER] [--size 10GB]`.
  *
- * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
+ * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
  * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
  * network, contention, scale-out, scale-sim, idle-shards, import and cores, separated by commas.
  *
@@ -42,6 +42,7 @@ import { runOraclePart } from "./oracle_part.ts";
 import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
 import { runQueriesPart } from "./queries_part.ts";
+import { runQueuesPart } from "./queues_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runScaleOutPart } from "./scale_out_part.ts";
@@ -68,6 +69,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     space: runSpacePart,
     expiry: runExpiryPart,
     watch: runWatchPart,
+    queues: runQueuesPart,
     queries: runQueriesPart,
     analyze: runAnalyzePart,
     lookups: runLookupsPart,

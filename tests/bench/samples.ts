@@ -19,6 +19,9 @@ export const allOnAll = "all on all";
 /** A node of ours with a tenth of the keys. */
 export const tenthOfKeys = "a tenth of the keys";
 
+/** A queue of ours with ten thousand items, beside one with a million. */
+export const smallBacklog = "small backlog";
+
 /** A node of ours without indexes, beside one with some. */
 export const noIndex = "no index";
 
