@@ -451,7 +451,11 @@ class Examiner {
       document = filteredDocument(query, documentOf(source.subarray(start, valueEnd), form));
       if (!filter.takesValue(document)) return false;
     }
-    if (this.#totals !== undefined) return this.#addTo(this.#totals, key, document);
+    if (this.#totals !== undefined) {
+      // Most matches need no pause, and so no time slice of their own.
+      const steps = this.#addTo(this.#totals, key, document);
+      return steps.next().done === true || steps;
+    }
     return this.#take(rankOf(query.order, key, sortedDocument(query, document)), value, document);
   }
 

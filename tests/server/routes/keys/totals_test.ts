@@ -3,12 +3,13 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import type { AppConfig } from "../../../../server/http/context.ts";
 import type { Mutation } from "../../../../server/node/mod.ts";
 import { parseExactJson } from "../../../../server/wire/exact_json.ts";
 import { unpackMessage } from "../../../../server/wire/message_pack.ts";
 import { versionstampText } from "../../../../server/wire/times.ts";
+import { queryRead } from "../../../../sharding/shard/reads/query.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { commit, placedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { clientOf, fetchOf } from "../../../support/server/cluster_client.ts";
@@ -201,6 +202,18 @@ Deno.test("totals wait for the last member, and counts by one field do not", asy
     match(body.detail, /c runs an older version/);
   }
   equal((await send("GET", "/v1/kv?group=a")).body.groups[0].count, 1);
+});
+
+Deno.test("totals fail if a holder ignores them", async () => {
+  const older = { found: [], groups: [], examinedCount: 1, matchedCount: 1, invalidCount: 0 };
+  const placed = { shardsOf: () => [{ ask: () => Promise.resolve(older) }] };
+  const query = { where: [], order: [], totals: { groupBy: [], measures: [] } };
+  const options = { query, at: 1, limit: 0, sizeBytesMax: 1_000, examinedCountMax: 10 };
+  const context = { clock: harness().clock, deadlineMs: 10_000 };
+  const request = [{ range: {}, options }, placed, context] as unknown;
+  await rejects(queryRead.gather(...request as Parameters<typeof queryRead.gather>), {
+    code: "upgrading",
+  });
 });
 
 interface Sale {
