@@ -162,8 +162,11 @@ export function indexWarnings(catalog: Catalog | undefined): readonly string[] {
   const shown = (text: string) =>
     JSON.stringify(new TextDecoder("utf-8", { ignoreBOM: true }).decode(latin1Bytes(text)));
   const failed = catalog?.indexes.filter(({ clash }) => clash !== undefined) ?? [];
-  return failed.map(({ prefix, fields }) =>
-    `the unique index on ${shown(fields)} of ${shown(userKeyOf(prefix))} has duplicate values, ` +
-    "so it is restored as failed and not enforced: remove the duplicates and create it again"
-  );
+  return failed.map(({ prefix, fields, clash }) => {
+    const [cause, remedy] = clash?.[1] === ""
+      ? [`too many combinations in ${shown(clash[0])}`, "change that key"]
+      : ["duplicate values", "remove the duplicates"];
+    return `the unique index on ${shown(fields)} of ${shown(userKeyOf(prefix))} has ${cause}, ` +
+      `so it is restored as failed and not enforced: ${remedy} and create it again`;
+  });
 }

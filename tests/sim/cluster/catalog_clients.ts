@@ -91,7 +91,7 @@ export class CatalogClients {
   readonly #stage: ClusterStage;
   readonly #random: Random;
   readonly #questions: readonly Question[];
-  /** The fields of the users' unique index. */
+  /** The fields of the unique indexes. */
   readonly #uniqueFields: "name" | "name,tags";
   /** Versions of the keys that are written once, and never deleted. */
   readonly #lasting = new Map<string, number>();
@@ -293,7 +293,7 @@ export class CatalogClients {
     }
     const catalog = await this.#catalog(member);
     if (catalog === undefined) return;
-    const unique = { prefix: memberPrefix, fields: "name", isUnique: true };
+    const unique = { prefix: memberPrefix, fields: this.#uniqueFields, isUnique: true };
     const index = findIndex(catalog, unique);
     if (index?.clash !== undefined) this.#stage.notes.wrongs.push(`Members clash: ${index.clash}`);
     if (index?.wholeVersion === 0) return;

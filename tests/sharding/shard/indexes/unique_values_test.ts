@@ -130,6 +130,9 @@ Deno.test("a duplicate names its fields and values, also when repeated, but not 
   }
   match((await refusal(`{"a":1,"b":"${long}"}`, "2")).values[1], /^é{63}\.\.\.$/);
   equal(await client.put("u/2/s", '{"a":12345678901234567890,"b":"ü"}'), 200);
+  const patch = { "content-type": "application/merge-patch+json" };
+  const patched = await client.send("PATCH /v1/kv/u/2/s", '{"a":1}', patch);
+  deepEqual([patched.status, JSON.parse(patched.text).values], [409, [1, "ü", "s"]]);
 
   const rights = { has: () => false } as unknown as Parameters<typeof shownResult>[0];
   const result = { outcome: "not_unique", key: "u/1", field: "a,b", values: "[1,2]" } as const;
