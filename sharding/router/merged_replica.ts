@@ -105,6 +105,7 @@ export class MergedReplica implements ReplicaView {
   }
 
   get horizons(): Horizons {
+    if (this.#replicas.length === 1) return this.#replicas[0].horizons;
     return mergedHorizons(this.#replicas.map(({ horizons }) => horizons));
   }
 
@@ -153,16 +154,17 @@ export class MergedReplica implements ReplicaView {
   }
 
   hold(holder: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {
-    const { version = this.closedVersion, range, keys: reads, onEnded } = options;
+    const { version = this.closedVersion, range, keys: reads, isEarly, readsChanges, onEnded } =
+      options;
     const id = this.#idOf(++this.#lastId, 0);
-    let isEnded = false;
     const release = () => {
       this.#holds.delete(id);
       for (const part of shared.parts) part?.release();
     };
+    const hold = { id: String(id), version, isEnded: false, release };
     const end = () => {
-      if (isEnded || !this.#holds.has(id)) return;
-      isEnded = true;
+      if (hold.isEnded || !this.#holds.has(id)) return;
+      hold.isEnded = true;
       release();
       onEnded?.();
     };
@@ -174,7 +176,14 @@ export class MergedReplica implements ReplicaView {
       ) {
         const replica = this.#replicas[shard];
         shared.parts[shard] = before?.get(replica) ??
-          replica.hold(holder, { ...options, version, onEnded: end });
+          replica.hold(holder, {
+            version,
+            range,
+            keys: reads,
+            isEarly,
+            readsChanges,
+            onEnded: end,
+          });
       }
     };
     const shared: SharedHold = { parts: [], take, end };
@@ -185,14 +194,7 @@ export class MergedReplica implements ReplicaView {
       throw error;
     }
     this.#holds.set(id, shared);
-    return {
-      id: String(id),
-      version,
-      get isEnded() {
-        return isEnded;
-      },
-      release,
-    };
+    return hold;
   }
 
   endHold(id: number): boolean {

@@ -50,7 +50,8 @@ export interface Snapshot extends SnapshotHolder {
 interface Held {
   holder: SnapshotHolder;
   readonly onEnded: (() => void) | undefined;
-  isEnded: boolean;
+  /** The holder's handle. It has no getter: an object literal with one takes microseconds to create. */
+  readonly snapshot: { isEnded: boolean };
 }
 
 /** All snapshots of one tree. */
@@ -71,23 +72,28 @@ export class SnapshotRegistry {
     const id = ++this.#lastId;
     const holder: SnapshotHolder = { id, version, kind, owner, heldSinceMs, range, isNarrow };
     const onEnded = request.onEnded?.bind(request);
-    const held: Held = { holder, onEnded, isEnded: false };
-    this.#held.set(holder.id, held);
-    if (!isNarrow && this.#oldest !== undefined) this.#oldest = Math.min(this.#oldest, version);
-    return {
-      ...holder,
-      get isEnded() {
-        return held.isEnded;
-      },
-      release: () => void this.#remove(holder.id),
+    const release = () => void this.#remove(id);
+    const snapshot = {
+      id,
+      version,
+      kind,
+      owner,
+      heldSinceMs,
+      range,
+      isNarrow,
+      isEnded: false,
+      release,
     };
+    this.#held.set(id, { holder, onEnded, snapshot });
+    if (!isNarrow && this.#oldest !== undefined) this.#oldest = Math.min(this.#oldest, version);
+    return snapshot;
   }
 
   /** Ends a snapshot and tells its holder. Returns false if there is none. */
   end(id: number): boolean {
     const held = this.#remove(id);
     if (held === undefined) return false;
-    held.isEnded = true;
+    held.snapshot.isEnded = true;
     held.onEnded?.();
     return true;
   }

@@ -561,16 +561,13 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       owner: holder.owner,
       range,
       readsChanges,
-      onEnded,
-    });
-    return {
-      id: String(held.id),
-      version: held.version,
-      get isEnded() {
-        return held.isEnded;
+      onEnded() {
+        hold.isEnded = true;
+        onEnded?.();
       },
-      release: () => held.release(),
-    };
+    });
+    const hold = { id: String(held.id), version, isEnded: false, release: () => held.release() };
+    return hold;
   }
 
   /**
