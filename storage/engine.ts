@@ -29,9 +29,11 @@ import { EntryKind, type FoundEntry, versionMax } from "./model/cursor.ts";
 import {
   entriesIn,
   hasWritesIn,
+  isVacant,
   openCursor,
   type RangeSpan,
   runsInside,
+  searchMemory,
   searchTables,
   versionsInSteps,
   type VersionSpan,
@@ -303,15 +305,44 @@ export class Engine {
     version: number,
     ifCold: Cold,
   ): FoundValue | undefined | Cold {
-    const found = this.#search(key, version);
+    const found = this.#searchLive(key, version);
     if (found === blockMiss) return ifCold;
+    if (found === undefined) return undefined;
+    const bytes = found.source.subarray(found.valueStart, found.valueEnd);
+    return { version: found.version, bytes };
+  }
+
+  /** As `get`, but returns the place of the value in its buffer, which saves creating a view. */
+  locate(key: string, version: number): FoundEntry | undefined {
+    return orThrow(this.#searchLive(key, version));
+  }
+
+  /**
+   * Returns the live values of many keys, as far as the memtables and key caches have them. It reads no file, and
+   * returns undefined for any other key, and nothing below a horizon.
+   *
+   * @throws {StorageError} `closed`.
+   */
+  locateCached(keys: readonly string[], version: number): (FoundEntry | undefined)[] {
+    this.#lifecycle.check();
+    if (version < this.#memtables.largestHorizon) return [];
+    return searchMemory(this.#tree, keys, this.#visible(version))
+      .map((found, place) => this.#ifLive(keys[place], version, found));
+  }
+
+  #searchLive(key: string, version: number): OrMiss<FoundEntry | undefined> {
+    const found = this.#search(key, version);
+    if (found === blockMiss) return blockMiss;
     if (version < this.#memtables.largestHorizon) this.#checkEntry(key, version, found);
+    return this.#ifLive(key, version, found);
+  }
+
+  #ifLive(key: string, version: number, found: FoundEntry | undefined): FoundEntry | undefined {
     if (found === undefined || found.kind === EntryKind.tombstone) return undefined;
     if (this.#expiryOf(key, found) <= version) return undefined;
     const { drops } = this.#memtables;
     if (drops.length > 0 && found.version <= hiddenThrough(drops, key, version)) return undefined;
-    const bytes = found.source.subarray(found.valueStart, found.valueEnd);
-    return { version: found.version, bytes };
+    return found;
   }
 
   /**
@@ -442,6 +473,17 @@ export class Engine {
         runsInside(this.#files.current, range)
           .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),
     });
+  }
+
+  /**
+   * Returns true if no key with a prefix has an entry, of any version or kind. Repeating the question costs far less
+   * than a cursor.
+   *
+   * @throws {StorageError} `corruption`, `io`, `closed`.
+   */
+  isVacant(prefix: string): boolean {
+    this.#lifecycle.check();
+    return isVacant(this.#tree, prefix);
   }
 
   /**

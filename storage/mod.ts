@@ -85,6 +85,7 @@ export {
   indexPrefix,
   indexSpace,
   isLeaseKey,
+  keyOfOwner,
   keySizeBytesMax,
   leaseIdLength,
   leaseKeyOf,

@@ -53,6 +53,18 @@ export class ArrayScanner {
   }
 }
 
+/** Tells whether some bytes include one below a space, such as a line break. It tests four at a time. */
+export function hasControl(view: DataView, start: number, end: number): boolean {
+  let found = 0;
+  let at = start;
+  for (; at + 4 <= end; at += 4) {
+    const word = view.getInt32(at);
+    found |= (word - 0x2020_2020) & ~word & 0x8080_8080;
+  }
+  for (; at < end; at++) if (view.getUint8(at) < space) return true;
+  return found !== 0;
+}
+
 // The functions below validate a part of JSON, and return the position after it or -1. They do not check bounds, so
 // a zero byte must follow the JSON.
 

@@ -3,7 +3,7 @@
  *
  * `entryJson` decodes such a value, parses it to know that it is JSON, and leaves it to be encoded again. That takes
  * longer than to read it. Here one pass over the bytes checks the syntax, and one over the whole page that it is UTF-8.
- * Anything else is left to `entryJson`.
+ * The first is not needed for a document that a query has matched. Anything else is left to `entryJson`.
  *
  * Invariant: the page has the bytes that `entryJson` gives.
  *
@@ -13,8 +13,8 @@ import { isUtf8 } from "node:buffer";
 import type { StoredEntry } from "../node/mod.ts";
 import { ByteWriter, latin1Bytes } from "../../storage/env/mod.ts";
 import { entryJson, type EntryShape, expiresAtJson, leaseJson } from "./entries.ts";
-import { plainEnd, valueEnd } from "./json_bytes.ts";
-import { versionstampText } from "./times.ts";
+import { hasControl, plainEnd, valueEnd } from "./json_bytes.ts";
+import { writeVersionstamp } from "./times.ts";
 
 const jsonType = "application/json";
 const textType = "text/plain";
@@ -28,7 +28,7 @@ const frameSizeBytes = 144;
 /** Bytes of a key that need no escape in JSON. */
 const unescaped = /^[ !#-[\]-\xff]*$/;
 const chunkSizeBytes = 65_536;
-const [quote, comma, closingBrace] = latin1Bytes('",}');
+const [quote, comma, openingBrace, closingBrace] = latin1Bytes('",{}');
 const encoder = new TextEncoder();
 
 /** Returns an object with `entries`. @param rest Its other fields, as JSON. */
@@ -70,9 +70,12 @@ function entriesJson(
       head.length + tail.length,
     ));
     out.latin1(head);
+    const view = entries.at(0)?.isDocument ? new DataView(out.buffer.buffer) : undefined;
     for (const entry of entries) {
       if (out.length > head.length) out.u8(comma);
-      if (!copyEntry(out, entry)) out.bytes(encoder.encode(entryJson(entry.key, entry, shape)));
+      if (!copyEntry(out, entry, view)) {
+        out.bytes(encoder.encode(entryJson(entry.key, entry, shape)));
+      }
     }
     out.bytes(encoder.encode(tail));
     // Keys and values stand between ASCII, so none completes another.
@@ -87,8 +90,12 @@ function entriesJson(
   return head + texts + tail;
 }
 
-/** Appends an entry. Returns false, and does not, if its key or its value cannot stand as it is. */
-function copyEntry(out: ByteWriter, entry: StoredEntry): boolean {
+/**
+ * Appends an entry. Returns false, and does not, if its key or its value cannot stand as it is.
+ *
+ * @param view Of the writer's first buffer, for a page of documents.
+ */
+function copyEntry(out: ByteWriter, entry: StoredEntry, view: DataView | undefined): boolean {
   if (!unescaped.test(entry.key)) return false;
   const before = out.length;
   out.bytes(keyStart);
@@ -101,11 +108,15 @@ function copyEntry(out: ByteWriter, entry: StoredEntry): boolean {
   const end = out.length;
   // No token goes on over a zero, so the check needs no bounds.
   out.u8(0);
-  const isJson = (isText ? plainEnd(out.buffer, start) : valueEnd(out.buffer, start, 0)) === end;
+  // A document may begin with a byte order mark, and have line breaks.
+  const isKnown = entry.isDocument === true && !isText && out.buffer[start] === openingBrace &&
+    view?.byteLength === out.buffer.length && !hasControl(view, start, end);
+  const isJson = isKnown ||
+    (isText ? plainEnd(out.buffer, start) : valueEnd(out.buffer, start, 0)) === end;
   out.truncate(isJson ? end : before);
   if (!isJson) return false;
   out.bytes(isText ? textSuffix : versionstampStart);
-  out.latin1(versionstampText(entry.version));
+  writeVersionstamp(out, entry.version);
   out.bytes(expiryStart);
   out.latin1(expiresAtJson(entry));
   if (entry.lease !== undefined) out.latin1(leaseJson(entry));

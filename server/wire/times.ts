@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { ByteWriter } from "../../storage/env/mod.ts";
 import { durationHint, durationText, parseDurationMs } from "./durations.ts";
 
 export { durationText, parseDurationMs } from "./durations.ts";
@@ -41,6 +42,19 @@ export function versionstampText(version: number): string {
   if (version === unquotedVersion) return unquotedText;
   unquotedVersion = version;
   return unquotedText = quotedVersionstamp(version).slice(1, 21);
+}
+
+/** Appends the versionstamp of a version. It creates no string: the entries of a page mostly differ in it. */
+export function writeVersionstamp(out: ByteWriter, version: number): void {
+  const start = out.reserve(20);
+  const bytes = out.buffer;
+  let high = Math.floor(version / 2 ** 32);
+  let low = version | 0;
+  for (let at = start + 7; at >= start; at--, high >>>= 4, low >>>= 4) {
+    bytes[at] = hexCodes[high & 15];
+    bytes[at + 8] = hexCodes[low & 15];
+  }
+  for (let at = start + 16; at < start + 20; at++) bytes[at] = hexCodes[0];
 }
 
 /**

@@ -19,10 +19,12 @@ import {
   userSpace,
 } from "../../storage/mod.ts";
 import { invariant, type Steps } from "../../storage/env/mod.ts";
+import { locateIn } from "../shard/model/cursor_entries.ts";
 import { Heap } from "../shard/model/heap.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/model/key_codec.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import type {
+  LocatedValue,
   ReadStore,
   StoreCursor,
   StoreEntry,
@@ -59,6 +61,24 @@ export class MergedStore implements ReadStore {
   ): StoreValue | undefined | Cold {
     const store = this.#storeOf(key);
     return store.getOr ? store.getOr(key, version, ifCold) : store.get(key, version);
+  }
+
+  locate(treeKey: string, version: number): LocatedValue | undefined {
+    return locateIn(this.#storeOf(treeKey), treeKey, version);
+  }
+
+  locateCached(keys: readonly string[], version: number): readonly (LocatedValue | undefined)[] {
+    if (this.#stores.length === 1) return this.#stores[0].locateCached?.(keys, version) ?? [];
+    const values = keys.map((): LocatedValue | undefined => undefined);
+    for (const [store, places] of Map.groupBy(keys.keys(), (place) => this.#storeOf(keys[place]))) {
+      const found = store.locateCached?.(places.map((place) => keys[place]), version) ?? [];
+      for (let at = 0; at < found.length; at++) values[places[at]] = found[at];
+    }
+    return values;
+  }
+
+  isVacant(prefix: string): boolean {
+    return !mapReads(this.#stores, (store) => store.isVacant?.(prefix) ?? false).includes(false);
   }
 
   entry(treeKey: string, version: number): StoreEntry | undefined {

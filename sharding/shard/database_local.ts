@@ -239,12 +239,10 @@ export class LocalDatabase implements Database, ShardReader {
         ? undefined
         : this.#replica.hold(readHolder, { version: at, range });
       const run = async (query: Query) => {
-        const asked = {
-          ...options,
-          query,
-          at,
-          after: await this.#rankAfter({ ...options, query }, at),
-        };
+        const after = options.afterKey === undefined
+          ? undefined
+          : await this.#rankAfter({ ...options, query }, at);
+        const asked = { ...options, query, at, after };
         return await dispatch(queryRead, { range, options: asked, steps: this.#steps }, context);
       };
       try {

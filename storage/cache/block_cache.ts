@@ -12,23 +12,30 @@
  * It takes the block of a scan within as many misses as it holds blocks, so a repeated scan that fits
  * is cached. The blocks of a longer scan die young, instead of piling up in V8's old generation.
  *
+ * Memory that no block needs goes to key caches (`key_cache.ts`), for the blocks with many point lookups.
+ *
  * Invariants:
  *
  *  1. The sum of all charges is at most the capacity.
  *  2. A block is in the ring if and only if it is in its table's slot.
+ *  3. A key cache has only cached blocks: all key caches are dropped before a block is evicted.
  *
  * Source: the CLOCK policy (Corbató, 1968).
  *
  * @module
  */
 import { buggify, invariant } from "../env/mod.ts";
+import type { FoundEntry } from "../model/cursor.ts";
 import type { Block } from "../sstable/block_reader.ts";
+import { KeyCache } from "./key_cache.ts";
 import { MetadataCache } from "./metadata_cache.ts";
 
 /** The history of misses has a place for each so many bytes of capacity, within bounds. */
 const bytesPerMiss = 512;
 const missCountMin = 1_024;
 const missCountMax = 16_777_216;
+/** The keys of a block are cached at this many point lookups, which have cost about as much as that does. */
+export const keyCachingLookupCount = 16;
 
 interface CachedBlock {
   readonly block: Block;
@@ -38,6 +45,7 @@ interface CachedBlock {
   /** The place in the ring. */
   readonly place: number;
   isUsed: boolean;
+  lookupCount: number;
 }
 
 /** The cached blocks of an open table. */
@@ -46,6 +54,7 @@ export interface CachedTable {
   readonly slots: Map<number, CachedBlock>;
   /** The id of its first block in the history of misses. */
   readonly firstId: number;
+  keys: KeyCache | undefined;
 }
 
 /** Caches decoded blocks. Shared by all trees of a node. */
@@ -59,6 +68,7 @@ export class BlockCache {
   readonly #ring: (CachedBlock | undefined)[] = [];
   /** The empty places of the ring. */
   readonly #freePlaces: number[] = [];
+  readonly #tablesWithKeys = new Set<CachedTable>();
   #hand = 0;
   /** True once a block had to leave for another. */
   #isFull: boolean;
@@ -76,7 +86,7 @@ export class BlockCache {
     this.#isFull = capacityBytes === 0;
   }
 
-  /** The memory of all cached blocks. */
+  /** The memory of all cached blocks and keys. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
@@ -95,7 +105,7 @@ export class BlockCache {
   register(blockCount: number): CachedTable {
     const firstId = this.#nextId;
     this.#nextId = (firstId + blockCount) >>> 0;
-    return { slots: new Map(), firstId };
+    return { slots: new Map(), firstId, keys: undefined };
   }
 
   /** Returns true if a block is cached. Counts as neither a hit nor a miss. */
@@ -103,8 +113,15 @@ export class BlockCache {
     return table.slots.has(index);
   }
 
-  /** Returns a cached block, or undefined. */
-  get(table: CachedTable, index: number): Block | undefined {
+  /** Returns the newest entry of a key in a table, if its key cache has it. Only a hit is counted. */
+  findKey({ keys }: CachedTable, key: string, hash: number): FoundEntry | undefined {
+    const found = keys?.find(key, hash);
+    if (found !== undefined) this.#hitCount++;
+    return found;
+  }
+
+  /** Returns a cached block, or undefined. @throws {StorageError} `corruption`, only for a point lookup. */
+  get(table: CachedTable, index: number, isPointLookup = false): Block | undefined {
     const cached = table.slots.get(index);
     if (cached === undefined || buggify("block_forgotten")) {
       this.#missCount++;
@@ -112,6 +129,7 @@ export class BlockCache {
     }
     this.#hitCount++;
     cached.isUsed = true;
+    if (isPointLookup && ++cached.lookupCount === keyCachingLookupCount) this.#cacheKeys(cached);
     return cached.block;
   }
 
@@ -136,7 +154,7 @@ export class BlockCache {
     if (held !== undefined) this.#remove(held);
     this.#makeRoom(chargeBytes);
     const place = this.#freePlaces.pop() ?? this.#ring.length;
-    const cached = { block, chargeBytes, table, index, place, isUsed: false };
+    const cached = { block, chargeBytes, table, index, place, isUsed: false, lookupCount: 0 };
     this.#ring[place] = cached;
     table.slots.set(index, cached);
     this.#sizeBytes += chargeBytes;
@@ -148,13 +166,33 @@ export class BlockCache {
 
   /** Removes all blocks of a table. */
   drop(table: CachedTable): void {
+    this.#dropKeys(table);
     for (const cached of table.slots.values()) {
       this.#remove(cached);
       this.#isFull = false;
     }
   }
 
+  #cacheKeys({ table, block }: CachedBlock): void {
+    if (this.#isFull) return;
+    const keys = table.keys ??= new KeyCache();
+    this.#tablesWithKeys.add(table);
+    const { sizeBytes } = keys;
+    keys.add(block, this.capacityBytes - this.#sizeBytes);
+    this.#sizeBytes += keys.sizeBytes - sizeBytes;
+  }
+
+  #dropKeys(table: CachedTable): void {
+    if (!this.#tablesWithKeys.delete(table)) return;
+    this.#sizeBytes -= table.keys?.sizeBytes ?? 0;
+    table.keys = undefined;
+  }
+
   #makeRoom(chargeBytes: number): void {
+    for (const table of this.#tablesWithKeys) {
+      if (this.#sizeBytes + chargeBytes <= this.capacityBytes) return;
+      this.#dropKeys(table);
+    }
     const stepCountMax = 2 * this.#ring.length;
     for (let step = 0; this.#sizeBytes + chargeBytes > this.capacityBytes; step++, this.#hand++) {
       invariant(step <= stepCountMax, "Two rounds evict every block");

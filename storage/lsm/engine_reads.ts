@@ -17,7 +17,9 @@ import type { SstableReader } from "../reads/sstable_reader.ts";
 import type { TableSet } from "./version_set.ts";
 import { hidesAll } from "../mvcc/drops.ts";
 import { LeapingCursor } from "../mvcc/leaping_cursor.ts";
-import type { TreeRange } from "../mvcc/retention.ts";
+import { endOfPrefix, type TreeRange } from "../mvcc/retention.ts";
+import { multiGet } from "../reads/multi_get.ts";
+import { mapReads } from "../reads/read_ahead.ts";
 import type { ContentEntry } from "../mvcc/range_content.ts";
 import type { Tree } from "./tree.ts";
 import type { ReadTask } from "../reads/read_task.ts";
@@ -51,6 +53,21 @@ export function searchTables(
     if (found !== undefined) return found;
   }
   return undefined;
+}
+
+/** See `multiGet`. */
+export function searchMemory(
+  { files, memtables }: Pick<Tree, "files" | "memtables">,
+  keys: readonly string[],
+  version: number,
+): (FoundEntry | undefined)[] {
+  const set = files.current;
+  const runs: ((key: string) => SstableReader | undefined)[] = [];
+  for (const table of set.levels[0]) runs.push(() => table);
+  for (let level = 1; level < set.levels.length; level++) {
+    if (set.levels[level].length > 0) runs.push((key) => set.tableFor(level, key));
+  }
+  return multiGet({ memtables: memtables.all, runs }, keys, version);
 }
 
 /** Tables that share no key, in key order. */
@@ -106,6 +123,32 @@ export function openCursor(
   }
   const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
   return { inner, release: () => set.release() };
+}
+
+/** By prefix, whether a set of tables has no entry with it. */
+const vacancies = new WeakMap<TableSet, Map<string, boolean>>();
+const vacancyCountMax = 1_024;
+
+/** See `Engine.isVacant`. @throws {StorageError} `corruption`, `io`. */
+export function isVacant(
+  { files, memtables }: Pick<Tree, "files" | "memtables">,
+  prefix: string,
+): boolean {
+  const hasEntry = (cursor: Cursor) => {
+    cursor.seek(prefix, versionMax);
+    return cursor.isValid && cursor.key.startsWith(prefix);
+  };
+  if (memtables.all.some((memtable) => hasEntry(memtable.cursor()))) return false;
+  const set = files.current;
+  let known = vacancies.get(set);
+  if (known === undefined || known.size > vacancyCountMax) vacancies.set(set, known = new Map());
+  let isEmpty = known.get(prefix);
+  if (isEmpty === undefined) {
+    const range = { start: prefix, end: endOfPrefix(prefix) };
+    const cursors = runsInside(set, range).map(({ tables }) => new SstableCursor(tables, range));
+    known.set(prefix, isEmpty = !mapReads(cursors, hasEntry).includes(true));
+  }
+  return isEmpty;
 }
 
 /** The versions above `after`, up to `through`. */

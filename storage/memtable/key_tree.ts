@@ -80,6 +80,18 @@ export class KeyTree {
     return slot < leaf.keys.length && leaf.keys[slot] === key;
   }
 
+  /** As `find`, but first tries the place of the last search and the next one. */
+  findNearby(key: string): boolean {
+    const { keys } = this.foundLeaf;
+    const slot = this.foundSlot;
+    if (slot + 1 < keys.length && keys[slot + 1] === key) {
+      this.foundSlot++;
+      return true;
+    }
+    const isInGap = slot > 0 && slot < keys.length && key < keys[slot] && key > keys[slot - 1];
+    return !isInGap && this.find(key);
+  }
+
   /** Returns the leaves that may have keys from `start` up to before `end`, in order. */
   leavesBetween(start: string, end: string): readonly KeyLeaf[] {
     const separators = this.#separators;

@@ -111,8 +111,16 @@ export class Memtable {
 
   /** Returns the newest entry of the key at or below `version`, a tombstone included. */
   get(key: string, version: number): FoundEntry | undefined {
+    return this.#tree.find(key) ? this.#foundAt(version) : undefined;
+  }
+
+  /** As `get`, and faster if keys are asked for in their order. */
+  getNearby(key: string, version: number): FoundEntry | undefined {
+    return this.#tree.findNearby(key) ? this.#foundAt(version) : undefined;
+  }
+
+  #foundAt(version: number): FoundEntry | undefined {
     const tree = this.#tree;
-    if (!tree.find(key)) return undefined;
     const rows = this.#rows;
     const row = rows.newestAtOrBelow(tree.foundLeaf.heads[tree.foundSlot], version);
     if (row === none) return undefined;

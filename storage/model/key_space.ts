@@ -36,6 +36,7 @@
  *
  * @module
  */
+import { latin1Prepend } from "../env/mod.ts";
 import type { Catalog } from "./catalog.ts";
 
 /** The tag of what a piece of an archive's log says of itself. Never in a tree. */
@@ -149,12 +150,18 @@ export function linkedKeyOf(treeKey: string): string {
 
 /** Returns the user key that an entry of an index is for. */
 export function indexedKeyOf(entryKey: string): string {
-  return entryKey.slice(entryKey.indexOf("\0", indexSpace.length + versionSizeBytes) + 1);
+  return entryKey.slice(indexedKeyStart(entryKey));
+}
+
+function indexedKeyStart(entryKey: string): number {
+  return entryKey.indexOf("\0", indexSpace.length + versionSizeBytes) + 1;
 }
 
 /** Returns the tree key whose horizon a tree key has: for an entry of an index its user key, else itself. */
 export function keyOfOwner(treeKey: string): string {
-  return treeKey[0] === indexSpace ? userSpace + indexedKeyOf(treeKey) : treeKey;
+  return treeKey[0] === indexSpace
+    ? latin1Prepend(userSpace, treeKey, indexedKeyStart(treeKey))
+    : treeKey;
 }
 
 /** Returns the tree key of a user key. */

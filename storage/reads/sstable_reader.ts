@@ -31,8 +31,9 @@ import type { BlockCache, CachedTable } from "../cache/block_cache.ts";
 import { BlockLoads, metadataBlock } from "../cache/block_loads.ts";
 import { BlockPins } from "../cache/block_pins.ts";
 import { Block, BlockCursor } from "../sstable/block_reader.ts";
-import { BloomFilter } from "../sstable/bloom_filter.ts";
+import { BloomFilter, hashOfKey } from "../sstable/bloom_filter.ts";
 import { ChunkedFile, type TableSource } from "../cache/chunked_file.ts";
+import type { KeyCache } from "../cache/key_cache.ts";
 import type { MetadataEntry, TableMetadata } from "../cache/metadata_cache.ts";
 import {
   type BlockHandle,
@@ -200,12 +201,14 @@ export class SstableReader {
     if (version < meta.oldestVersion || key < meta.smallestKey || key > meta.largestKey) {
       return undefined;
     }
+    const newest = this.keyCache && this.findCached(key, hashOfKey(key));
+    if (newest !== undefined && newest.version <= version) return newest;
     const { index, filter } = this.#metadata();
     if (!filter.mayContain(key)) return undefined;
     const block = index.find(key, version);
     if (block === index.blockCount) return undefined;
     if (misses(this, block)) return blockMiss;
-    const cached = this.#cache.get(this.#cached, block);
+    const cached = this.#cache.get(this.#cached, block, true);
     const isPassing = cached === undefined && !this.#cache.admits(this.#cached, block);
     const cursor = lookup;
     const loaded = cached ??
@@ -222,6 +225,16 @@ export class SstableReader {
       valueStart: copyStart,
       valueEnd: copiesEnd,
     };
+  }
+
+  /** Undefined until a block has had many point lookups, and while the block cache is full. */
+  get keyCache(): KeyCache | undefined {
+    return this.#cached.keys;
+  }
+
+  /** Returns the newest entry of a key if the key cache has it. @param hash Of `hashOfKey`. */
+  findCached(key: string, hash: number): FoundEntry | undefined {
+    return this.#cache.findKey(this.#cached, key, hash);
   }
 
   /** Returns false if the table does not hold a key. Reads no data block. @throws {StorageError} As `index`. */

@@ -27,6 +27,12 @@ const restartOverheadBytes = 16;
 
 const noBytes = new Uint8Array(0);
 
+const scratchSizeBytes = 256;
+const scratchPoolSizeBytes = 16_384;
+/** New cursors take their scratch buffers from here: allocating one costs as much as a seek. */
+let scratchPool = noBytes;
+let scratchPoolEnd = 0;
+
 /** A block in memory, shared by any number of cursors. */
 export class Block {
   readonly bytes: Uint8Array;
@@ -100,7 +106,7 @@ export class BlockCursor implements Cursor {
   #entriesEnd = 0;
   /** The offset of the current entry. */
   #position = 0;
-  #scratch = new Uint8Array(256);
+  #scratch = newScratch();
   /** The size of the key in the scratch buffer. */
   #scratchKeySize = 0;
   #isScratchStale = false;
@@ -362,4 +368,12 @@ export class BlockCursor implements Cursor {
   #malformed(position: number, state: string): StorageError {
     return this.#blockInUse().corruption(position, state);
   }
+}
+
+function newScratch(): Uint8Array {
+  if (scratchPoolEnd === scratchPool.length) {
+    scratchPool = new Uint8Array(scratchPoolSizeBytes);
+    scratchPoolEnd = 0;
+  }
+  return scratchPool.subarray(scratchPoolEnd, scratchPoolEnd += scratchSizeBytes);
 }

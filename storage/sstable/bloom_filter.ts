@@ -46,6 +46,12 @@ function hashKey(key: string): void {
   hashB = (b >>> 1) | 1;
 }
 
+/** Returns a 31-bit hash of a key. It costs nothing after a filter was asked for the same key. */
+export function hashOfKey(key: string): number {
+  if (hashedKey !== key) hashKey(key);
+  return hashA;
+}
+
 function mix(value: number): number {
   let mixed = value;
   mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85ebca6b);

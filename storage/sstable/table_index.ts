@@ -211,10 +211,31 @@ export class TableIndex {
     const last = isTied ? firstAtOrAbove(abbreviations, abbreviation + 1) : first;
     let low = first * abbreviationInterval;
     let high = Math.min((last + 1) * abbreviationInterval - 1, this.blockCount);
+    const suffixes = this.#suffixes;
+    const starts = this.#suffixStarts;
+    const keyStart = this.#prefix.length;
+    const keySize = key.length - keyStart;
+    // The bytes that the key shares with the separators around the interval. All between them have the lesser number.
+    let lowShared = 0;
+    let highShared = 0;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (this.#precedes(this.#compareSuffix(key, middle), middle, version)) high = middle;
-      else low = middle + 1;
+      const start = starts[middle];
+      const size = starts[middle + 1] - start;
+      const limit = size < keySize ? size : keySize;
+      let shared = lowShared < highShared ? lowShared : highShared;
+      let order = 0;
+      for (; shared < limit; shared++) {
+        order = key.charCodeAt(keyStart + shared) - suffixes[start + shared];
+        if (order !== 0) break;
+      }
+      if (this.#precedes(order || keySize - size, middle, version)) {
+        high = middle;
+        highShared = shared;
+      } else {
+        low = middle + 1;
+        lowShared = shared;
+      }
     }
     return low;
   }

@@ -49,7 +49,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "a count through an index takes an object for no value",
-    file: "sharding/shard/query/planner.ts",
+    file: "sharding/shard/query/coverage.ts",
     find: " && !one.isNegated &&",
     replace: " &&",
     ...odd,
@@ -78,7 +78,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a query through an index leaves the odd keys out",
     file: "sharding/shard/query/path_cursor.ts",
-    find: "if (odd !== undefined) yield* this.#plain(odd, false);",
+    find: "if (odd !== undefined) yield this.#plain(odd, false);",
     replace: "",
     ...odd,
   },
@@ -106,7 +106,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "an index shows keys outside the range",
     file: "sharding/shard/query/step.ts",
-    find: "if (treeKey < this.#keys.start || treeKey >= this.#keys.end) return false;",
+    find: "if (this.#keys !== undefined && !this.#isInRange(treeKeyOf(key))) return false;",
     replace: "",
     ...odd,
   },
@@ -127,8 +127,8 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a second page through an index is read at another version",
     file: "sharding/shard/query/step.ts",
-    find: "found = this.#store.get(treeKey, this.#step.at)",
-    replace: "found = this.#store.get(treeKey, Number.MAX_SAFE_INTEGER)",
+    find: "version: this.#step.at,",
+    replace: "version: Number.MAX_SAFE_INTEGER,",
     ...odd,
   },
 ];

@@ -49,6 +49,7 @@ import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
 import { simBugs } from "./sim_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
+import { lookupBugs } from "./lookup_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
@@ -421,8 +422,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a search in a table's index ends before keys that begin alike",
     file: "storage/sstable/table_index.ts",
-    find: "return (key.length - keyAt) - (end - at);",
-    replace: "return 0;",
+    find: "order || keySize - size",
+    replace: "order",
     tests: ["tests/storage/sstable/table_index_test.ts"],
   },
   {
@@ -673,6 +674,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...plannerBugs,
   ...cipherBugs,
   ...speedBugs,
+  ...lookupBugs,
   ...staleReadBugs,
   ...portBugs,
   ...frontBugs,

@@ -90,9 +90,9 @@ export const queryBugs: readonly PlantedBug[] = [
   },
   {
     name: "totals: an index that meets the conditions skips the values",
-    file: "sharding/shard/query/planner.ts",
-    find: "totals === undefined",
-    replace: "true",
-    tests: ["tests/server/routes/keys/totals_test.ts"],
+    file: "sharding/shard/query/coverage.ts",
+    find: " || query.totals?.measures.length",
+    replace: "",
+    tests: ["tests/server/routes/keys/query_coverage_test.ts"],
   },
 ];

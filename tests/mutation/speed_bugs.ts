@@ -143,8 +143,8 @@ export const speedBugs: readonly PlantedBug[] = [
   {
     name: "a short cut: an odd key matches without a look at its value",
     ...step,
-    find: "!this.#isTold || isOdd(path, entry.key)",
-    replace: "!this.#isTold",
+    find: "!(this.#isTold || document) || isOdd(path, entry.key)",
+    replace: "!(this.#isTold || document)",
   },
   {
     name: "a short cut: a rank comes from an index that has only a part of the order",

@@ -18,6 +18,8 @@ const lengthMax = 512;
 const usualPattern = /^!?[\w.]+(?:(?:[<>!^]?=|[<>])(?:-?\d+|"[^"\\]*"))?$/;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const partsPattern = new RegExp(`^!?((?:${quoted}|[^=<>:!^"])*)(!=|<=|>=|\\^=|[=<>:])?(.*)$`, "s");
+/** A comparison with a number, which no rule matches. */
+const plainPattern = /^[\w.]+(?:[<>]=?|!?=)-?\d+(?:\.\d+)?$/;
 const quotedPattern = new RegExp(quoted, "g");
 const itemPattern = new RegExp(`(${quoted}|[^,]*),`, "gy");
 const numberPattern = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
@@ -91,6 +93,7 @@ export function warnOfConditions(exchange: Exchange, conditions: readonly string
 }
 
 function adviceFor(condition: string): string | undefined {
+  if (plainPattern.test(condition)) return undefined;
   const [, field = "", operator = "", rest = ""] = partsPattern.exec(condition) ?? [];
   const ofField = firstAdvice(fieldRules, field.replace(quotedPattern, "a"));
   if (ofField !== undefined) return ofField;

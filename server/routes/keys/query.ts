@@ -326,7 +326,16 @@ async function runWhole(
     query.totals !== undefined ||
     !!index;
   const found = await run(exchange, range, {
-    ...{ ...part, query, index, reverse: isReverse, keysOnly: isKeysOnly, at, freshness },
+    limit: part.limit,
+    afterKey: part.afterKey,
+    snapshot: part.snapshot,
+    isExplained: part.isExplained,
+    query,
+    index,
+    reverse: isReverse,
+    keysOnly: isKeysOnly,
+    at,
+    freshness,
     examinedCountMax: isBounded ? exchange.context.config.queryEntryCountMax : Infinity,
   });
   if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);
@@ -341,8 +350,8 @@ async function run(
   const { deadlineMs } = exchange;
   const memory = exchange.resources.queryMemory();
   try {
-    const bounds = { deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
-    const found = await readsOf(exchange).query(range, { ...options, ...bounds });
+    const bounded = { ...options, deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
+    const found = await readsOf(exchange).query(range, bounded);
     if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
     return found;
   } finally {

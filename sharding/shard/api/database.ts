@@ -271,6 +271,8 @@ export interface QueryResult extends ScanResult {
 /** A value with its key. */
 export interface StoredEntry extends StoredValue {
   readonly key: string;
+  /** Set if a query has established that the value is a document, so that nobody has to validate it again. */
+  readonly isDocument?: boolean;
 }
 
 /** One operation of a batch. */

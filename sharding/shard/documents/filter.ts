@@ -60,6 +60,11 @@ export class Filter {
     }
   }
 
+  /** True if a condition is about the key. */
+  get needsKey(): boolean {
+    return this.#ofKey.length > 0;
+  }
+
   /** True if a condition is about the value. */
   get needsValue(): boolean {
     return this.#ofValue.length > 0;

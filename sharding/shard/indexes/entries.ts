@@ -32,7 +32,7 @@ import {
   legacyDocument,
   valuesOf,
 } from "../documents/fields.ts";
-import { parseIndexFields } from "../documents/language.ts";
+import { fieldText, parseIndexFields } from "../documents/language.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
 
 /** Longest text in an entry, in bytes. */
@@ -61,6 +61,7 @@ interface Layout {
   readonly text: string;
   readonly start: string;
   readonly fields: readonly FieldPath[];
+  readonly names: readonly string[];
 }
 
 const numberLength = 11;
@@ -75,12 +76,23 @@ export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
   return layoutOf(index).fields;
 }
 
+/** Returns the fields of an index as text. */
+export function fieldNamesOf(index: DeclaredIndex): readonly string[] {
+  return layoutOf(index).names;
+}
+
+/** Returns the start of all entries of an index. */
+export function headOf(index: DeclaredIndex): string {
+  return layoutOf(index).start;
+}
+
 function layoutOf({ version, fields: text }: DeclaredIndex): Layout {
   let layout = layouts.get(version);
   // Several clusters may run in one process.
   if (layout?.text === text) return layout;
   if (layouts.size >= layoutCountMax) layouts.clear();
-  layout = { text, start: indexPrefix(version), fields: parseIndexFields(text) };
+  const fields = parseIndexFields(text);
+  layout = { text, start: indexPrefix(version), fields, names: fields.map(fieldText) };
   layouts.set(version, layout);
   return layout;
 }

@@ -86,7 +86,7 @@ export async function walkRange(
   const slices = new Slices(clock);
   /** The entries that the cursor has left for the sake of prefetching, starting with the current one. */
   const peeked: CursorEntry[] = [];
-  const visitCurrent = () => visit(peeked.at(0) ?? cursor);
+  const visitCurrent = () => visit(peeked.length === 0 ? cursor : peeked[0]);
   const upcoming = prefetch && { items: () => peek(cursor, peeked), read: prefetch };
   try {
     let stepCount = 0;
@@ -103,7 +103,7 @@ export async function walkRange(
           await runSteps(visited, { monotonicMs: () => clock.monotonicMs(), yield: pause });
         }
         // A large value may have come from the disk.
-        const entry = peeked.shift() ?? cursor;
+        const entry = peeked.length === 0 ? cursor : peeked.shift() as CursorEntry;
         stepCount = entry.valueEnd - entry.valueStart > smallSizeBytes ? 0 : stepCount + 1;
         if (entry === cursor) cursor.next();
       }

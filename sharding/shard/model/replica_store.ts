@@ -23,6 +23,9 @@ export interface StoreValue {
   readonly bytes: Uint8Array;
 }
 
+/** A live value in a buffer that it may share with others. */
+export type LocatedValue = Omit<FoundEntry, "kind">;
+
 /** Newest entry of a key at a version: a value, expired or not, or a tombstone. */
 export type StoreEntry = FoundEntry;
 
@@ -56,6 +59,12 @@ export interface ReadStore {
   get(key: string, version: number): StoreValue | undefined;
   /** See `Engine.getOr`. A store in memory needs none. */
   getOr?: Engine["getOr"];
+  /** As `get`, but returns the place of the value in its buffer. A store in memory needs none. */
+  locate?(key: string, version: number): LocatedValue | undefined;
+  /** See `Engine.locateCached`. Without it, callers get each key. */
+  locateCached?(keys: readonly string[], version: number): readonly (LocatedValue | undefined)[];
+  /** See `Engine.isVacant`. Without it, callers use a cursor. */
+  isVacant?(prefix: string): boolean;
   /** Returns the newest entry of a key at or below `version`; undefined if there is none. */
   entry(key: string, version: number): StoreEntry | undefined;
   /**

@@ -16,8 +16,8 @@
  *
  * @module
  */
-import { type DeclaredIndex, endOfPrefix, indexPrefix, userSpace } from "../../../storage/mod.ts";
-import { encodeFieldValue, fieldsOf } from "../indexes/entries.ts";
+import { type DeclaredIndex, endOfPrefix, userSpace } from "../../../storage/mod.ts";
+import { encodeFieldValue, fieldNamesOf, headOf } from "../indexes/entries.ts";
 import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { commonSpans, spanCountMax } from "./key_spans.ts";
 import {
@@ -99,6 +99,12 @@ export function isUnder({ prefix }: DeclaredIndex, keySpans: readonly TreeRange[
   return keySpans.every((span) => span.start >= prefix && span.end <= end);
 }
 
+/** Tells whether all entries of a path are of keys in a range, which contains the spans of keys. */
+export function staysIn({ index, isInKeySpans }: Path, { start, end }: TreeRange): boolean {
+  if (index === undefined || isInKeySpans) return true;
+  return start <= index.prefix && endOfPrefix(index.prefix) <= end;
+}
+
 /** Tells whether a path has all results in their order, ties included. */
 export function isInOrder({ orderedCount, falling }: Path): boolean {
   return orderedCount === falling.length;
@@ -106,7 +112,7 @@ export function isInOrder({ orderedCount, falling }: Path): boolean {
 
 /** Returns the path through an index. */
 export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: PathQuery): Path {
-  const names = fieldsOf(index).map(fieldText);
+  const names = fieldNamesOf(index);
   const hasArrays = (place: number) => (index.arrayFields >> place & 1) === 1;
   const met: FieldCondition[] = [];
   const constants = names.map((): string | undefined => undefined);
@@ -130,7 +136,10 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
       break;
     }
     if (spans.length === 1) constants[place] = spans[0].start;
-    lists = lists.flatMap((list) => spans.map(({ start }) => [...list, start]));
+    // Here and below, `flatMap` would take most of the time of planning.
+    const longer: string[][] = [];
+    for (const list of lists) for (const { start } of spans) longer.push([...list, start]);
+    lists = longer;
   }
   const isInKeySpans = tails === undefined && narrowedCount === names.length &&
     lists.length * keySpans.length <= spanCountMax;
@@ -154,17 +163,18 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
   if (isKeyOrdered) orderedCount = names.length + 1;
   falling.push(isKeyOrdered && isReverse);
 
-  const head = indexPrefix(index.version);
+  const head = headOf(index);
   const ownTails = falling[names.length] ? tails.toReversed() : tails;
-  const spans = lists.sort((left, right) => compareParts(falling, left, right))
-    .flatMap((values) => {
-      const first = head + values.join("");
-      // The odd keys are a span of their own.
-      const least = values.length === 0 ? typeSpans.boolean.start : "";
-      return ownTails.map(({ start, end }) => (
-        { values, start: first + (start || least), end: first + end }
-      ));
-    });
+  if (lists.length > 1) lists.sort((left, right) => compareParts(falling, left, right));
+  const spans: Span[] = [];
+  for (const values of lists) {
+    const first = head + values.join("");
+    // The odd keys are a span of their own.
+    const least = values.length === 0 ? typeSpans.boolean.start : "";
+    for (const { start, end } of ownTails) {
+      spans.push({ values, start: first + (start || least), end: first + end });
+    }
+  }
   const mayRepeat = constants.some((value, place) => value === undefined && hasArrays(place));
   return {
     index,
@@ -228,7 +238,10 @@ function widened(condition: FieldCondition): FieldCondition {
 function spansOfValues({ operator, operands }: FieldCondition): TreeRange[] {
   const only = (start: string) => ({ start, end: start + behindValue });
   if (operator === "there") return [only(noValue)];
-  if (operator === "=") return [...new Set(operands.map(encodeFieldValue))].sort().map(only);
+  if (operator === "=") {
+    const values = operands.map(encodeFieldValue);
+    return (values.length === 1 ? values : [...new Set(values)].sort()).map(only);
+  }
   const { start, end } = only(encodeFieldValue(operands[0]));
   const type = typeSpans[typeOfValue(operands[0])];
   const span = {

@@ -27,8 +27,10 @@ export interface PathWalk extends Pick<StoreRange, "version" | "pauseAfterCount"
   readonly from: readonly string[];
 }
 
-/** Undefined is a pause. */
-type Entries = Generator<WalkedEntry | undefined, void, undefined>;
+type WalkedRange = StoreRange & TreeRange;
+
+/** A range stands for all its entries, which then need not pass through each generator. Undefined is a pause. */
+type Pieces = Generator<WalkedEntry | WalkedRange | undefined, undefined, undefined>;
 
 const sortedCountMax = 64;
 
@@ -37,6 +39,11 @@ export function oddSpanOf({ head }: Path, keySpans: readonly TreeRange[]): TreeR
   if (keySpans.length === 0) return undefined;
   const { start, end } = tailOfKeys({ ...keySpans[keySpans.length - 1], start: keySpans[0].start });
   return { start: head + oddValues + start, end: head + oddValues + end };
+}
+
+/** Returns false if a path surely has no odd keys, as most have not. */
+export function mayHaveOdd({ index, head }: Path, store: Pick<ReadStore, "isVacant">): boolean {
+  return index !== undefined && store.isVacant?.(head + oddValues) !== true;
 }
 
 /** The entries of a path. It begins with a pause. */
@@ -49,23 +56,27 @@ export class PathCursor implements StoreCursor {
   valueStart = 0;
   valueEnd = 0;
   readonly #walk: PathWalk;
-  readonly #entries: Entries;
+  readonly #pieces: Pieces;
+  /** Over the range that `#pieces` yielded last. */
+  #inner: StoreCursor | undefined;
 
   constructor(walk: PathWalk) {
     this.#walk = walk;
-    this.#entries = this.#all();
+    this.#pieces = this.#all();
   }
 
   next(): void {
-    const { done = false, value } = this.#entries.next();
-    this.isValid = value !== undefined;
-    this.isPaused = !done && value === undefined;
-    if (value === undefined) return;
-    this.key = value.key;
-    this.version = value.version;
-    this.source = value.source;
-    this.valueStart = value.valueStart;
-    this.valueEnd = value.valueEnd;
+    let inner = this.#inner;
+    if (inner?.isValid) inner.next();
+    else inner?.resume();
+    while (inner === undefined || !(inner.isValid || inner.isPaused)) {
+      inner?.close();
+      inner = this.#inner = undefined;
+      const { done = false, value } = this.#pieces.next();
+      if (value === undefined || "key" in value) return this.#show(value, done);
+      if (value.start < value.end) inner = this.#inner = this.#walk.store.cursor(value);
+    }
+    this.#show(inner.isValid ? inner : undefined, false);
   }
 
   resume(): void {
@@ -74,12 +85,25 @@ export class PathCursor implements StoreCursor {
 
   close(): void {
     this.isValid = this.isPaused = false;
-    this.#entries.return();
+    this.#inner?.close();
+    this.#inner = undefined;
+    this.#pieces.return(undefined);
   }
 
-  *#all(): Entries {
+  #show(entry: WalkedEntry | undefined, isDone: boolean): void {
+    this.isValid = entry !== undefined;
+    this.isPaused = !isDone && entry === undefined;
+    if (entry === undefined) return;
+    this.key = entry.key;
+    this.version = entry.version;
+    this.source = entry.source;
+    this.valueStart = entry.valueStart;
+    this.valueEnd = entry.valueEnd;
+  }
+
+  *#all(): Pieces {
     const { path: { head, spans, falling }, odd, from } = this.#walk;
-    if (odd !== undefined) yield* this.#plain(odd, false);
+    if (odd !== undefined) yield this.#plain(odd, false);
     for (const { values, start, end } of spans) {
       const sign = compareParts(falling, values, from);
       if (sign < 0) continue;
@@ -95,7 +119,7 @@ export class PathCursor implements StoreCursor {
     span: TreeRange,
     { head, place }: { readonly head: string; readonly place: number },
     from: readonly string[],
-  ): Entries {
+  ): Pieces {
     const { path } = this.#walk;
     const { falling } = path;
     const isFalling = falling[place];
@@ -103,7 +127,7 @@ export class PathCursor implements StoreCursor {
       const bound = head + from.slice(place).join("");
       const start = from.length === falling.length ? `${bound}\0` : bound;
       const rest = isFalling ? { start: span.start, end: bound } : { start, end: span.end };
-      return yield* this.#plain(from.length > place ? overlap(span, rest) : span, isFalling);
+      return yield this.#plain(from.length > place ? overlap(span, rest) : span, isFalling);
     }
     const withValue = (value: string) =>
       this.#ordered(
@@ -119,7 +143,7 @@ export class PathCursor implements StoreCursor {
         rest = overlap(rest, { start, end: isFalling ? head + value : rest.end });
       }
       const taken: (WalkedEntry & { readonly parts: readonly string[] })[] = [];
-      for (const entry of this.#plain(rest, isFalling)) {
+      for (const entry of entriesOf(this.#walk.store, this.#plain(rest, isFalling))) {
         if (entry === undefined) {
           yield entry;
           continue;
@@ -137,8 +161,8 @@ export class PathCursor implements StoreCursor {
     yield* withValue(noValue);
   }
 
-  #plain({ start, end }: TreeRange, reverse: boolean): Entries {
-    const { store, version, pauseAfterCount, task } = this.#walk;
-    return entriesOf(store, { start, end, version, reverse, pauseAfterCount, task });
+  #plain({ start, end }: TreeRange, reverse: boolean): WalkedRange {
+    const { version, pauseAfterCount, task } = this.#walk;
+    return { start, end, version, reverse, pauseAfterCount, task };
   }
 }

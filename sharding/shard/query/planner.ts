@@ -26,16 +26,9 @@ import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
 import type { FieldCondition } from "../documents/language.ts";
-import {
-  indexPath,
-  isApproximate,
-  isInOrder,
-  isUnder,
-  type Path,
-  type PathQuery,
-  scanPath,
-} from "./path.ts";
-import { oddSpanOf } from "./path_cursor.ts";
+import { groupsByValue, isCovered } from "./coverage.ts";
+import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
+import { mayHaveOdd, oddSpanOf } from "./path_cursor.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
@@ -49,7 +42,7 @@ export interface PlanRequest extends PathQuery, PlanWishes {
 
 /** The data as the planner sees it. */
 export interface PlanSource {
-  readonly store: Pick<ReadStore, "sizeOf">;
+  readonly store: Pick<ReadStore, "sizeOf" | "isVacant">;
   readonly catalog: Catalog;
   samplesOf(range: KeyRange): readonly Sample[] | undefined;
 }
@@ -64,6 +57,8 @@ interface Counted {
 }
 
 const fetchCost = 2;
+/** An entry that has the group values saves parsing the document, which a scan would. */
+const groupedEntryCost = 0.5;
 /** Up to this cost, looking for a better plan takes longer than the query. */
 const plainCostMax = 1_000;
 /** Entries of the samples that are tried: the second number only if the first shows no plain choice. */
@@ -79,36 +74,31 @@ const blindShare = 0.25;
 /** An exact query examines this many entries rather than use a legacy index. */
 const exactScanCountMax = 4_096;
 
-/** Tells whether a query only counts, and the entries of a path tell all that it asks of values. */
-export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wantedCount">): boolean {
-  const { query: { where, group, totals }, wantedCount } = asked;
-  // The entries without a value are also those of objects, which do not meet `!`.
-  const isTold = (one: FieldCondition) =>
-    path.met.includes(one) && !one.isNegated && !isApproximate(path.index, one);
-  return wantedCount === 0 && !Array.isArray(group) && totals === undefined &&
-    where.every((one) => typeof one.field === "number" || isTold(one));
-}
-
 /** Plans a query. @throws {StorageError} */
 export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
   const { query, keySpans, at, within, isExplained = false } = request;
   const scan = scanPath(request);
   let spanCount = 0;
-  const ofIndexes = source.catalog.indexes
+  const ofIndexes: Path[] = [];
+  const usable = source.catalog.indexes
     .filter((index) => isWholeAt(index, at) && isUnder(index, keySpans))
     .filter(({ isExact = false }) => isExact === (query.rules === "exact"))
     // Of two with the same fields, that with the longer prefix has fewer entries.
-    .sort((left, right) => right.prefix.length - left.prefix.length)
-    .flatMap((index) => {
-      if (spanCount >= plannedSpanCountMax && index.fields !== request.index) return [];
-      const path = indexPath(index, request);
-      spanCount += path.spans.length;
-      return within === undefined || staysWithin(path, treeRange(within), keySpans) ? [path] : [];
-    });
+    .sort((left, right) => right.prefix.length - left.prefix.length);
+  for (const index of usable) {
+    if (spanCount >= plannedSpanCountMax && index.fields !== request.index) continue;
+    const path = indexPath(index, request);
+    spanCount += path.spans.length;
+    if (within === undefined || staysWithin(path, treeRange(within), keySpans)) {
+      ofIndexes.push(path);
+    }
+  }
   const forced = [scan, ...ofIndexes].find(({ index }) => (index?.fields ?? "") === request.index);
   const paths = [
     scan,
-    ...ofIndexes.filter((path) => path === forced || path.met.length + path.orderedCount > 0),
+    ...ofIndexes.filter((path) =>
+      path === forced || path.met.length + path.orderedCount > 0 || hasGroupValues(path, request)
+    ),
   ];
   const isOrderGiven = query.order.length > 0 &&
     (forced ? [forced] : paths).some(({ orderedCount }) => orderedCount > 0);
@@ -142,6 +132,11 @@ export function needsLegacyIndex(request: PlanRequest, source: PlanSource): bool
       .examinedCount ?? 0
   );
   return exactCount > Math.min(exactScanCountMax, examinedCountMax) && 2 * legacyCount < exactCount;
+}
+
+/** Tells whether the entries of a path have the values that a query groups by, and no key has several. */
+function hasGroupValues(path: Path, request: PlanRequest): boolean {
+  return path.index?.arrayFields === 0 && groupsByValue(request.query) && isCovered(path, request);
 }
 
 /** Tells whether all entries of a path through an index are of some keys. The spans of keys are among those. */
@@ -247,12 +242,13 @@ class Costing {
   #estimate({ path, oddCount, keyShare }: Counted, walkedCount: number): Estimate {
     const { index, orderedCount } = path;
     const isFetching = index !== undefined && !isCovered(path, this.#request);
+    const entryCost = hasGroupValues(path, this.#request) ? groupedEntryCost : 1;
     const fetchedCount = oddCount + (isFetching ? walkedCount * keyShare : 0);
     return {
       index,
       isSorting: this.#request.wantedCount > 0 && orderedCount === 0,
       examinedCount: Math.round(walkedCount + oddCount),
-      cost: Math.round(walkedCount + oddCount + fetchCost * fetchedCount),
+      cost: Math.round(entryCost * walkedCount + oddCount + fetchCost * fetchedCount),
     };
   }
 
@@ -275,7 +271,8 @@ class Costing {
   }
 
   #oddCount(path: Path): number {
-    const span = path.index && oddSpanOf(path, this.#request.keySpans);
+    if (!mayHaveOdd(path, this.#source.store)) return 0;
+    const span = oddSpanOf(path, this.#request.keySpans);
     return span === undefined ? 0 : this.#countOf(path.head, [span]);
   }
 

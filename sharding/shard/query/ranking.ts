@@ -23,7 +23,7 @@ export interface Rank {
 
 /** An entry with its place. */
 export interface Ranked extends Rank {
-  readonly entry: StoredValue & { readonly key: string };
+  readonly entry: StoredValue & { readonly key: string; readonly isDocument?: boolean };
 }
 
 /**
@@ -134,12 +134,13 @@ export class Ranking {
     if (this.kept.push(ranked) > 2 * this.#limit) this.trim();
   }
 
-  /** Sorts the entries, and drops those that have no room. */
-  trim(): void {
+  /** Sorts the entries unless they were added in order, and drops those that have no room. */
+  trim(isSorted = false): void {
     const { kept } = this;
-    kept.sort((left, right) => compareRanks(this.#ordering, left, right));
+    if (!isSorted) kept.sort((left, right) => compareRanks(this.#ordering, left, right));
     this.sizeBytes = 0;
-    for (const [place, { key, values, entry }] of kept.entries()) {
+    for (let place = 0; place < kept.length; place++) {
+      const { key, values, entry } = kept[place];
       let sizeBytes = this.sizeBytes + key.length + entry.bytes.length;
       for (const value of values) if (typeof value === "string") sizeBytes += value.length;
       if (place === this.#limit || (place > 0 && sizeBytes > this.#sizeBytesMax)) {

@@ -77,8 +77,9 @@ export async function runQuery(
     invalidCount += result.invalidCount ?? 0;
     needsLegacyIndex ||= result.needsLegacyIndex === true;
     const taken = result.found.filter((ranked) => ranking.takes(ranked));
+    const isSorted = ranking.kept.length === 0;
     ranking.kept.push(...taken);
-    if (taken.length > 0) ranking.trim();
+    if (taken.length > 0) ranking.trim(isSorted);
     if (result.totals !== undefined) totals?.merge(result.totals);
     for (const [value, count] of result.groups) {
       if (typeof value === "string" && !groups.has(value)) groupsSizeBytes += value.length;
@@ -89,12 +90,17 @@ export async function runQuery(
     const part = commonRange(range, within);
     return part === undefined ? [] : [{ range: part, within }];
   }) ?? [{ range }];
-  const all = lanes.flatMap((lane) => parts.map((part): [Progress, Lane] => [{ ...part }, lane]));
+  const all: [Progress, Lane][] = [];
+  for (const lane of lanes) for (const part of parts) all.push([newProgress(part), lane]);
   /** The lanes that may add something. */
-  const open = new Map(all);
+  const open = new Map<Progress, Lane>();
+  for (const [progress, lane] of all) open.set(progress, lane);
   const isPast = (rank: Rank, { frontier }: Progress) =>
     frontier !== undefined && hasPassed(ordering, frontier, rank);
-  const isSure = (rank: Rank) => open.keys().every((progress) => isPast(rank, progress));
+  const isSure = (rank: Rank) => {
+    for (const progress of open.keys()) if (!isPast(rank, progress)) return false;
+    return true;
+  };
   const sureOnes = () => ranking.kept.slice(0, ranking.kept.findLastIndex(isSure) + 1);
   const { index, isExplained } = options;
   const wishes = { index, isExplained, examinedCountMax: examinedCountMax / all.length };
@@ -106,25 +112,27 @@ export async function runQuery(
       ? limit + 1 - sureOnes().length
       : Math.min(limit + 1, Math.ceil(limit / open.size) + spareCount);
     const leftCount = examinedCountMax + 1 - examinedCount;
-    const step = {
-      ...{ query, at, after, isReverse, isKeysOnly, share },
-      limit: limit && limit + 1,
-      examinedCountMax: Math.min(stepCountMax, Math.ceil(leftCount / open.size)),
-      examinedSizeBytesMax: Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size),
-    };
+    const countMax = Math.min(stepCountMax, Math.ceil(leftCount / open.size));
+    const examinedSizeBytesMax = Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size);
     let isIndexLost = false;
     await Promise.all([...open].map(async ([progress, lane]) => {
       const { range, within, plan, last } = progress;
-      const result = await lane(
-        plan?.index === undefined
-          ? {
-            ...step,
-            wishes: within === undefined ? wishes : { ...wishes, within },
-            range: restOf(range, { last, isReverse }),
-            course: roundCount > 0 ? {} : undefined,
-          }
-          : { ...step, range, course: { index: plan.index, last } },
-      );
+      const index = plan?.index;
+      // Spreading objects here would cost as much as reading ten entries.
+      const result = await lane({
+        query,
+        at,
+        after,
+        isReverse,
+        isKeysOnly,
+        share,
+        limit: limit && limit + 1,
+        examinedCountMax: countMax,
+        examinedSizeBytesMax,
+        wishes: index ? undefined : within === undefined ? wishes : { ...wishes, within },
+        range: index ? range : restOf(range, { last, isReverse }),
+        course: index ? { index, last } : roundCount > 0 ? {} : undefined,
+      });
       isIndexLost ||= result.isIndexLost === true;
       take(result);
       progress.plan ??= result.plan;
@@ -157,17 +165,27 @@ export async function runQuery(
     (open.size === 0 || entries.length === limit);
   const isStopped = examinedCount > examinedCountMax && !isFull;
   return {
-    ...{ entries, hasMore, version: at, examinedCount, matchedCount },
-    ...query.isValidation && { invalidCount },
-    ...needsLegacyIndex ? { needsLegacyIndex } : {},
-    groups: [...groups].sort(([left], [right]) => compareValues(left, right))
-      .map(([value, count]) => ({ value, count })),
-    ...totals && { totals: totals.sorted() },
+    entries,
+    hasMore,
+    version: at,
+    examinedCount,
+    matchedCount,
+    groups: groups.size === 0
+      ? []
+      : [...groups].sort(([left], [right]) => compareValues(left, right))
+        .map(([value, count]) => ({ value, count })),
+    totals: totals?.sorted(),
     stoppedBy: totals?.failure?.limit ??
       (hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined),
     reached: isStopped ? reached : undefined,
     plans: all.map(([{ plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
+    invalidCount: query.isValidation ? invalidCount : undefined,
+    needsLegacyIndex,
   };
+}
+
+function newProgress({ range, within }: Pick<Progress, "range" | "within">): Progress {
+  return { range, within, plan: undefined, last: undefined, frontier: undefined };
 }
 
 /** Returns the part of a range that a walk has before it, behind the last key that it has seen. */

@@ -4,8 +4,9 @@
  * `walkStep` is the one place at which a query reads a tree. A step ends after some entries or bytes, so it takes
  * little time and its result little memory, whatever the query is. `run.ts` puts the steps together.
  *
- * The first step of a lane makes its plan. Through an index, each value is fetched. It is tried like any other, unless
- * the entry tells all that the query asks of it. A key with several entries counts at the first.
+ * The first step of a lane makes its plan. Through an index, values are fetched in batches. Each is tried like any
+ * other, unless the entry proves all that the query asks of it (`coverage.ts`). A key with several entries counts
+ * at the first.
  *
  * @module
  */
@@ -14,6 +15,7 @@ import {
   type DeclaredIndex,
   emptyCatalog,
   indexedKeyOf,
+  keyOfOwner,
   readWithoutBlocking,
 } from "../../../storage/mod.ts";
 import { isWholeAt } from "../model/declarations.ts";
@@ -34,7 +36,8 @@ import {
   userKeyOf,
 } from "../model/key_codec.ts";
 import { type WalkOptions, walkRange } from "../model/range_walk.ts";
-import type { ReadStore, StoreRange } from "../model/replica_store.ts";
+import { locateIn } from "../model/cursor_entries.ts";
+import type { LocatedValue, ReadStore, StoreCursor, StoreRange } from "../model/replica_store.ts";
 import type { ReplicaView } from "../replica/replica_view.ts";
 import {
   contentTypeJson,
@@ -52,15 +55,18 @@ import {
   type FieldValue,
   isInvalidJson,
   legacyDocument,
+  utf8Text,
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
 import { Filter } from "../documents/filter.ts";
+import { type FetchedEntry, FetchingCursor } from "./fetching_cursor.ts";
 import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "../documents/language.ts";
-import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";
-import { oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
-import { isCovered, needsLegacyIndex, planOf } from "./planner.ts";
+import { compareParts, indexPath, isInOrder, type Path, scanPath, staysIn } from "./path.ts";
+import { mayHaveOdd, oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
+import { groupReader, groupsByValue, isCovered, provesConditions } from "./coverage.ts";
+import { needsLegacyIndex, planOf } from "./planner.ts";
 import {
   compareRanks,
   type Frontier,
@@ -130,8 +136,12 @@ export interface StepResult {
 const sizeBytesPerLook = 16_384;
 /** A larger value is examined in steps. */
 const smallSizeBytesMax = 32_768;
+/** The blocks that the matches of a step may keep in memory, together. */
+const viewedSizeBytesMax = 1_048_576;
 const slabSizeBytes = 4_096;
 const noBytes = new Uint8Array(0);
+const openingBrace = 0x7b;
+const noValues: readonly FieldValue[] = [];
 const encoder = new TextEncoder();
 
 /** The data that a step reads. */
@@ -145,20 +155,39 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   const { replica, clock, deadlineMs, hold, limitWait } = source;
   const { store } = replica;
   const { query, range, at, isReverse, after, course, limit, share = limit } = step;
-  const asked = { query, isReverse, keySpans: keySpansOf(range, query.where) };
+  const keySpans = keySpansOf(range, query.where);
+  const asked = { query, isReverse, keySpans };
   const catalogNow = () => replica.horizons.catalog ?? emptyCatalog;
   let plan: Plan | undefined;
   let path: Path;
+  let isOddFree = false;
   // An older node has no wishes, and would take the entry of an index for a key.
   if (course === undefined && step.wishes !== undefined) {
-    const request = { ...asked, ...step.wishes, at, after, wantedCount: limit && share };
+    const { index, isExplained, examinedCountMax, within } = step.wishes;
+    // Each spread would cost about as much as a lookup.
+    const request = {
+      query,
+      isReverse,
+      keySpans,
+      index,
+      isExplained,
+      examinedCountMax,
+      within,
+      at,
+      after,
+      wantedCount: limit && share,
+    };
     let planned = readWithoutBlocking(() => {
       const data = {
-        store,
+        store: planningStore(store),
         catalog: catalogNow(),
         samplesOf: (keys: KeyRange) => replica.samplesOf(keys),
       };
-      return needsLegacyIndex(request, data) ? undefined : planOf(request, data);
+      if (needsLegacyIndex(request, data)) return undefined;
+      const chosen = planOf(request, data);
+      // No entry can be added at the version of the query any more.
+      isOddFree = !mayHaveOdd(chosen.path, data.store);
+      return chosen;
     });
     // The query pins its version, and the walk checks that it is still readable.
     if (planned instanceof Promise) {
@@ -168,42 +197,41 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
     if (planned === undefined) {
       return { ...new Examiner(step, scanPath(asked), store).result(), needsLegacyIndex: true };
     }
-    ({ path, ...plan } = planned);
+    const { isOrderGiven, estimates, statistics } = planned;
+    path = planned.path;
+    plan = { index: path.index, isOrderGiven, estimates, statistics };
     if (path.index !== undefined) replica.noteIndexUse(path.index.version);
   } else {
     path = course?.index === undefined ? scanPath(asked) : indexPath(course.index, asked);
   }
   const { index, spans } = path;
   const examiner = new Examiner(step, path, store);
-  const isLookDue = () => examiner.isLookDue();
-  const walk = {
-    clock,
-    deadlineMs,
-    hold,
-    limitWait,
-    version: at,
-    isLookDue,
-    range: treeRange(range),
-  };
-  const visit = (entry: WalkedEntry) => examiner.visit(entry);
-  if (index === undefined && spans.length === 1) {
-    await walkRange({ ...walk, store, range: spans[0], reverse: isReverse }, visit);
-    return { ...examiner.result(), plan };
-  }
-  const cursor = ({ pauseAfterCount, task }: StoreRange) =>
-    new PathCursor({
-      store,
-      path,
+  const walk = (over: WalkOptions["store"], keys: TreeRange) =>
+    walkRange({
+      store: over,
+      range: keys,
+      reverse: isReverse,
       version: at,
-      pauseAfterCount,
-      task,
-      ...startOf(path, asked.keySpans, step),
-    });
+      clock,
+      deadlineMs,
+      hold,
+      limitWait,
+      isLookDue: () => examiner.isLookDue(),
+      prefetch: index && ((entry) => examiner.prefetch(entry)),
+    }, (entry) => examiner.visit(entry));
+  if (index === undefined && spans.length === 1) {
+    await walk(store, spans[0]);
+    return examiner.result(plan);
+  }
+  const { odd, from } = startOf(path, isOddFree ? [] : keySpans, step);
+  const cursor = ({ pauseAfterCount, task }: StoreRange) =>
+    examiner.fetching(
+      new PathCursor({ store, path, version: at, pauseAfterCount, task, odd, from }),
+    );
   // No cursor of an index checks that the version is still kept, and none is open for the whole walk.
   const held = hold();
   try {
-    const prefetch = index && ((entry: WalkedEntry) => examiner.prefetch(entry));
-    await walkRange({ ...walk, store: { cursor }, prefetch }, visit);
+    await walk({ cursor }, treeRange(range));
     // An operator has ended the hold. A new one fails if entries may be gone by now.
     if (held.isEnded) hold().release();
   } finally {
@@ -211,7 +239,19 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   }
   const isIndexLost = index !== undefined &&
     !catalogNow().indexes.some((now) => now.version === index.version && isWholeAt(now, at));
-  return { ...examiner.result(), plan, isIndexLost };
+  return examiner.result(plan, isIndexLost);
+}
+
+/** Returns the store for one synchronous attempt at a plan, which asks twice whether its index has odd keys. */
+function planningStore(store: ReadStore): Pick<ReadStore, "sizeOf" | "isVacant"> {
+  let vacantPrefix: string | undefined;
+  return {
+    sizeOf: (range) => store.sizeOf(range),
+    isVacant(prefix) {
+      if (prefix !== vacantPrefix && store.isVacant?.(prefix)) vacantPrefix = prefix;
+      return prefix === vacantPrefix;
+    },
+  };
 }
 
 /** Returns a document as a query sorts it, which is the order of the indexes that the query may use. */
@@ -229,7 +269,11 @@ function filteredDocument(query: Query, document: Document | undefined): Documen
     : sortedDocument(query, document);
 }
 
-/** Returns the place at which a step goes on: behind the step before it, or behind the page before it. */
+/**
+ * Returns the place at which a step goes on: behind the step before it, or behind the page before it.
+ *
+ * @param keySpans Those in which to look for odd keys.
+ */
 function startOf(
   path: Path,
   keySpans: readonly TreeRange[],
@@ -258,11 +302,22 @@ function isOdd({ head }: Path, entryKey: string): boolean {
 }
 
 /** Returns the values that an entry has in the first fields of the order. */
-function givenValues({ given, head }: Path, entryKey: string): FieldValue[] {
-  if (given.length === 0) return [];
+function givenValues({ given, head }: Path, entryKey: string): readonly FieldValue[] {
+  if (given.length === 0) return noValues;
   const parts = partsOf(entryKey, head);
   return given.map((place) => decodeFieldValue(parts[place]));
 }
+
+/** Returns only the text of a known document, for `select`; undefined unless it is small, plain JSON. */
+function unparsedDocument({ source, valueStart, valueEnd }: LocatedValue): Document | undefined {
+  const start = valueBodyStart(source, valueStart, valueEnd);
+  const isPlain = valueEnd - valueStart <= smallSizeBytesMax && source[start] === openingBrace &&
+    valueContentType(source, valueStart, valueEnd) === contentTypeJson;
+  const json = isPlain ? utf8Text(source.subarray(start, valueEnd)) : undefined;
+  return json === undefined ? undefined : { json, object: {} };
+}
+
+type ValueStore = Pick<ReadStore, "get" | "locate" | "locateCached">;
 
 /** A document. A large one comes with its group values and its selection, which were computed in steps. */
 interface Examined extends Document {
@@ -274,8 +329,9 @@ interface Examined extends Document {
 class Examiner {
   readonly #step: QueryStep;
   readonly #path: Path;
-  readonly #store: Pick<ReadStore, "get">;
-  readonly #keys: TreeRange;
+  readonly #store: ValueStore;
+  /** Undefined if the path has no entries of other keys. */
+  readonly #keys: TreeRange | undefined;
   readonly #filter: Filter;
   readonly #ordering: Ordering;
   readonly #ranking: Ranking;
@@ -284,6 +340,14 @@ class Examiner {
   readonly #isCovered: boolean;
   /** Set if an entry of the path tells that its value matches, and its rank. */
   readonly #isTold: boolean;
+  /** Set if only a document can match. */
+  readonly #isEachDocument: boolean;
+  /** Set if an entry tells the same, and that the value is a document from which only `select` reads. */
+  readonly #isSelectedUnparsed: boolean;
+  /** Set if the groups of a covered query need more than `#count` takes from the key. */
+  readonly #groupValuesOf: ReturnType<typeof groupReader> | undefined;
+  /** The largest block of which a match may keep a view. */
+  readonly #viewedSizeBytesMax: number;
   readonly #groups = new Map<FieldValue, number>();
   readonly #totals: TotalsTable | undefined;
   #risingSpans: readonly TreeRange[] | undefined;
@@ -298,19 +362,22 @@ class Examiner {
   /** The entry before which the step has ended. */
   #nextKey: string | undefined;
   #isFull = false;
+  /** Odd keys are walked first, whatever their rank. */
+  #hasOddMatch = false;
   /** The memory that copies of values share, and the end of the last one. */
   #slab = noBytes;
   #slabEnd = 0;
   /** The step ends behind the entries that begin so: they tie with its last match, as far as the path tells. */
   #lastTies: string | undefined;
 
-  constructor(step: QueryStep, path: Path, store: Pick<ReadStore, "get">) {
+  constructor(step: QueryStep, path: Path, store: ValueStore) {
     const { query, isReverse, limit, share = limit } = step;
     const { where, order, select, group, totals } = query;
     this.#step = step;
     this.#path = path;
     this.#store = store;
-    this.#keys = treeRange(step.range);
+    const keys = treeRange(step.range);
+    this.#keys = staysIn(path, keys) ? undefined : keys;
     this.#filter = new Filter(where);
     this.#ordering = { order, isReverse };
     this.#ranking = new Ranking(this.#ordering, { limit, sizeBytesMax: Infinity });
@@ -320,8 +387,16 @@ class Examiner {
       !!totals?.measures.length ||
       [group, ...totals?.groupBy ?? [], ...order.map(({ field }) => field)].some(Array.isArray);
     this.#isCovered = isCovered(path, { query, wantedCount: limit });
-    this.#isTold = isCovered(path, { query, wantedCount: 0 }) && select === undefined &&
-      path.given.length === order.length;
+    this.#groupValuesOf = this.#isCovered && (totals !== undefined || groupsByValue(query))
+      ? groupReader(path, query)
+      : undefined;
+    const isProven = provesConditions(path, query) && path.given.length === order.length;
+    this.#isTold = isProven && select === undefined && totals === undefined &&
+      !Array.isArray(group);
+    this.#isEachDocument = where.some(({ field, isNegated }) => Array.isArray(field) && !isNegated);
+    this.#isSelectedUnparsed = isProven && this.#isEachDocument && select !== undefined &&
+      query.rules === "exact";
+    this.#viewedSizeBytesMax = path.index && isInOrder(path) ? viewedSizeBytesMax / limit : 0;
     this.#wantedCount = limit > 0 && path.orderedCount > 0 ? share : Infinity;
   }
 
@@ -346,10 +421,31 @@ class Examiner {
 
   /** Reads the value that a visit of an index entry may need. */
   prefetch(entry: WalkedEntry): void {
-    const key = indexedKeyOf(entry.key);
-    const treeKey = treeKeyOf(key);
-    const isInRange = this.#keys.start <= treeKey && treeKey < this.#keys.end;
-    if (isInRange && this.#filter.takesKey(key)) this.#store.get(treeKey, this.#step.at);
+    const treeKey = this.#fetchedKeyOf(entry.key);
+    if (treeKey !== undefined) this.#store.get(treeKey, this.#step.at);
+  }
+
+  /** Returns a cursor over the same entries that looks up their values in batches, if visits need them. */
+  fetching(entries: StoreCursor): StoreCursor {
+    if (this.#path.index === undefined || this.#isCovered) return entries;
+    return new FetchingCursor(entries, {
+      store: this.#store,
+      version: this.#step.at,
+      // The entry after the last tells that there are more.
+      expectedCount: Math.min(this.#wantedCount, this.#step.examinedCountMax) + 1,
+      keyOf: (entryKey) => this.#fetchedKeyOf(entryKey),
+    });
+  }
+
+  #fetchedKeyOf(entryKey: string): string | undefined {
+    const treeKey = keyOfOwner(entryKey);
+    const isTaken = !this.#filter.needsKey || this.#filter.takesKey(userKeyOf(treeKey));
+    return isTaken && this.#isInRange(treeKey) ? treeKey : undefined;
+  }
+
+  #isInRange(treeKey: string): boolean {
+    const keys = this.#keys;
+    return keys === undefined || (keys.start <= treeKey && treeKey < keys.end);
   }
 
   *#endVisitAfter(entry: WalkedEntry, match: Steps<boolean>): Steps {
@@ -361,8 +457,9 @@ class Examiner {
     const path = this.#path;
     if (path.index === undefined) {
       if (isMatch && --this.#wantedCount === 0) this.#isFull = true;
-    } else if (isMatch && !isOdd(path, entry.key)) {
-      if (--this.#wantedCount === 0) this.#endWithTies(entry.key);
+    } else if (isMatch) {
+      if (isOdd(path, entry.key)) this.#hasOddMatch = true;
+      else if (--this.#wantedCount === 0) this.#endWithTies(entry.key);
     }
     if (++this.#examinedCount >= examinedCountMax || this.#sizeBytes >= examinedSizeBytesMax) {
       this.#isFull = true;
@@ -376,19 +473,21 @@ class Examiner {
     return true;
   }
 
-  result(): StepResult {
-    this.#ranking.trim();
+  result(plan?: Plan, isIndexLost?: boolean): StepResult {
+    this.#ranking.trim(isInOrder(this.#path) && !this.#hasOddMatch);
     const isScan = this.#path.index === undefined;
     const last = isScan ? userKeyOf(this.#lastKey) : this.#lastKey;
     return {
       found: this.#ranking.kept,
       groups: [...this.#groups],
-      ...this.#totals && { totals: this.#totals.state },
+      totals: this.#totals?.state,
       examinedCount: this.#examinedCount,
       matchedCount: this.#matchedCount,
       invalidCount: this.#invalidCount,
       reached: this.#nextKey === undefined ? undefined : last,
       frontier: isScan ? undefined : this.#frontier(),
+      plan,
+      isIndexLost,
     };
   }
 
@@ -408,34 +507,51 @@ class Examiner {
   }
 
   /** Examines the key of an entry of an index. Returns true for a match. */
-  #follow(entry: WalkedEntry, index: DeclaredIndex): boolean | Steps<boolean> {
+  #follow(entry: FetchedEntry, index: DeclaredIndex): boolean | Steps<boolean> {
     const path = this.#path;
     const key = indexedKeyOf(entry.key);
-    const treeKey = treeKeyOf(key);
     // Other keys may be of shards that have not closed the version.
-    if (treeKey < this.#keys.start || treeKey >= this.#keys.end) return false;
+    if (this.#keys !== undefined && !this.#isInRange(treeKeyOf(key))) return false;
     if (!this.#filter.takesKey(key)) return false;
-    const mayRepeat = path.mayRepeat && (entry.source[entry.valueStart] & severalFlag) !== 0;
+    const hasSeveral = (entry.source[entry.valueStart] & severalFlag) !== 0;
+    const mayRepeat = path.mayRepeat && hasSeveral;
     if (this.#isCovered && !mayRepeat && !isOdd(path, entry.key)) {
-      this.#count(key, undefined);
-      return true;
+      if (this.#groupValuesOf === undefined) {
+        this.#count(key, undefined);
+        return true;
+      }
+      if (!hasSeveral) return this.#countGrouped(this.#groupValuesOf(entry.key, key));
     }
-    const found = this.#store.get(treeKey, this.#step.at);
-    if (found === undefined) return false;
-    const { bytes: source, version } = found;
-    this.#sizeBytes += source.length;
+    const value = entry.value ?? locateIn(this.#store, treeKeyOf(key), this.#step.at);
+    if (value === undefined) return false;
+    const { source, valueStart, valueEnd } = value;
+    this.#sizeBytes += valueEnd - valueStart;
     if (mayRepeat) {
-      const { keys } = entriesOf(index, key, documentIn(source));
+      const { keys } = entriesOf(index, key, documentIn(source, valueStart, valueEnd));
       this.#risingSpans ??= path.spans.toSorted((left, right) => left.start < right.start ? -1 : 1);
       if (!isFirstOf(path, entry.key, { all: keys, spans: this.#risingSpans })) return false;
     }
-    const value = { key, version, source, valueStart: 0, valueEnd: source.length };
-    if (!this.#isTold || isOdd(path, entry.key)) return this.#examine(key, value);
-    return this.#take({ key, values: givenValues(path, entry.key) }, value, undefined);
+    const document = this.#isSelectedUnparsed ? unparsedDocument(value) : undefined;
+    if (!(this.#isTold || document) || isOdd(path, entry.key)) return this.#examine(key, value);
+    return this.#take({ key, values: givenValues(path, entry.key) }, value, document);
+  }
+
+  /** Counts a match that has one value in each group field. */
+  #countGrouped(values: readonly FieldValue[]): true {
+    const table = this.#totals;
+    this.#matchedCount++;
+    if (table === undefined) {
+      this.#groups.set(values[0], (this.#groups.get(values[0]) ?? 0) + 1);
+      this.#isFull ||= this.#groups.size > groupCountMax;
+    } else {
+      finishSteps(table.add({ groupValues: values.map((value) => [value]), operands: [] }));
+      this.#isFull ||= table.failure !== undefined;
+    }
+    return true;
   }
 
   /** Examines the value of a key that meets the conditions on keys. Returns true for a match. */
-  #examine(key: string, value: WalkedEntry): boolean | Steps<boolean> {
+  #examine(key: string, value: LocatedValue): boolean | Steps<boolean> {
     const { query } = this.#step;
     if (query.isValidation) return this.#validate(value);
     const filter = this.#filter;
@@ -459,7 +575,7 @@ class Examiner {
     return this.#take(rankOf(query.order, key, sortedDocument(query, document)), value, document);
   }
 
-  #validate({ source, valueStart, valueEnd }: WalkedEntry): false {
+  #validate({ source, valueStart, valueEnd }: LocatedValue): false {
     const body = source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd);
     const form = documentForm(valueContentType(source, valueStart, valueEnd));
     if (isInvalidJson(body, form)) this.#invalidCount++;
@@ -467,7 +583,7 @@ class Examiner {
   }
 
   /** As `#examine`. Each condition, sort field and selection may pass over a very long array. */
-  *#examineLarge(key: string, value: WalkedEntry): Steps<boolean> {
+  *#examineLarge(key: string, value: LocatedValue): Steps<boolean> {
     const { query, limit } = this.#step;
     const { group, order } = query;
     yield;
@@ -493,7 +609,7 @@ class Examiner {
   }
 
   /** Takes a value that meets all conditions. Returns false if it is of an earlier page. */
-  #take(rank: Rank, value: WalkedEntry, document: Examined | undefined): boolean {
+  #take(rank: Rank, value: LocatedValue, document: Examined | undefined): boolean {
     const { limit, after } = this.#step;
     const { key } = rank;
     if (after !== undefined && compareRanks(this.#ordering, rank, after) <= 0) return false;
@@ -537,7 +653,7 @@ class Examiner {
     }
   }
 
-  #entry(value: WalkedEntry, key: string, document: Examined | undefined): Ranked["entry"] {
+  #entry(value: LocatedValue, key: string, document: Examined | undefined): Ranked["entry"] {
     const { source, valueStart, valueEnd, version } = value;
     const expiresAt = expiresAtOf(source, valueStart, valueEnd);
     const lease = leaseOf(source, valueStart, valueEnd);
@@ -549,13 +665,18 @@ class Examiner {
     }
     const bytes = this.#step.isKeysOnly
       ? noBytes
-      : this.#copy(source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd));
+      : this.#keep(source, valueBodyStart(source, valueStart, valueEnd), valueEnd);
     const contentType = valueContentType(source, valueStart, valueEnd);
-    return withLease({ key, bytes, contentType, version, expiresAt }, lease);
+    const entry = this.#isEachDocument
+      ? { key, bytes, contentType, version, expiresAt, isDocument: true }
+      : { key, bytes, contentType, version, expiresAt };
+    return withLease(entry, lease);
   }
 
-  /** Copies a value: a view would keep a whole block in memory for each match. */
-  #copy(bytes: Uint8Array): Uint8Array {
+  /** Returns the bytes of a match. A view keeps its whole block in memory, so most are copied. */
+  #keep(source: Uint8Array, start: number, end: number): Uint8Array {
+    const bytes = source.subarray(start, end);
+    if (source.length <= this.#viewedSizeBytesMax) return bytes;
     // To allocate takes longer than to find the value. But in a walk that sorts, a few matches would keep many slabs.
     if (!isInOrder(this.#path) || bytes.length > slabSizeBytes / 8) return new Uint8Array(bytes);
     if (this.#slabEnd + bytes.length > this.#slab.length) {

@@ -57,3 +57,19 @@ Deno.test("pageJson() is as entryJson() for text with any byte", () => {
     for (const isExact of [false, true]) check([...texts, entryOf("1")], { isExact });
   }
 });
+
+Deno.test("pageJson() is as entryJson() for documents that a query has matched", () => {
+  const json = '{"a":[1,2],"b":"\xc3\xa9"}';
+  const texts = [1, 5, 6, 7, 8, 9, json.length - 1, json.length].flatMap((at) =>
+    ["\n", "\r", "\t", " "].map((space) => json.slice(0, at) + space + json.slice(at))
+  );
+  for (const text of [...texts, `\xef\xbb\xbf${json}`, ` ${json}`]) {
+    const entries = [json, text, json].map((one) => entryOf(one, { isDocument: true }));
+    for (const isExact of [false, true]) check(entries, { isExact });
+  }
+});
+
+Deno.test("pageJson() writes any versionstamp", () => {
+  const versions = [0, 2 ** 31, 2 ** 32 - 1, 0x6_5432_fedc_ba98, Number.MAX_SAFE_INTEGER];
+  check(versions.map((version) => entryOf("1", { version })));
+});

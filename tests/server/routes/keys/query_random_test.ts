@@ -126,11 +126,10 @@ class Run {
     const draw = this.#draw;
     const way = draw.pick(["pages", "pages", "pages", "stream", "count", "groups"]);
     const isFitted = draw.pick([true, true, false]);
-    const { where, ...shape } = isFitted
-      ? draw.askedOf(draw.pick(this.#indexes).paths)
-      : draw.asked();
+    const { paths } = draw.pick(this.#indexes);
+    const { where, ...shape } = isFitted ? draw.askedOf(paths) : draw.asked();
     const asked: Asked = way === "groups"
-      ? { where, order: [], group: draw.path() }
+      ? { where, order: [], group: draw.pick([draw.path(), ...paths]) }
       : { where, ...shape };
     const prefix = draw.pick(["", "", "k/", "k/", "k/a"]);
     const at = draw.pick([undefined, undefined, draw.pick(this.#writes).version]);
