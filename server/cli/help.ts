@@ -31,7 +31,7 @@ export const commandGroups: Readonly<Record<string, readonly string[]>> = {
     "import",
     "export",
   ],
-  "Locks and queues": ["lock", "elect", "locks", "queue"],
+  "Leases, locks and queues": ["lease", "lock", "elect", "locks", "queue"],
   "Indexes and queries": ["index", "partition", "explain", "analyze", "stats"],
   "Running and monitoring": ["serve", "cluster", "status", "events", "hot"],
   "Cluster membership": [

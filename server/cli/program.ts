@@ -35,6 +35,7 @@ import { addKeyVerbs } from "./keys/key_verbs.ts";
 import { addPatch } from "./keys/patch_verb.ts";
 import { addLink } from "./admin/link_verb.ts";
 import { addList } from "./keys/list_verb.ts";
+import { addLease } from "./keys/lease_verb.ts";
 import { addLocks } from "./keys/lock_holders.ts";
 import { addLockVerbs } from "./keys/lock_verb.ts";
 import { addMembers, addMembershipVerbs } from "./cluster/members_verb.ts";
@@ -127,6 +128,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addWatch(program, io);
   addLockVerbs(program, io);
   addLocks(program, io);
+  addLease(program, io);
   addQueue(program, io);
   addIncrement(program, io);
   addPatch(program, io);

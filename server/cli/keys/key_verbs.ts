@@ -14,6 +14,7 @@ import type { CliIo } from "../cli_io.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { type ConditionOptions, withWhere, writeWhere } from "./conditional_write.ts";
 import { givenPrefix } from "./key_forms.ts";
+import { givenLease } from "./lease_verb.ts";
 import { runList } from "./list_verb.ts";
 import { type StalenessOptions, stalenessQuery, withStaleness } from "./staleness.ts";
 import { printJson, visible } from "../support/output.ts";
@@ -35,6 +36,7 @@ interface GetOptions extends KeyVerbOptions, StalenessOptions {
 interface PutOptions extends KeyVerbOptions, ValueOptions, ConditionOptions {
   readonly ttl?: string;
   readonly keepTtl?: boolean;
+  readonly lease?: string;
   readonly ifAbsent?: boolean;
 }
 
@@ -69,6 +71,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
   withWhere(withValue(put))
     .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
     .option("--keep-ttl", "keep the key's current expiry")
+    .option("--lease <id>", "delete the key when this lease ends", givenLease)
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
     .option("--if-absent", "write only if the key does not exist")
     .option(
@@ -133,7 +136,7 @@ async function runPut(
   }
   const key = keyBytes(given.key, options.keyBase64 === true);
   const { keepTtl } = options;
-  const lifetime = { ttl: options.ttl };
+  const lifetime = { ttl: options.ttl, lease: options.lease };
   const path = keyPath(key) + queryOf({ ...lifetime, keep_ttl: keepTtl ? "true" : undefined });
   const { body, contentType } = await givenValue(io, given.value, options);
   const headers: Record<string, string> = { "content-type": contentType };

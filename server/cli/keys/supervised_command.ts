@@ -41,7 +41,7 @@ export async function runSupervised(
   watchdog?.watch(child.pid);
   let wasStopped = false;
   // If somebody kills the watchdog, at least the command itself can still be stopped.
-  watchdog?.exited.then((hasStopped) => {
+  void watchdog?.exited.then((hasStopped) => {
     wasStopped ||= hasStopped && killsAt === Infinity;
     watchdog = undefined;
   });
@@ -61,7 +61,8 @@ export async function runSupervised(
     if (held.signal.aborted) onAbort();
     const { remainingMs } = held;
     if (killsAt === Infinity) {
-      if (remainingMs > lastRemainingMs) watchdog?.stopIn(remainingMs - graceMs);
+      const isRenewed = remainingMs > lastRemainingMs && remainingMs < Infinity;
+      if (isRenewed) watchdog?.stopIn(remainingMs - graceMs);
       lastRemainingMs = remainingMs;
     } else if (remainingMs === 0 || performance.now() >= killsAt) {
       if (watchdog) watchdog.hurry();
