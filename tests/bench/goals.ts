@@ -255,4 +255,13 @@ export const goals: readonly Goal[] = [
     undefined,
     50,
   ),
+  ...([["keys lost", 0], ["signals aborted", 0], ["peak memory of a node", 600]] as const).map(
+    ([figure, bound]) => {
+      const metric = `leases through a leader kill: ${figure}`;
+      return { ...atMost(metric, metric, undefined, bound), required: bound };
+    },
+  ),
+  ...["steady", "saturated"].map((pace) =>
+    atMost(`CPU per lease renewal, ${pace}`, `CPU per renewal, ${pace}`, "etcd", 1)
+  ),
 ];

@@ -3,7 +3,7 @@
  * [--before FOLDER] [--size 10GB]`.
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
- * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
+ * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, links,
  * network, contention, scale-out, scale-sim, idle-shards, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -32,6 +32,7 @@ import { runHttpPart } from "./http_part.ts";
 import { runIdleShardsPart } from "./idle_shards_part.ts";
 import { runImportPart } from "./import_part.ts";
 import { runIndexedPutsPart } from "./indexed_puts_part.ts";
+import { runLeasesPart } from "./leases_part.ts";
 import { runLinksPart } from "./links_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
 import { runManyKeysPart } from "./many_keys_part.ts";
@@ -87,6 +88,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     move: runMovePart,
     oracle: runOraclePart,
     failover: runFailoverPart,
+    leases: runLeasesPart,
     overload: runOverloadPart,
     groups: runGroupsPart,
     "idle-shards": runIdleShardsPart,
