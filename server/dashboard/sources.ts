@@ -33,11 +33,15 @@ export { default as "parts/icons.js" } from "./parts/icons.js" with { type: "tex
 export { default as "parts/key_forms.js" } from "./parts/key_forms.js" with { type: "text" };
 export { default as "parts/key_search.js" } from "./parts/key_search.js" with { type: "text" };
 export { default as "parts/key_tree.js" } from "./parts/key_tree.js" with { type: "text" };
+export { default as "parts/leases.js" } from "./parts/leases.js" with { type: "text" };
+export { default as "parts/listing.js" } from "./parts/listing.js" with { type: "text" };
+export { default as "parts/locks.js" } from "./parts/locks.js" with { type: "text" };
 export { default as "parts/new_key.js" } from "./parts/new_key.js" with { type: "text" };
 export { default as "parts/node_table.js" } from "./parts/node_table.js" with { type: "text" };
 export { default as "parts/palette.js" } from "./parts/palette.js" with { type: "text" };
 export { default as "parts/query_plan.js" } from "./parts/query_plan.js" with { type: "text" };
 export { default as "parts/query_results.js" } from "./parts/query_results.js" with { type: "text" };
+export { default as "parts/queues.js" } from "./parts/queues.js" with { type: "text" };
 export { default as "parts/ring.js" } from "./parts/ring.js" with { type: "text" };
 export { default as "parts/table.js" } from "./parts/table.js" with { type: "text" };
 export { default as "parts/time_slider.js" } from "./parts/time_slider.js" with { type: "text" };
@@ -51,3 +55,4 @@ export { default as "places/overview.js" } from "./places/overview.js" with { ty
 export { default as "places/query.js" } from "./places/query.js" with { type: "text" };
 export { default as "places/replication.js" } from "./places/replication.js" with { type: "text" };
 export { default as "places/storage.js" } from "./places/storage.js" with { type: "text" };
+export { default as "places/workers.js" } from "./places/workers.js" with { type: "text" };

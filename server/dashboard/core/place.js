@@ -12,6 +12,7 @@ export const placeNames = [
   "overview",
   "keys",
   "query",
+  "workers",
   "cluster",
   "replication",
   "storage",

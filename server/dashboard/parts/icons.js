@@ -15,6 +15,7 @@ const paths = {
   backups: "M2.5 8a5.7 5.7 0 1 0 1.7-4L2.5 5.6M2.5 2v3.6h3.6M8 5v3.2l2.2 1.3",
   activity: "M2 4h1M2 8h1M2 12h1M6 4h8M6 8h8M6 12h5",
   query: "M2 3h12L9.5 8.5V13l-3-1.5v-3z",
+  workers: "M2 4h2.5v8H2zM6.8 4h2.5v8H6.8zM12 5.5 14.5 8 12 10.5",
   replication: "M2 5h11M10.5 2.5 13 5l-2.5 2.5M14 11H3M5.5 8.5 3 11l2.5 2.5",
   search: "M7 12A5 5 0 1 0 7 2a5 5 0 0 0 0 10zM10.8 10.8 14 14",
   folder: "M6 4l4 4-4 4",
