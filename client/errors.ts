@@ -74,10 +74,11 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
     410: "gone",
     412: "conflict",
   };
-  const own = ownCodes.includes(code)
-    ? code as ErrorCode
-    : code === "lease_not_found"
+  const own = ownCodes.includes(code) ? code as ErrorCode : code === "lease_not_found"
     ? "gone"
+    // These have the status of a conflict, after which a transaction would run again.
+    : code === "lease_limit_exceeded" || (code === "refused" && "lease" in problem)
+    ? "invalid"
     : status < 500 && status !== 408 && status !== 429
     ? finalCodes[status] ?? "invalid"
     : isWrite && !retryable

@@ -8,10 +8,15 @@ import { inOrder } from "./wire.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
+/** A stored value. */
+interface Attachable {
+  readonly versionstamp: string;
+  readonly lease?: string;
+}
+
 /** What leases need of the database. */
 export interface LeaseStore {
-  /** Each write of a key stores a new object. */
-  readonly values: ReadonlyMap<string, object>;
+  readonly values: ReadonlyMap<string, Attachable>;
   /** Deletes keys in one commit. */
   remove(keys: readonly string[]): void;
   refusal(status: number, code: string, detail: string): Error;
@@ -28,11 +33,10 @@ interface LiveLease {
 const ttlMsMin = 1_000;
 const ttlMsMax = 86_400_000;
 
-/** Live leases, and the values that are attached to them. */
+/** The live leases. An attached value has the field `lease`. */
 export class MemoryLeases {
   readonly #store: LeaseStore;
   readonly #leases = new Map<string, LiveLease>();
-  readonly #attachments = new WeakMap<object, LiveLease>();
 
   constructor(store: LeaseStore) {
     this.#store = store;
@@ -59,18 +63,12 @@ export class MemoryLeases {
     return method === "PUT" ? { id, ttlMs } : { id, revoked: true };
   }
 
-  /** Gives the result of an operation the lease that it names, or the one that it keeps. @returns `after`. */
-  attach<After>(operation: Fields, before: object | undefined, after: After): After {
-    const { op, lease: id, ttl, keepTtl } = operation;
-    if (id !== undefined && (ttl !== undefined || keepTtl)) {
-      throw this.#store.refusal(400, "invalid_request", "Cannot combine a lease with a TTL");
-    }
-    const isKept = ttl === undefined && (op !== "set" || keepTtl === true);
-    const lease = id === undefined
-      ? isKept && before && this.#attachments.get(before)
-      : this.#find(String(id));
-    if (lease && after instanceof Object) this.#attachments.set(after, lease);
-    return after;
+  /** Returns the result of an operation with the lease that it names, or the one that it keeps. */
+  attach<After>(operation: Fields, before: Attachable | undefined, after: After): After {
+    const { op, lease: id, keepTtl } = operation;
+    const kept = op !== "set" || keepTtl ? before?.lease : undefined;
+    const lease = id === undefined ? kept : this.#find(String(id)).id;
+    return lease && typeof after === "object" ? { ...after, lease } : after;
   }
 
   /** Ends the leases whose time is over. */
@@ -96,7 +94,7 @@ export class MemoryLeases {
   }
 
   #keysOf(lease: LiveLease): string[] {
-    return [...this.#store.values].filter(([, value]) => this.#attachments.get(value) === lease)
+    return [...this.#store.values].filter(([, value]) => value.lease === lease.id)
       .map(([key]) => key).sort(inOrder);
   }
 

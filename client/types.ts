@@ -193,6 +193,8 @@ export interface Entry<Stored = unknown> {
   /** Version of the write. Later ones are greater, as text too. */
   readonly version: string;
   readonly expiresAt: Date | null;
+  /** ID of the lease that the key is attached to. */
+  readonly lease?: string;
 }
 
 /**

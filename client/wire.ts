@@ -15,6 +15,7 @@ export interface Shown extends ShownProblem {
   readonly contentType?: string;
   readonly versionstamp: string;
   readonly expiresAt: string | null;
+  readonly lease?: string;
   readonly deleted?: boolean;
   readonly touched?: boolean;
 }
@@ -58,12 +59,13 @@ export async function entryOf<K extends Key | Range>(
   named: K,
   found: Shown,
 ): Promise<Entry<Value<K>>> {
-  const { key, versionstamp, expiresAt } = found;
+  const { key, versionstamp, expiresAt, lease } = found;
   return {
     key,
     value: await parse(named, valueOf(found)) as Value<K>,
     version: versionstamp,
     expiresAt: expiresAt === null ? null : new Date(expiresAt),
+    ...lease && { lease },
   };
 }
 

@@ -273,6 +273,28 @@ export const examples: Readonly<Record<string, (db: Client) => Promise<void>>> =
     deepEqual([await db.get("n"), await db.get("a")], [5, undefined]);
   },
 
+  async "a lease keeps its keys through changes other than a plain set, and deletes them together"(
+    db,
+  ) {
+    await using lease = await db.lease("1h");
+    const names = ["added", "appended", "kept", "merged", "replaced", "touched"];
+    const values: Record<string, unknown> = { appended: "a", merged: {} };
+    for (const name of names) await db.set(name, values[name] ?? 1, { lease });
+    await db.add("added");
+    await db.append("appended", "b");
+    await db.set("kept", 2, { keepTtl: true });
+    await db.merge("merged", { a: 1 });
+    await db.set("replaced", 2);
+    await db.touch("touched", "2h");
+    await db.transaction((tx) => void tx.set("with a ttl", 1, { lease, ttl: "2h" }));
+    const detached = (await db.list({}).toArray()).filter((entry) => entry.lease !== lease.id);
+    deepEqual(detached.map(({ key }) => key), ["replaced"]);
+    await lease.revoke();
+    await rejectsWith("gone", db.set("late", 1, { lease }));
+    await rejectsWith("gone", db.atomic().set("a", 1).set("late", 1, { lease }).commit());
+    equal(await db.count({}), 1);
+  },
+
   async "a lock has one holder at a time, and its token grows"(db) {
     let holderCount = 0;
     const tokens: string[] = [];

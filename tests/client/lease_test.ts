@@ -142,3 +142,14 @@ Deno.test("a stall does not make each of many leases send a renewal of its own a
     await sleep(100);
     equal(sentCount(), 400);
   }));
+
+Deno.test("a transaction does not run again when a lease refuses its keys", () =>
+  inVirtualWorld(async ({ join }) => {
+    for (const code of ["lease_limit_exceeded", "refused"]) {
+      const member = join();
+      member.network = () => Promise.resolve(Response.json({ code, lease: "a" }, { status: 409 }));
+      const written = member.db.transaction((tx) => void tx.set("a", 1, { lease: "a" }));
+      await rejects(written, { code: "invalid" });
+      equal(member.asked.length, 1);
+    }
+  }));
