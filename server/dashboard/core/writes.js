@@ -31,7 +31,10 @@ export function ttlText(ms) {
 }
 
 /** Stores text. Unlike `PUT`, a transaction accepts every key and never changes the content type. */
-export function writeText(name, { text, contentType, ttl, onlyIf }) {
+export function writeText(
+  name,
+  { text, contentType, ttl = undefined, keepTtl = undefined, onlyIf },
+) {
   const keyBase64 = btoa(bytesOf(name));
   // The node converts JSON to the encoding of Deno KV.
   const content = contentType === denoType
@@ -39,7 +42,7 @@ export function writeText(name, { text, contentType, ttl, onlyIf }) {
     : { valueBase64: btoa(bytesOf(text.toWellFormed())) };
   return post("/v1/txn", {
     checks: [{ keyBase64, versionstamp: onlyIf }],
-    mutations: [{ op: "set", keyBase64, ...content, contentType, ttl }],
+    mutations: [{ op: "set", keyBase64, ...content, contentType, ttl, keepTtl }],
   });
 }
 

@@ -117,6 +117,18 @@ Deno.test({
         await sees(page, "p", "No dead items");
         equal((await api("GET", `queue/${name}`)).ready, 3);
       });
+      await test.step("an edit leaves a key attached to its lease", async () => {
+        const key = `service/${markup}/1`;
+        await page.getByRole("link", { name: key }).click();
+        await sees(page, "p", `attached to lease ${lease.id}`);
+        await page.getByRole("button", { name: "Edit" }).click();
+        await page.getByLabel("New value").fill("7");
+        await page.getByRole("button", { name: "Save" }).click();
+        await sees(page, ".toast", "was saved");
+        const entry = await db.getEntry(key);
+        deepEqual([entry?.value, entry?.lease], [7, lease.id]);
+        await page.getByRole("link", { name: "Workers" }).click();
+      });
       await test.step("a lease is revoked only after a confirmation", async () => {
         for (const isAccepted of [false, true]) {
           equal(await db.count({ prefix: "service/" }), 5);
