@@ -24,12 +24,12 @@ export interface MultiGetSources {
   readonly runs: readonly ((key: string) => SstableReader | undefined)[];
 }
 
-/** A key for which the sources so far have no entry. */
+/** A key that no memtable has, and the newest table that may have it. */
 interface Lookup {
   readonly place: number;
   readonly key: string;
   readonly hash: number;
-  table: SstableReader | undefined;
+  readonly table: SstableReader;
 }
 
 /** Returns the newest entry of each key at or below a version; undefined if it has none, or finding it takes more. */
@@ -39,7 +39,7 @@ export function multiGet(
   version: number,
 ): (FoundEntry | undefined)[] {
   const found: (FoundEntry | undefined)[] = [];
-  let open: Lookup[] = [];
+  const open: Lookup[] = [];
   for (let place = 0; place < keys.length; place++) {
     const key = keys[place];
     let entry: FoundEntry | undefined;
@@ -47,29 +47,32 @@ export function multiGet(
       entry = memtables[at].getNearby(key, version);
     }
     found.push(entry);
-    if (entry === undefined) open.push({ place, key, hash: hashOfKey(key), table: undefined });
+    const table = entry === undefined ? newestTableOf(runs, key) : undefined;
+    if (table?.keyCache !== undefined) open.push({ place, key, hash: hashOfKey(key), table });
   }
-  for (const tableFor of runs) {
-    for (const lookup of open) lookup.table = tableFor(lookup.key);
-    touchKeyCaches(open);
-    const left: Lookup[] = [];
-    for (const lookup of open) {
-      const { place, key, hash, table } = lookup;
-      const newest = table?.findCached(key, hash);
-      if (newest === undefined) {
-        if (table === undefined || (table.hasMetadata && !table.mayContain(key))) left.push(lookup);
-      } else if (newest.version <= version) found[place] = newest;
-    }
-    open = left;
+  touchKeyCaches(open);
+  for (const { place, key, hash, table } of open) {
+    const newest = table.findCached(key, hash);
+    if (newest !== undefined && newest.version <= version) found[place] = newest;
   }
   touchValues(found);
   return found;
 }
 
+/** Returns the first table that may hold a key. The last run's filter is not asked: its key cache answers sooner. */
+function newestTableOf(runs: MultiGetSources["runs"], key: string): SstableReader | undefined {
+  for (let run = 0; run < runs.length; run++) {
+    const table = runs[run](key);
+    if (table === undefined) continue;
+    if (run === runs.length - 1 || !table.hasMetadata || table.mayContain(key)) return table;
+  }
+  return undefined;
+}
+
 function touchKeyCaches(lookups: readonly Lookup[]): void {
   let sum = 0;
-  for (const { table, hash } of lookups) sum ^= table?.keyCache?.touchSlot(hash) ?? 0;
-  for (const { table, hash } of lookups) sum ^= table?.keyCache?.touchRecord(hash) ?? 0;
+  for (const { table, hash } of lookups) sum ^= table.keyCache?.touchSlot(hash) ?? 0;
+  for (const { table, hash } of lookups) sum ^= table.keyCache?.touchRecord(hash) ?? 0;
   touched[0] = sum;
 }
 

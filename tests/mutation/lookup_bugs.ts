@@ -29,8 +29,8 @@ export const lookupBugs: readonly PlantedBug[] = [
   {
     name: "lookups: a multi-get passes a table whose key cache lacks a key",
     file: "storage/reads/multi_get.ts",
-    find: " && !table.mayContain(key)",
-    replace: "",
+    find: "table.mayContain(key)",
+    replace: "table.findCached(key, hashOfKey(key))",
     tests: gets,
   },
   {
