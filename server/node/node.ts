@@ -22,6 +22,7 @@ import {
 } from "../../storage/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../../consensus/mod.ts";
+import { FeatureGate } from "../../sharding/cluster/feature_gate.ts";
 import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import type { ClusterAdmin, Standings } from "../../sharding/cluster/state/member.ts";
@@ -111,6 +112,13 @@ export class Node {
         parts.shards.some(({ replica }) => replica.usesExactJson);
       return isInUse ? undefined : reason;
     };
+    // These came with one protocol version, so they share a gate.
+    const updates = new FeatureGate({
+      feature: "patches",
+      title: "patches, fields, keepTtl, conditions or range checks",
+      sources: parts,
+      proposer: parts.control,
+    });
     const database = new LocalDatabase({
       replica,
       leader,
@@ -130,6 +138,7 @@ export class Node {
       identify: (touched) => router.identify(touched),
       knownOlderMember: (feature) => knownOlderMember(parts, feature),
       whyInexact,
+      enableUpdates: (deadlineMs) => updates.enable(deadlineMs),
       // Once there is one, an unreachable member needs the feature anyway.
       whyNoCompoundUnique: () =>
         hasCompoundUnique(replica.horizons.catalog)

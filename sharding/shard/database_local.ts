@@ -11,6 +11,7 @@ import { type ByteWriter, type Clock, invariant, runSteps } from "../../storage/
 import { type Catalog, hasExactIndexes, ReadTask, tryGet, tryGets } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
+import { isEdit } from "./commands/edit.ts";
 import { featureFor } from "./commands/mutation.ts";
 import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
@@ -111,6 +112,8 @@ export interface LocalDatabaseConfig {
   readonly leases?: LeaseGateway;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
+  /** Allows edits, conditions and range checks in the log. Undefined if they are allowed already. */
+  enableUpdates?(deadlineMs: number): Promise<void> | undefined;
   /** Names a reachable member that lacks a feature. */
   knownOlderMember?(feature: Feature): string | undefined;
   /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
@@ -492,6 +495,23 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   #propose(command: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+    const enabling = isUpdate(command) && !this.#standby("write")
+      ? this.#config.enableUpdates?.(options.deadlineMs)
+      : undefined;
+    if (enabling === undefined) return this.#proposeEnabled(command, options, order);
+    // The next command on its key must not overtake it.
+    if (order?.own !== undefined) order.own.isElsewhere = true;
+    return enabling.then(
+      () => this.#proposeEnabled(command, options, order),
+      (error) => Promise.reject(toShardError(error)),
+    );
+  }
+
+  #proposeEnabled(
+    command: Command,
+    options: WriteOptions,
+    order?: KeyOrder,
+  ): Promise<CommandResult> {
     const { leases } = this.#config;
     const isLinking = command.kind === "declare" && command.declaration.action === "set_links";
     if (leases === undefined || !(isLinking || involvesLease(command)) || this.#standby("write")) {
@@ -744,6 +764,12 @@ function featureOf(command: Command): Feature | undefined {
   }
   if (command.kind !== "transaction") return undefined;
   return featureOfChecks(command.checks) ?? featureFor(command.mutations);
+}
+
+/** Returns whether a command has an edit, a condition on a value or a range check. */
+function isUpdate(command: Command): boolean {
+  return command.kind === "transaction" &&
+    (featureOfChecks(command.checks) !== undefined || command.mutations.some(isEdit));
 }
 
 /** Place of a command among those on its key. */

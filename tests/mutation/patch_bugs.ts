@@ -39,6 +39,13 @@ export const patchBugs: readonly PlantedBug[] = [
     tests: properties,
   },
   {
+    name: "patch: an older member that is down does not hold edits back",
+    file: "server/node/node.ts",
+    find: "updates.enable(deadlineMs)",
+    replace: "void [updates, deadlineMs]",
+    tests: ["tests/sharding/router/edits_test.ts"],
+  },
+  {
     name: "patch: a returned document has no place among the reads of several shards",
     file: "sharding/shard/commands/part.ts",
     find: 'list === "reads" || isReturned',

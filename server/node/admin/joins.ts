@@ -75,6 +75,11 @@ const requirements: readonly Requirement[] = [
     ({ machine }) => machine.state.features?.includes("leases"),
     "which does not support leases",
   ],
+  [
+    "patches",
+    ({ machine }) => machine.state.features?.includes("patches"),
+    "which does not support patches, conditions or range checks",
+  ],
   ["manyShards", hasManyShards, `which supports ${olderShardCountMax} shards`],
   [
     "dataThreads",

@@ -26,6 +26,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["configurationImport", /import/, (parts) => withState(parts, { standby: { imported: {} } })],
   ["exactJson", /exact numbers/, () => ({ usesExactJson: yes })],
   ["leases", /leases/, (parts) => withState(parts, { features: ["leases"] })],
+  ["patches", /range checks/, (parts) => withState(parts, { features: ["patches"] })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
   ["compoundUnique", /several fields/, () => ({ hasCompoundUnique: yes })],
   ["rounds", /cross-shard transactions/, () => ({ mayHaveRounds: yes })],

@@ -246,6 +246,19 @@ Deno.test("Arithmetic on a field changes only that number, and creates what is m
     notEqual(await expiryAfter({ ttl: "2h" }), first);
   }));
 
+Deno.test("Edits keep a key attached to its lease", () =>
+  withClient(async (client) => {
+    const { json: { id } } = await client.post("leases", { ttl: "1h" });
+    await client.put(`a?lease=${id}`, "{}");
+    await client.put("a?keep_ttl", '{"n":1}');
+    await client.merge("a", '{"m":1}');
+    await client.patch("a", [{ op: "remove", path: "/m" }]);
+    await client.mutate({ op: "add", key: "a", field: "n", value: 1 });
+    equal((await client.get("a")).text, '{"n":2}');
+    await client.send("DELETE", `leases/${id}`);
+    equal((await client.get("a")).status, 404);
+  }, 2));
+
 Deno.test("PUT with keep_ttl keeps the expiry of the value that it replaces", () =>
   withClient(async (client) => {
     await client.put("a?ttl=1h", "1");
