@@ -43,7 +43,7 @@ type Scope = Pick<Definition, "prefixes" | "direction">;
 /** The refusals of a peer with which a link is not made. */
 const finalReasons: readonly unknown[] = [
   ...["scope_overlaps", "same_cluster", "name_taken", "one_way_ring", "too_many_clusters"],
-  ...["indexed_unique", "partitioned"],
+  ...["indexed_unique", "partitioned", "leased"],
 ];
 
 /** See the module. */

@@ -153,7 +153,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   opened.defer(() => expiry.stop());
   const { database } = config;
   const leases = holdsData
-    ? new LeaseKeeper({ ...shared, ...config.leases, leader, database, logger, met })
+    ? new LeaseKeeper({ ...shared, ...config.leases, nodeId, leader, database, logger, met })
     : undefined;
   opened.defer(() => leases?.stop());
   const upkeep = openUpkeep({ ...shard, gate, repair, expiry, builder, leases }, config);

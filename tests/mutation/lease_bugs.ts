@@ -63,6 +63,13 @@ export const leaseBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
+    ...expiry("transfer of leadership"),
+    name: "a transfer of leadership restarts the timers of leases",
+    file: "sharding/shard/leases/handover.ts",
+    find: "question: reaper.term - 1",
+    replace: "question: reaper.term",
+  },
+  {
     ...expiry("its only node"),
     name: "a pause gives leases no grace period",
     file: reaper,

@@ -130,7 +130,7 @@ Deno.test("a chunked body is not read past the limit", async () => {
   equal(pulled <= 6, true, `${pulled} chunks`);
 });
 
-Deno.test("requests in work are bounded, and health is answered nevertheless", async () => {
+Deno.test("requests in work are bounded, but health checks and lease renewals are answered", async () => {
   const h = harness({ requestCountMax: 1 });
   const gate = Promise.withResolvers<void>();
   const get = h.database.get.bind(h.database);
@@ -143,6 +143,7 @@ Deno.test("requests in work are bounded, and health is answered nevertheless", a
   equal(refused.headers.get("retry-after"), "1");
   await problem(refused, 429, "overloaded");
   equal((await h.send("GET", "/livez")).status, 200);
+  await problem(await h.send("PUT", `/v1/leases/${"0".repeat(24)}`), 404, "lease_not_found");
   gate.resolve();
   equal((await first).status, 404);
   equal((await h.send("GET", "/v1/kv/b")).status, 404, "there is room again");

@@ -167,7 +167,8 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
     answer: objectSchema("LeaseRevoked", { id: "string", revoked: { const: true } }),
     problems: [...writeProblems, "lease_not_found"],
     async handle(exchange) {
-      const { id } = await runOnPath(exchange, "revoke");
+      const { id, version = 0 } = await runOnPath(exchange, "revoke");
+      exchange.response.advanceSession(version);
       return exchange.answerObject({ id, revoked: true });
     },
   }),

@@ -37,6 +37,8 @@ export interface LeaseSummary {
 export type LeaseResult =
   | LeaseSummary & {
     readonly outcome: "done";
+    /** Of `revoke`: the keys are gone at this version. */
+    readonly version?: number;
     /** Of `inspect`. */
     readonly remainingMs?: number;
     /** Of `inspect`, the attached keys in order; of `sweep`, those whose members it has removed. */

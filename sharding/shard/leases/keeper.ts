@@ -14,15 +14,14 @@ import { ShardError } from "../model/errors.ts";
 import { resharding } from "../model/failures.ts";
 import { leaseIdOf, leaseLimits, type LeaseWrite, mayUseLease } from "../model/lease.ts";
 import { hasCeded } from "../replica/leadership.ts";
-import { type CallKind, type GroupCalls, jsonKind } from "../rpc/group_calls.ts";
+import { type CallKind, jsonKind } from "../rpc/group_calls.ts";
 import { attachedKeys } from "./members.ts";
 import { type LedLease, Reaper, type ReaperConfig } from "./reaper.ts";
 import { tickMs } from "./timers.ts";
+import { Handover, type HandoverConfig } from "./handover.ts";
 
 /** Dependencies of a {@linkcode LeaseKeeper}. */
-export interface LeaseKeeperConfig extends ReaperConfig {
-  readonly calls: GroupCalls;
-}
+export type LeaseKeeperConfig = ReaperConfig & HandoverConfig;
 
 /** The call to the leader of a lease's shard. */
 export const leaseCall: CallKind<LeaseRequest, LeaseResult> = {
@@ -33,12 +32,14 @@ export const leaseCall: CallKind<LeaseRequest, LeaseResult> = {
 /** The leases of one shard on this node. */
 export class LeaseKeeper {
   readonly #config: LeaseKeeperConfig;
+  readonly #handover: Handover;
   #reaper: Reaper | undefined;
   #servingTimer: Timer | undefined;
   #isStopped = false;
 
   constructor(config: LeaseKeeperConfig) {
     this.#config = config;
+    this.#handover = new Handover(config);
     config.calls.handle(leaseCall, config.group, (request, { deadlineMs }) => {
       return this.#serve(request, deadlineMs);
     });
@@ -63,8 +64,13 @@ export class LeaseKeeper {
       !hasCeded(replica);
     const isActive = mayLead && replica.isServing;
     if (isActive && this.#reaper?.term === group.term) return this.#reaper;
-    this.#reaper?.stop();
+    this.#handover.noteLeader();
+    if (this.#reaper !== undefined) {
+      this.#reaper.stop();
+      this.#handover.retire(this.#reaper);
+    }
     this.#reaper = isActive ? new Reaper(this.#config) : undefined;
+    if (this.#reaper !== undefined) void this.#handover.adopt(this.#reaper);
     // The target of a split begins to serve without an entry of its own.
     if (mayLead && !isActive && replica.tenure.isWhole) {
       this.#servingTimer ??= clock.setTimer(tickMs, () => {
@@ -80,6 +86,7 @@ export class LeaseKeeper {
     this.#isStopped = true;
     this.#servingTimer?.cancel();
     this.review();
+    this.#handover.retire(undefined);
   }
 
   async #serve(request: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
@@ -101,7 +108,10 @@ export class LeaseKeeper {
       return { outcome: "lease_not_owned" };
     }
     const done = { outcome: "done", id, ttlMs, owner } as const;
-    if (op === "revoke") return await this.#revoke(lease, reaper, deadlineMs).then(() => done);
+    if (op === "revoke") {
+      await this.#revoke(lease, reaper, deadlineMs);
+      return { ...done, version: this.#config.replica.lastVersion };
+    }
     // A close that is not committed may be lost with this leader. The caller asks again.
     if (lease.end !== undefined) throw askAgain();
     if (op === "sweep") return { ...done, keys: await reaper.sweep(lease) };
@@ -119,6 +129,7 @@ export class LeaseKeeper {
   #restart(lease: LedLease | undefined, token: string): void {
     if (lease === undefined || !mayUseLease(lease.record, token)) return;
     lease.deadlineMs = this.#config.clock.monotonicMs() + lease.record.ttlMs;
+    lease.isRenewed = true;
   }
 
   /** Waits until everything committed is applied, under the leadership of a reaper. */

@@ -9,6 +9,7 @@
  * Invariants, which `tests/models/lease_expiry` checks:
  *
  *  1. Every timer starts at its full TTL, after this leadership has begun. So renewals need not be logged.
+ *     Only the leader of the term before, which has stopped renewing, can shorten it (`handover.ts`).
  *  2. A lease that is ending is never renewed, and its close is proposed only in this leader's term.
  *  3. Its members are read after the close is applied, when no key can be attached any more.
  *
@@ -69,6 +70,8 @@ export interface ReaperConfig {
 export interface LedLease extends TimedLease {
   /** Set while it is ending or closed. */
   end?: { job?: Promise<void>; failureCount: number; retryAtMs: number };
+  /** Set once this leader has restarted its timer. */
+  isRenewed: boolean;
   sweeping?: Promise<string[]>;
   /** It is swept once it has so many members. */
   sweptAtCount: number;
@@ -118,6 +121,20 @@ export class Reaper {
   /** Leases that have expired or were revoked, and whose keys are not deleted yet. */
   get endingCount(): number {
     return this.#ending.size;
+  }
+
+  /** The last time at which a quorum was known to follow this leader, while it had leases. */
+  get confirmedAtMs(): number {
+    return this.#confirmedAtMs;
+  }
+
+  /** Moves the deadline of a lease forward, unless this leader has renewed it. */
+  shorten(id: string, deadlineMs: number): void {
+    const lease = this.leases.get(id);
+    if (lease === undefined || lease.isRenewed || lease.end !== undefined) return;
+    this.#timers.remove(lease);
+    lease.deadlineMs = Math.min(lease.deadlineMs, deadlineMs);
+    this.#timers.add(lease);
   }
 
   /** Stops. Work that is under way ends by itself, and starts no more. */
@@ -193,7 +210,10 @@ export class Reaper {
       if (this.leases.size === 0) this.#tickedAtMs = this.#confirmedAtMs = nowMs;
       const deadlineMs = nowMs + record.ttlMs;
       const sweptAtCount = Math.max(sweptAtCountMin, 2 * record.memberCount);
-      this.leases.set(id, lease = { id, record, deadlineMs, bucket: 0, sweptAtCount });
+      this.leases.set(
+        id,
+        lease = { id, record, deadlineMs, bucket: 0, sweptAtCount, isRenewed: false },
+      );
       this.#timers.add(lease);
       this.#task.start();
     }

@@ -1,15 +1,25 @@
 import { equal } from "node:assert/strict";
+import { isLongRun } from "../../support/share.ts";
 import { explore } from "../shards/explore.ts";
 import { type Mistake, protocol } from "./protocol.ts";
 
-Deno.test("protocol() never ends a lease early, and leaves no key behind", () => {
-  const { violation, trace } = explore(protocol());
-  equal(violation, undefined, [...trace, violation].join("\n"));
-});
+for (const [renewals, elections] of [[1, 1], [2, 1], [1, 2]]) {
+  const about = `${renewals} renewals and ${elections} elections`;
+  Deno.test(
+    `protocol() holds with ${about}`,
+    { ignore: renewals + elections > 2 && !isLongRun },
+    () => {
+      const { violation, trace } = explore(protocol({ renewals, elections }));
+      equal(violation, undefined, [...trace, violation].join("\n"));
+    },
+  );
+}
 
 const mistakes: [string, Mistake, string][] = [
   ["a deposed leader acknowledges a renewal", "renewal_unconfirmed", "it ends early"],
   ["a new leader keeps the logged deadline", "timer_inherited", "it ends early"],
+  ["a handover skips a term", "handover_skips_term", "it ends early"],
+  ["a handover shortens a renewed lease", "handover_overrides_renewal", "it ends early"],
   ["a close commits in a later term", "close_in_any_term", "it ends early"],
   ["an expired timer is restarted", "expired_renewed", "it ends early"],
   ["timers follow the wall clock", "wall_clock", "it ends early"],
@@ -20,6 +30,6 @@ const mistakes: [string, Mistake, string][] = [
 
 for (const [about, mistake, expected] of mistakes) {
   Deno.test(`protocol() breaks if ${about}`, () => {
-    equal(explore(protocol(mistake)).violation, expected);
+    equal(explore(protocol({ renewals: 1, elections: 2 }, mistake)).violation, expected);
   });
 }

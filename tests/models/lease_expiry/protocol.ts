@@ -17,6 +17,8 @@ import type { Model, Step } from "../shards/explore.ts";
 export type Mistake =
   | "renewal_unconfirmed"
   | "timer_inherited"
+  | "handover_skips_term"
+  | "handover_overrides_renewal"
   | "close_in_any_term"
   | "expired_renewed"
   | "wall_clock"
@@ -30,6 +32,8 @@ interface Leader {
   /** Whether the key was attached when this leader read the keys; null before that. */
   hasSeenKey: boolean | null;
   isIdle: boolean;
+  /** Set once it has restarted its timer, or taken over that of an earlier leader. */
+  isSet: boolean;
 }
 
 interface State {
@@ -46,17 +50,20 @@ interface State {
 
 const ttl = 2;
 
+/** The events of a run. */
+export type Scenario = Pick<State["left"], "renewals" | "elections">;
+
 /** Returns the model, optionally with a mistake. */
-export function protocol(mistake?: Mistake): Model<State> {
+export function protocol(scenario: Scenario, mistake?: Mistake): Model<State> {
   return {
     initial: {
       now: 0,
-      leaders: [{ deadline: ttl, isExpired: false, hasSeenKey: null, isIdle: false }],
+      leaders: [{ deadline: ttl, isExpired: false, hasSeenKey: null, isIdle: false, isSet: false }],
       record: "open",
       hasKey: false,
       renewal: null,
       safeUntil: ttl,
-      left: { renewals: 2, elections: 1, jumps: 1, attaches: 1 },
+      left: { ...scenario, jumps: 1, attaches: 1 },
     },
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => state.record === "gone" ? [] : stepsOf(state, mistake),
@@ -94,6 +101,7 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
         deadline: mistake === "timer_inherited" ? ttl : now + ttl,
         isExpired: false,
         hasSeenKey: null,
+        isSet: false,
         isIdle: mistake === "closed_forgotten" && record === "closed",
       });
     }, true);
@@ -116,8 +124,17 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
     if (renewal?.extendedBy === null && mayRenew) {
       add(`leader ${term} restarts its timer`, (next) => {
         next.leaders[term].deadline = now + ttl;
+        next.leaders[term].isSet = true;
         next.renewal = { ...renewal, extendedBy: term };
       });
+    }
+    const former = leaders[mistake === "handover_skips_term" ? 0 : term - 1];
+    const mayAdopt = !leader.isSet || mistake === "handover_overrides_renewal";
+    if (term > 0 && mayAdopt && former.deadline < leader.deadline) {
+      add(`leader ${term} adopts an earlier deadline`, (next) => {
+        next.leaders[term].deadline = former.deadline;
+        next.leaders[term].isSet = true;
+      }, true);
     }
     const isConfirmed = term === current || mistake === "renewal_unconfirmed";
     if (renewal?.extendedBy === term && isConfirmed && mayRenew && record === "open") {

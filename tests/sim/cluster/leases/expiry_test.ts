@@ -33,6 +33,50 @@ Deno.test("a healthy cluster ends a lease within a second of its time, and renew
   ok(goneMs >= 2_990 && goneMs < 4_000, `${goneMs} ms`);
 });
 
+Deno.test("a transfer of leadership neither prolongs nor shortens a lease", async () => {
+  using cluster = await LeaseCluster.open({ shardCount: 1 });
+  const [, renewed] = [await cluster.grant("4s", keys), await cluster.grant("4s")];
+  const endMs = cluster.scheduler.nowMs + 4_000;
+  for (let count = 0; count < 2; count++) {
+    await cluster.scheduler.run(1_300);
+    await cluster.ok(`PUT leases/${renewed}`);
+    const to = cluster.members.find((member) => member !== cluster.keeper);
+    const moved = to?.node?.cluster.run({ kind: "transfer", to: to.name }, to.deadline(1_000));
+    await cluster.scheduler.until(Promise.resolve(moved));
+    await cluster.scheduler.run(200);
+    equal(cluster.keeper, to);
+  }
+  await untilGone(cluster);
+  const lateMs = cluster.scheduler.nowMs - endMs;
+  ok(lateMs > -100 && lateMs < 1_000, `${lateMs} ms`);
+  await cluster.scheduler.run(2_000);
+  await cluster.ok(`PUT leases/${renewed}`);
+});
+
+Deno.test("renewals and expiry go on when the disk is full", async () => {
+  using cluster = await LeaseCluster.open({
+    roles: ["data"],
+    shardCount: 2,
+    options: { log: { segmentSizeBytes: 262_144 } },
+  });
+  const lease = await cluster.grant("2s", keys);
+  const { disk } = cluster.members[0];
+  ok(disk !== undefined);
+  disk.capacityBytes = disk.usedBytes();
+  const filler = { body: "x".repeat(20_000) };
+  while ((await cluster.call("PUT kv/filler", filler)).status !== 507) {
+    await cluster.ok(`PUT leases/${lease}`);
+  }
+  await cluster.ok("DELETE kv/filler");
+  equal((await cluster.call("PUT kv/filler", filler)).status, 507);
+  for (let count = 0; count < 4; count++) {
+    await cluster.scheduler.run(1_000);
+    await cluster.ok(`PUT leases/${lease}`);
+  }
+  equal((await cluster.keys()).length, keys.length);
+  ok(await untilGone(cluster) < 3_000);
+});
+
 Deno.test("many leases that expire together end within a second", async () => {
   using cluster = await LeaseCluster.open({ roles: ["data"] });
   await cluster.scheduler.until(Promise.all(

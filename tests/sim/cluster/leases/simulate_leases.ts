@@ -100,6 +100,9 @@ class LeaseRun {
       () => member.jump(random.below(120_000) - 60_000),
       () => members.forEach((one) => one.jump(30_000)),
       reshard,
+      () =>
+        void member.node?.cluster.run({ kind: "transfer", to: member.name }, member.deadline(500))
+          .catch(() => {}),
     ])();
     await scheduler.run(random.below(4_000));
     network.cuts.clear();
