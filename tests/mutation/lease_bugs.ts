@@ -16,16 +16,11 @@ const simulation = { tests: [`${folder}/simulate_leases_test.ts`], filter: "fixe
 /** Every one of them. */
 export const leaseBugs: readonly PlantedBug[] = [
   {
-    ...simulation,
-    name: "a new leader starts a lease's timer at half its TTL",
+    ...expiry("restart of all nodes"),
+    name: "a new leader gives a lease only a part of its TTL",
     file: reaper,
     find: "const deadlineMs = nowMs + record.ttlMs;",
-    replace: "const deadlineMs = nowMs + record.ttlMs / 2;",
-    more: [{
-      file: keeper,
-      find: "    this.#restart(reaper.leases.get(id), token);\n    await",
-      replace: "    await",
-    }],
+    replace: "const deadlineMs = nowMs + record.ttlMs / 8;",
   },
   {
     ...simulation,

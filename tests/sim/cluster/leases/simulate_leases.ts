@@ -4,7 +4,7 @@
  * The checks use the scheduler's time, which no node knows:
  *
  *  1. Nobody sees a lease ended within its TTL of the time at which an acknowledged renewal was sent.
- *  2. A read sees all the attached keys of a lease, or none.
+ *  2. A read sees all the attached keys of a lease, or none. Their histories end at one version.
  *  3. After the faults and the last renewal, every lease ends with its keys. Detached keys stay.
  *
  * @module
@@ -216,6 +216,17 @@ class LeaseRun {
       }) ?? left;
     }
     this.#violations.push(...left);
+    await Promise.all(this.#held.map(async ({ id, keys }) => {
+      const histories = await Promise.all(
+        keys.map((key) =>
+          this.#ask((database, options) => database.history(key, { ...options, limit: 1 }))
+        ),
+      );
+      const ends = histories.flatMap((one) => one?.versions ?? []).map(({ version }) => version);
+      if (new Set(ends).size > 1) {
+        this.#violations.push(`the keys of ${id} went in several commits`);
+      }
+    }));
   }
 
   #sawEnded(held: Held): void {
