@@ -37,6 +37,18 @@ Deno.test("a write goes whole, with its body and its condition", async () => {
   equal(passed.get("if-match"), '"1"');
 });
 
+Deno.test("a PATCH is forwarded with its type and its preference", async () => {
+  await using given = await Forwarding.open(() => ok());
+  const headers = {
+    prefer: "return=representation",
+    "content-type": "application/json-patch+json",
+  };
+  await given.app.request("/v1/kv/a", { method: "PATCH", body: "[]", headers });
+  const [{ method, body, headers: passed }] = given.sent;
+  deepEqual([method, body], ["PATCH", "[]"]);
+  deepEqual(Object.keys(headers).map((name) => passed.get(name)), Object.values(headers));
+});
+
 Deno.test("every node answers questions about itself", async () => {
   await using given = await Forwarding.open(() => ok());
   for (const path of ["/livez", "/v1/status", "/v1/cluster", "/metrics", "/openapi.json"]) {
