@@ -19,8 +19,10 @@ import { documentFor, fieldsOf } from "./entries.ts";
 /** Most combinations of one key, if more than one of the fields has several values. */
 export const combinationCountMax = 1_024;
 
-/** A longer string is hashed once, instead of in each combination, and is shortened in errors. */
-const plainLengthMax = 128;
+/** The length of a hashed string. A longer spelling is hashed, because each combination in memory repeats it. */
+const partLengthMax = 44;
+/** A longer string is shortened in errors. */
+const shownLengthMax = 128;
 
 /** Returns the texts of a key's values. They may repeat. */
 export function* uniqueTexts(
@@ -110,13 +112,14 @@ function* valuesByField(
 /** Spells a value so that a sequence of them is unambiguous. */
 function partOf(value: Scalar): string {
   if (typeof value !== "string") return String(value);
-  return value.length <= plainLengthMax
-    ? JSON.stringify(value)
+  const quoted = value.length <= partLengthMax ? JSON.stringify(value) : value;
+  return quoted.length <= partLengthMax
+    ? quoted
     : `#${createHash("sha256").update(value).digest("base64url")}`;
 }
 
 /** Cuts UTF-8 between two characters. */
 function shortened(bytes: string): string {
-  if (bytes.length <= plainLengthMax) return bytes;
-  return `${bytes.slice(0, plainLengthMax).replace(/[\xc0-\xff][\x80-\xbf]*$/, "")}...`;
+  if (bytes.length <= shownLengthMax) return bytes;
+  return `${bytes.slice(0, shownLengthMax).replace(/[\xc0-\xff][\x80-\xbf]*$/, "")}...`;
 }

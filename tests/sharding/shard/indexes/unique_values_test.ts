@@ -4,11 +4,18 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { shownResult } from "../../../../server/access/gate.ts";
 import { restoreFolder } from "../../../../server/backup/restored_folder.ts";
 import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
+import { uniqueTexts } from "../../../../sharding/shard/indexes/unique_values.ts";
 import { declaredAt } from "../../../../sharding/shard/model/catalog_journal.ts";
-import { SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
+import {
+  finishSteps,
+  SeededRandom,
+  silentLogger,
+  SystemClock,
+} from "../../../../storage/env/mod.ts";
 import { hasCompoundUnique, isCompoundUnique } from "../../../../storage/mod.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../../../server/backup/archive_fixture.ts";
 import { protect } from "../../../server/backup/declared_history.ts";
@@ -139,20 +146,25 @@ Deno.test("a duplicate names its fields and values, also when repeated, but not 
   equal(shownResult(rights, result).values, undefined);
 });
 
+const triple = {
+  ...{ version: 1, prefix: "k", fields: "a,b,c", isUnique: true, isExact: true as const },
+  ...{ arrayFields: 0, wholeVersion: 1, position: "" },
+};
+const documentOf = (object: object) => ({ object, json: JSON.stringify(object) });
+
 Deno.test("the names of claims never change", () => {
-  const index = {
-    version: 1,
-    prefix: "k",
-    fields: "a,b,c",
-    isUnique: true,
-    isExact: true,
-  } as const;
-  const object = { a: 1.5, b: "x", c: long };
-  const claims = claimsIn([{ ...index, arrayFields: 0, wholeVersion: 1, position: "" }], "k", {
-    object,
-    json: JSON.stringify(object),
-  });
+  const claims = claimsIn([triple], "k", documentOf({ a: 1.5, b: "x", c: long }));
   deepEqual([...claims.keys()], ["\xfftcD72wIuYREYGP24WhMF_R"]);
+});
+
+Deno.test("no field is longer than a hash in the texts that an array multiplies", () => {
+  const digest = (text: string) => `#${createHash("sha256").update(text).digest("base64url")}`;
+  const textOf = (b: unknown) =>
+    finishSteps(uniqueTexts(triple, "k", documentOf({ a: 1, b, c: 2 })));
+  deepEqual(textOf("x".repeat(42)), [`1 tuple 1 "${"x".repeat(42)}" 2`]);
+  for (const b of ["x".repeat(43), "\x01".repeat(8), "\x01".repeat(128)]) {
+    deepEqual(textOf(b), [`1 tuple 1 ${digest(b)} 2`]);
+  }
 });
 
 Deno.test("a restore makes the claims of combinations, and the index survives a restart", async () => {
