@@ -21,13 +21,19 @@ const path = "/v1/admin/indexes";
 
 /** Lists the indexes. */
 export async function indexesOf(connection: Connection, options: Timed): Promise<Index[]> {
-  const { indexes } = await connection.send<{ indexes: ShownIndex[] }>({ path, options });
-  return indexes.flatMap(({ prefix, fields, unique, state, entries, sizeBytes, holders }) =>
-    prefix === undefined ? [] : [{
-      ...{ prefix, fields: fieldsIn(fields), unique, state, entries, sizeBytes },
-      duplicates: holders?.flatMap(({ key }) => key ?? []) ?? [],
-    }]
-  );
+  return (await shownIndexes(connection, options)).flatMap(indexOf);
+}
+
+async function shownIndexes(connection: Connection, options: Timed): Promise<ShownIndex[]> {
+  return (await connection.send<{ indexes: ShownIndex[] }>({ path, options })).indexes;
+}
+
+function indexOf(shown: ShownIndex): Index[] {
+  const { prefix, fields, unique, state, entries, sizeBytes, holders } = shown;
+  return prefix === undefined ? [] : [{
+    ...{ prefix, fields: fieldsIn(fields), unique, state, entries, sizeBytes },
+    duplicates: holders?.flatMap(({ key }) => key ?? []) ?? [],
+  }];
 }
 
 /** Declares an index and waits for its build. It polls the index, because a job ends with its node. */
@@ -48,14 +54,16 @@ export async function createIndex(
   // The server has its own spelling of the fields.
   const { prefix, fields } = created.parameters ?? created;
   for (let delayMs = 10;; delayMs = Math.min(2 * delayMs, 1_000)) {
-    const index = (await indexesOf(connection, options))
-      .find((one) => one.prefix === prefix && one.fields.join() === fields);
+    const shown = (await shownIndexes(connection, options))
+      .find((one) => one.prefix === prefix && one.fields === fields);
+    const index = shown && indexOf(shown).at(0);
     if (index === undefined) throw new AnkyloError("conflict", "The index was dropped meanwhile");
     const { state, duplicates } = index;
     if (state === "failed") {
-      const message = `Cannot build the unique index: ${
-        duplicates.join(" and ")
-      } have the same ${fields}`;
+      const reason = shown?.holders?.length === 1
+        ? `the arrays of ${duplicates[0] ?? "a key"} form too many combinations of`
+        : `${duplicates.join(" and ")} have the same`;
+      const message = `Cannot build the unique index: ${reason} ${fields}`;
       throw new AnkyloError("not_unique", message, { code: "not_unique", duplicates });
     }
     if (state === "ready" || given.wait === false) return index;

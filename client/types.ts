@@ -262,7 +262,7 @@ export interface IndexName {
 export interface Index extends IndexName {
   readonly unique: boolean;
   readonly state: "building" | "ready" | "failed";
-  /** The keys with equal values on which the build of a unique index has failed. */
+  /** The keys on which the build of a unique index has failed: two with equal values, or one with too many. */
   readonly duplicates: readonly string[];
   readonly entries: number;
   readonly sizeBytes: number;

@@ -20,3 +20,13 @@ Deno.test("the client creates an index, waits for it, lists it and drops it", ()
     equal(await db.dropIndex(compound), true);
     equal(await db.dropIndex(compound), false);
   }));
+
+Deno.test("the client names the key whose combinations have failed a build", () =>
+  withClient(async (db) => {
+    const wide = Array.from({ length: 40 }, (_, n) => n);
+    await db.set("u/1", { a: wide, b: wide });
+    await rejects(db.createIndex({ prefix: "u/", fields: ["a", "b"], unique: true }), {
+      code: "not_unique",
+      message: /the arrays of u\/1 form too many combinations of a,b$/,
+    });
+  }));
