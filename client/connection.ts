@@ -22,7 +22,7 @@ import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { warn, warningsOf } from "./warnings.ts";
 
-/** Options with the time at which a call ends, and a limit for each of its attempts. */
+/** Options with the time at which a call ends, and a limit for its attempts that doubles whenever one reaches it. */
 export type Timed = Call & { readonly endsAt?: number; readonly attemptMsMax?: number };
 
 /** A request for a route of the HTTP API, with all its tries. */
@@ -172,7 +172,8 @@ export class Connection {
     // Any node can answer these as well as the leader.
     const isStale = isLast || /consistency|watch|cluster/.test(path);
     const { waitMs = 0 } = request;
-    const { signal, attemptMsMax = 6e5 } = options;
+    const { signal } = options;
+    let { attemptMsMax = 6e5 } = options;
     const endsAt = Math.min(
       isLast ? Infinity : this.endOf(options),
       isWrite ? now() + writeMsMax : Infinity,
@@ -257,6 +258,8 @@ export class Connection {
         // Only contention predicts the next try: after other failures, another node may respond at once.
         const isContended = isWrite && !doubt && error.problem?.code === "contended";
         const nextTryMs = isContended ? Math.min(1_000, 2 * (now() - triedAt)) : 0;
+        // The line may be slow, and the node gives up a little before the client does.
+        if (options.attemptMsMax && now() - triedAt >= attemptMsMax * 0.8) attemptMsMax *= 2;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         // Forwarding through another node would not relieve an overloaded leader.

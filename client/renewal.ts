@@ -69,6 +69,8 @@ export class Renewal implements Holding {
   readonly #siblings: Set<Renewal>;
   readonly #lost: ReturnType<typeof alarm>;
   #since: Instant;
+  /** How long the last acknowledged request took. */
+  #latencyMs: number;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #renewing: Promise<void> | undefined;
   #lastFailure: unknown;
@@ -78,6 +80,7 @@ export class Renewal implements Holding {
   constructor(connection: Connection, options: RenewalOptions) {
     this.#options = options;
     this.#since = options.since;
+    this.#latencyMs = elapsedMs(options.since);
     this.ended = new Promise((resolve) => this.#end = resolve);
     this.#lost = alarm(Infinity, options.signal);
     this.signal = checkedOnRead(this.#lost.signal, () => this.#checkDeadline());
@@ -159,9 +162,10 @@ export class Renewal implements Holding {
     const sent = instant();
     try {
       // Short attempts, so that a frozen node leaves time for the others.
-      const attemptMsMax = Math.max(attemptMsMin, this.#options.ttlMs / 10);
+      const attemptMsMax = Math.max(attemptMsMin, this.#options.ttlMs / 10, 2 * this.#latencyMs);
       await this.#options.renew({ endsAt: now() + this.#leftMs, attemptMsMax });
       this.#since = sent;
+      this.#latencyMs = elapsedMs(sent);
     } catch (error) {
       if (this.#isStopped) return;
       if (isFinal(error)) return this.lose(error);

@@ -144,3 +144,21 @@ Deno.test("the signal of a holder that is cut off aborts a grace period before t
     ok(await lost > 15_000);
     await rejects(next.db.lock("a", () => {}, { lease: "3s", grace: "2s" }), { code: "invalid" });
   }));
+
+for (
+  const [when, slowFromMs, delayMs] of [["all along", 0, 600], ["suddenly", 3_000, 400]] as const
+) {
+  Deno.test(`a short lock and a short lease are kept over a link that is slow ${when}`, () =>
+    inVirtualWorld(async ({ join, store }) => {
+      const member = join(["http://a", "http://b", "http://c"]);
+      member.network = (input, init) =>
+        store(input, init).finally(() =>
+          sleep(performance.now() >= slowFromMs ? delayMs : 0, init?.signal ?? undefined)
+        );
+      await using lease = await member.db.lease("2s", { grace: "400ms" });
+      await member.db.lock("a", async ({ signal }) => {
+        await sleep(20_000);
+        deepEqual([signal.aborted, lease.signal.aborted], [false, false]);
+      }, { lease: "2s", grace: "400ms" });
+    }));
+}

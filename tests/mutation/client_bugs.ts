@@ -114,6 +114,13 @@ export const clientBugs: readonly PlantedBug[] = [
     tests: ["tests/client/lock_queue_test.ts"],
   },
   {
+    name: "every attempt to renew is cut short on a slow link",
+    file: "client/connection.ts",
+    find: "attemptMsMax *= 2;",
+    replace: "attemptMsMax *= 1;",
+    tests: ["tests/client/lock_queue_test.ts"],
+  },
+  {
     name: "a limited list in a transaction leaves its last key unchecked",
     file: "client/transaction_ranges.ts",
     find: "{ end: `${reached}\\0` }",
