@@ -32,6 +32,9 @@ export async function holdLease(
   const call = { signal, timeout };
   const isNew = typeof given !== "object";
   if (isNew) graceMsOf(grace, millisecondsOf(given));
+  else if (!given?.id) {
+    throw new AnkyloError("invalid", 'Invalid lease: expected a TTL such as "10s", or { id }');
+  }
   const renew = (id: string, options: Timed) =>
     connection.send<Granted>({ path: pathOf(id), method: "PUT", options });
   let since = instant();
