@@ -127,7 +127,12 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
       try {
         const code = await db.lock(name, async (lock) => {
           await tell(lock.token);
-          if (command.length === 0) return await lossOf(lock);
+          if (command.length === 0) {
+            await lossOf(lock);
+            // The release can take until its timeout, and by then another process may lead.
+            if (!signal.aborted) await tell(null);
+            return undefined;
+          }
           const { code, wasStopped } = await runCommand(command, lock, lease);
           return wasStopped ? undefined : code;
         }, {

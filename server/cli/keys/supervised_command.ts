@@ -42,7 +42,7 @@ export async function runSupervised(
   let wasStopped = false;
   // If somebody kills the watchdog, at least the command itself can still be stopped.
   void watchdog?.exited.then((hasStopped) => {
-    wasStopped ||= hasStopped && killsAt === Infinity;
+    wasStopped ||= hasStopped;
     watchdog = undefined;
   });
   let killsAt = Infinity;
@@ -74,6 +74,8 @@ export async function runSupervised(
   try {
     poll();
     const { code, signal } = await child.status;
+    // After a pause, the exit may be reported before any timer has run.
+    if (held.signal.aborted) onAbort();
     // Ctrl-C can end the command before this process hears of it. Its children must not outlive the lock.
     if (signal !== null) stop();
     await watchdog?.close();

@@ -11,10 +11,12 @@
 /**
  * Arguments: the variable, and the seconds between SIGTERM and SIGKILL. Input: the command's process ID, then lines of
  * `in SECONDS` (stop unless another line comes by then), `stop SECONDS` or `leave`. The end of input means stop, and
- * SIGUSR2 means kill. It exits with 3 if it has stopped the command.
+ * SIGUSR2 means kill. It exits with 3 if it has stopped the command without a line of `stop`.
  */
 const script = String.raw`
-mark=$1 grace=$2 timer=
+mark=$1 grace=$2 timer= code=3
+# The name of a process need not be valid in the user's locale.
+export LC_ALL=C
 processes() {
   if [ -r /proc/self/stat ]; then cat /proc/[0-9]*/stat | sed 's/ (.*) / /'
   else ps -A -o pid= -o state= -o ppid=; fi
@@ -56,7 +58,7 @@ stop() {
     kill -KILL $pids
     scan
   done
-  finish 3
+  finish $code
 }
 finish() { trap '' USR1; cancel; kill -TERM -$$; exit $1; }
 late=
@@ -67,7 +69,7 @@ trap stop USR1
 while read -r order seconds; do
   case $order in
     in) after $seconds USR1 ;;
-    stop) grace=$seconds; break ;;
+    stop) grace=$seconds code=0; break ;;
     leave) finish 0 ;;
   esac
 done
@@ -81,7 +83,7 @@ const encoder = new TextEncoder();
 export class Watchdog {
   /** Variables that the command must be started with. */
   readonly env: Readonly<Record<string, string>>;
-  /** Resolves when the watchdog has exited: with true if it has stopped the command. */
+  /** Resolves when the watchdog has exited: with true if it has stopped the command without a call of `stop`. */
   readonly exited: Promise<boolean>;
   readonly #process: Deno.ChildProcess;
   readonly #input: WritableStreamDefaultWriter<Uint8Array>;

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { memory } from "../../../../client/memory.ts";
 import { type Client, connect } from "../../../../client/mod.ts";
 import { runCli } from "../../../../server/cli/program.ts";
 import { withOlderLock } from "../../../client/older_lock.ts";
@@ -76,6 +77,38 @@ Deno.test("ankylo elect tells when it leads and when not", () =>
       /^not leading\nleading (\w{20})\nnot leading\nleading (?!\1)\w{20}\n$/,
     );
   }));
+
+Deno.test("ankylo elect reports a loss before it tries to release the lock", async () => {
+  const store = memory();
+  let isLeading = false;
+  let releaseCount = 0;
+  await using server = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {} },
+    async (asked) => {
+      const body = await asked.text();
+      if (body.includes('"delete"') && isLeading) releaseCount++;
+      else if (isLeading) {
+        return Response.json({ code: "no_leader", retryable: true }, {
+          status: 503,
+        });
+      }
+      const { method, headers } = asked;
+      return await store(asked.url, { method, headers, body: body || undefined });
+    },
+  );
+  const { io } = fakeIo({ environment: { ANKYLO_URL: `http://127.0.0.1:${server.addr.port}` } });
+  let releaseCountAtLoss: number | undefined;
+  const write = (line: string | Uint8Array) => {
+    if (!isLeading) {
+      isLeading = String(line).startsWith("leading");
+      return Promise.resolve();
+    }
+    releaseCountAtLoss = releaseCount;
+    return Promise.reject(new Deno.errors.BrokenPipe("enough"));
+  };
+  await runCli(["elect", "boss", "--lease", "300ms"], { ...io, write });
+  deepEqual([releaseCountAtLoss, releaseCount > 0], [0, true]);
+});
 
 Deno.test("ankylo locks shows the waiters in the order in which they are served", () =>
   withLocks(async (run, db) => {

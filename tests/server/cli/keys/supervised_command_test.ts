@@ -11,6 +11,14 @@ const isLinux = Deno.build.os === "linux";
 const slow = { ignore: !isLongRun || !isLinux };
 const main = new URL("../../../../server/main.ts", import.meta.url).pathname;
 
+function isAlive(pid: number): boolean {
+  try {
+    return !/\) Z /.test(Deno.readTextFileSync(`/proc/${pid}/stat`));
+  } catch {
+    return false;
+  }
+}
+
 /** A command with a grandchild, an orphan, and a child without environment that ignores SIGTERM. */
 function family() {
   const folder = Deno.makeTempDirSync();
@@ -20,14 +28,7 @@ function family() {
     env -i sh -c 'trap "" TERM; echo $$ >>pids; exec sleep 600' &
     echo $$ >>pids; wait`;
   const pids = () => Deno.readTextFileSync(`${folder}/pids`).trim().split("\n").map(Number);
-  const living = () =>
-    pids().filter((pid) => {
-      try {
-        return !/\) Z /.test(Deno.readTextFileSync(`/proc/${pid}/stat`));
-      } catch {
-        return false;
-      }
-    });
+  const living = () => pids().filter(isAlive);
   return {
     command: ["sh", "-c", script, folder],
     started: () => untilPasses(() => equal(living().length, 4)),
@@ -70,6 +71,52 @@ Deno.test(
     await untilPasses(() => equal(tree.living().length, 3));
   },
 );
+
+Deno.test("a command that the watchdog stops by its own timer counts as stopped", {
+  ignore: !isLinux,
+}, async () => {
+  // As if a renewal had succeeded too late for the watchdog to hear of it.
+  const held = { signal: new AbortController().signal, remainingMs: 1 };
+  deepEqual(await runSupervised(["sleep", "600"], held, { ttl: "1h", env: {} }), {
+    code: 143,
+    wasStopped: true,
+  });
+});
+
+Deno.test("a command that dies of a signal does not count as stopped", {
+  ignore: !isLinux,
+}, async () => {
+  const held = { signal: new AbortController().signal, remainingMs: 600_000 };
+  deepEqual(await runSupervised(["sh", "-c", "kill $$"], held, { ttl: "1h", env: {} }), {
+    code: 143,
+    wasStopped: false,
+  });
+});
+
+Deno.test("a descendant whose name is cut within a character is stopped in a UTF-8 locale", {
+  ignore: !isLinux,
+}, async () => {
+  const folder = Deno.makeTempDirSync();
+  const locale = Deno.env.get("LC_ALL");
+  Deno.env.set("LC_ALL", "C.UTF-8");
+  try {
+    // The kernel keeps 15 bytes of a name.
+    const script = `cd "$0"; ln -s /bin/sh éééééééé
+      env -i ./éééééééé -c 'echo $$ >pid; while [ -e pid ]; do sleep 0.1; done' & wait`;
+    const loss = new AbortController();
+    const held = { signal: loss.signal, remainingMs: 600_000 };
+    const running = runSupervised(["sh", "-c", script, folder], held, { ttl: "1h", env: {} });
+    const pid = () => parseInt(Deno.readTextFileSync(`${folder}/pid`));
+    await untilPasses(() => ok(isAlive(pid())));
+    loss.abort();
+    await running;
+    equal(isAlive(pid()), false);
+  } finally {
+    if (locale === undefined) Deno.env.delete("LC_ALL");
+    else Deno.env.set("LC_ALL", locale);
+    Deno.removeSync(folder, { recursive: true });
+  }
+});
 
 for (const signal of ["SIGKILL", "SIGSTOP", "SIGINT"] as const) {
   Deno.test(
