@@ -139,6 +139,11 @@ Deno.test({
         await sees(page, "p", "No leases");
         equal(await db.count({ prefix: "service/" }), 0);
       });
+      await test.step("an undelete says that the key comes back without its lease", async () => {
+        await page.goBack();
+        await page.getByRole("button", { name: "Undelete" }).click();
+        await sees(page, ".toast", /was restored.*without its lease/);
+      });
       deepEqual(errors, []);
     }),
 });
