@@ -7,6 +7,7 @@
 import { batchPath } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isConflict, isFinal } from "./errors.ts";
+import { type Arrival, beginArrival } from "./lock_arrivals.ts";
 import { LockQueue } from "./lock_queue.ts";
 import { elapsedMs, graceMsOf, type Instant, instant, Renewal } from "./renewal.ts";
 import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
@@ -37,10 +38,12 @@ export async function holdLock<T>(
   const graceMs = graceMsOf(options.grace, leaseMs);
   const lock = new LockKey(connection, key, { holder, lease });
   const queue = new LockQueue(db, key, { holder, leaseMs });
-  const since = await acquire(db, { lock, queue, options }).catch(async (error) => {
-    await queue.leave();
-    throw error;
-  });
+  const arrival = beginArrival(connection, key, signal);
+  const since = await acquire(db, { lock, queue, arrival, options }).finally(arrival.complete)
+    .catch(async (error) => {
+      await queue.leave();
+      throw error;
+    });
   const token = lock.version as string;
   const left = queue.leave();
   const renew = (call: Timed) => lock.write(call);
@@ -100,14 +103,16 @@ class LockKey {
 interface Contender {
   readonly lock: LockKey;
   readonly queue: LockQueue;
+  readonly arrival: Arrival;
   readonly options: LockOptions;
 }
 
 /** Waits for its turn, and takes the lock. @returns When the request that took it was sent. */
-async function acquire(db: Client, { lock, queue, options }: Contender): Promise<Instant> {
+async function acquire(db: Client, { lock, queue, arrival, options }: Contender): Promise<Instant> {
   const { wait, signal, timeout } = options;
   const call = { signal, timeout };
   const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
+  await arrival.turn;
   for (;;) {
     const isLast = now() >= waitsUntil;
     let ahead;
@@ -141,7 +146,7 @@ async function acquire(db: Client, { lock, queue, options }: Contender): Promise
       if (typeof value === "string") refusal.message += ` (the lock is ${value})`;
       throw refusal;
     }
-    if (!queue.hasJoined) await queue.join(ahead, call);
+    if (!queue.hasJoined) await queue.join(ahead, call).then(arrival.complete);
     else await removalOf(db, blocker, { waitMs: waitsUntil - now(), signal });
   }
 }

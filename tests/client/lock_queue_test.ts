@@ -33,11 +33,14 @@ Deno.test("waiters get a lock in order of arrival, and a release wakes at most t
   }));
 
 Deno.test("calls that one client makes together get a lock in call order", () =>
-  inVirtualWorld(async ({ join }) => {
-    const { db } = join();
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    // Later requests overtake earlier ones.
+    let delayMs = 20;
+    member.network = (input, init) => sleep(delayMs--).then(() => store(input, init));
     const served: number[] = [];
     await Promise.all(
-      [0, 1, 2, 3, 4].map((at) => db.lock("a", () => sleep(5, void served.push(at)))),
+      [0, 1, 2, 3, 4].map((at) => member.db.lock("a", () => sleep(50, void served.push(at)))),
     );
     deepEqual(served, [0, 1, 2, 3, 4]);
   }));
@@ -162,3 +165,15 @@ for (
       }, { lease: "2s", grace: "400ms" });
     }));
 }
+
+Deno.test("a stalled call for a lock delays the client's next one by only a second", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    member.network = (input, init) => {
+      member.network = store;
+      return sleep(5_000).then(() => store(input, init));
+    };
+    const run = () => performance.now();
+    const [, nextAt] = await Promise.all([member.db.lock("a", run), member.db.lock("a", run)]);
+    equal(nextAt, 1_000);
+  }));
