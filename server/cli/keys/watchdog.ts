@@ -17,12 +17,16 @@ const script = String.raw`
 mark=$1 grace=$2 timer= code=3
 # The name of a process need not be valid in the user's locale.
 export LC_ALL=C
+# The /proc of another PID namespace has other numbers. Then only the command itself is known.
+own=$$
+[ -r /proc/self/stat ] && read -r own rest </proc/self/stat
 processes() {
+  [ $own = $$ ] || return
   if [ -r /proc/self/stat ]; then cat /proc/[0-9]*/stat | sed 's/ (.*) / /'
   else ps -A -o pid= -o state= -o ppid=; fi
 }
 scan() {
-  marked=$(grep -lF "$mark" /proc/[0-9]*/environ | cut -d/ -f3 | tr '\n' ' ')
+  marked=$([ $own = $$ ] && grep -lF "$mark" /proc/[0-9]*/environ | cut -d/ -f3 | tr '\n' ' ')
   if found=$(processes | awk -v seeds="$pids $marked" '
     # Parents come first, or a shell would go on to its next command when its child ends.
     function emit(p) { if (p in tree && !seen[p]++) { emit(parent[p]); printf "%s ", p } }

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { runSupervised } from "../../../../server/cli/keys/supervised_command.ts";
 import { connect } from "../../../../client/mod.ts";
@@ -81,6 +82,26 @@ Deno.test("a command that the watchdog stops by its own timer counts as stopped"
     code: 143,
     wasStopped: true,
   });
+});
+
+const namespace = ["--pid", "--fork", "--kill-child"];
+const canUnshare = isLinux && spawnSync("unshare", [...namespace, "true"]).status === 0;
+
+Deno.test("only the command is stopped where /proc belongs to another PID namespace", {
+  ignore: !canUnshare,
+}, () => {
+  const module = import.meta.resolve("../../../../server/cli/keys/supervised_command.ts");
+  const program = `import { runSupervised } from ${JSON.stringify(module)};
+    const bystander = new Deno.Command("sleep", { args: ["600"] }).spawn();
+    const held = { signal: new AbortController().signal, remainingMs: 1 };
+    const { code } = await runSupervised(["sleep", "600"], held, { ttl: "1h", env: {} });
+    bystander.kill("SIGINT");
+    console.log(String(code), (await bystander.status).signal);`;
+  // The lowest numbers are in use in both namespaces, which would hide the difference.
+  const skip = 'for n in $(seq 900); do (:); done; exec "$@"';
+  const args = [...namespace, "sh", "-c", skip, "-", Deno.execPath(), "eval", program];
+  const options = { encoding: "utf8", timeout: 60_000, killSignal: "SIGKILL" } as const;
+  equal(spawnSync("unshare", args, options).stdout, "143 SIGINT\n");
 });
 
 Deno.test("a command that dies of a signal does not count as stopped", {
