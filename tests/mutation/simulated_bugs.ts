@@ -9,6 +9,7 @@
  * @module
  */
 import type { PlantedBug } from "./mutant_runner.ts";
+import { checkBugs } from "./check_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
@@ -51,6 +52,12 @@ const busyNames: ReadonlySet<string> = new Set([
   "keys that a transaction has only read are not locked",
   "a transaction stands at the version of its prepare in other shards",
   "a version is closed before all is decided that was on its way",
+  "checks: a write enters a locked range",
+  "checks: a range ignores prepared writes",
+  "checks: a range ignores changes after its validation",
+  "checks: a range is checked in the home shard only",
+  "checks: a range ignores expiries",
+  "checks: conditions on a value always hold",
 ]);
 
 export const simulatedBugs: readonly PlantedBug[] = [
@@ -58,7 +65,10 @@ export const simulatedBugs: readonly PlantedBug[] = [
     names,
     test: "tests/sim/cluster/simulate_cluster_test.ts",
   }),
-  ...simulated(shardBugs, { names: busyNames, test: "tests/sim/cluster/busy_shards_test.ts" }),
+  ...simulated([...shardBugs, ...checkBugs], {
+    names: busyNames,
+    test: "tests/sim/cluster/busy_shards_test.ts",
+  }),
 ];
 
 function simulated(
@@ -66,5 +76,5 @@ function simulated(
   { names, test }: { readonly names: ReadonlySet<string>; readonly test: string },
 ): PlantedBug[] {
   return bugs.filter(({ name }) => names.has(name))
-    .map((bug) => ({ ...bug, name: `simulated: ${bug.name}`, tests: [test] }));
+    .map((bug) => ({ ...bug, name: `simulated: ${bug.name}`, tests: [test], filter: undefined }));
 }

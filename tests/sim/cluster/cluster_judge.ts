@@ -36,6 +36,8 @@ export interface ClusterCounts {
   readonly appendCount: number;
   /** Lists of a ring that transactions turn, and of heaps that come and go. */
   readonly wholeReadCount: number;
+  /** Transactions that committed with a range check, none with a phantom. */
+  readonly rangeCheckCount: number;
   /** Additions that watchers had to be told of. */
   readonly watchedCount: number;
   /** Watches that went on at another node, or behind a gap that they were told of. */
@@ -76,6 +78,7 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     heldReadCount: 0,
     appendCount: 0,
     wholeReadCount: 0,
+    rangeCheckCount: 0,
     watchedCount: 0,
     resumeCount: 0,
     resetCount: 0,
@@ -107,6 +110,7 @@ export async function judgeCluster(
   Omit<
     ClusterCounts,
     | "httpAnswerCount"
+    | "rangeCheckCount"
     | "restoredCount"
     | "reshardedCount"
     | "movedCount"

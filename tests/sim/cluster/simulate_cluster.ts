@@ -60,6 +60,7 @@ import { ForcedRecovery } from "./forced_recovery.ts";
 import { runHeldVersions } from "./held_versions.ts";
 import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
 import { judgeLogSizes } from "./log_bound.ts";
+import { CheckingClients } from "./checking_clients.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
 import { withRarities } from "./rarities.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
@@ -197,6 +198,8 @@ async function simulateBusy(
   }
   const contending = hasOneShard(kind) ? undefined : new ContendedClients(stage);
   if (contending !== undefined) clients.push(contending.run());
+  const checking = new CheckingClients(stage);
+  if (!hasOneShard(kind) || random.fork("checks").below(4) === 0) clients.push(checking.run());
   const declaring = kind.isDeclaring === true ? new CatalogClients(stage) : undefined;
   if (declaring !== undefined) clients.push(declaring.run());
   const mended = new AbortController();
@@ -279,6 +282,7 @@ async function simulateBusy(
     ...noClusterCounts(),
     ...counts,
     httpAnswerCount: asked.reduce((sum, { answerCount }) => sum + answerCount, 0),
+    rangeCheckCount: checking.checkedCount,
     restoredCount,
     reshardedCount,
     movedCount,
