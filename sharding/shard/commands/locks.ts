@@ -102,6 +102,13 @@ const attemptStart = lockSpace.length;
 const attemptSizeBytes = 16;
 const intentFlag = 0x80;
 const readRangesForm = 3;
+/** The other kinds are reads, or lock names that are no user keys. */
+const userWriteKinds: ReadonlySet<LockKind> = new Set([
+  LockKind.set,
+  LockKind.delete,
+  LockKind.setForTime,
+  LockKind.link,
+]);
 const spaceEnd = String.fromCharCode(lockSpace.charCodeAt(0) + 1);
 const noBytes = new Uint8Array(0);
 
@@ -446,7 +453,7 @@ function writesInto(held: Held, range: KeyRange): boolean {
   if (held.range !== undefined) return commonRange(held.range, range) !== undefined;
   if (!held.hasWrites) return false;
   for (const [key, kind] of held.keys) {
-    if (kind === LockKind.read || kind === LockKind.claim || kind === LockKind.request) continue;
+    if (!userWriteKinds.has(kind)) continue;
     if (isInside(key, range) || isInside(withoutStamp(key), range)) return true;
   }
   return false;
