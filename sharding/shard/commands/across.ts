@@ -131,7 +131,9 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     const declared = part.kind === "declare" && { declaration: part.declaration };
     const locking = { ...attempt, version, writer, range: touched.range, ...declared };
     const checked = touched.checkedRanges ?? [];
-    const readRanges = checked.map(({ range }) => range);
+    // A failed part never commits. Its ranges would only delay the transactions that still can.
+    const hasFailed = effects.result.outcome === "check_failed";
+    const readRanges = hasFailed ? [] : checked.map(({ range }) => range);
     yield* locks.add({ ...locking, ...readRanges.length > 0 && { readRanges } }, keys, {
       store,
       version,

@@ -50,6 +50,8 @@ interface Progress {
   isOrdered: boolean;
   /** The shards in which it holds locks. */
   locked: number[];
+  /** Those of them in which its check has failed. There it locks neither the range nor a write. */
+  failedIn: number[];
   hasFailed: boolean;
   version: number;
 }
@@ -71,6 +73,7 @@ export function ranges(scenario: RangesScenario, mistake?: RangeMistake): Model<
     const own = operations[op];
     return operations.some(({ writes, checksRange }, other) =>
       other !== op && progress[other].locked.includes(shard) &&
+      !progress[other].failedIn.includes(shard) &&
       ((checksRange && own.writes.includes(shard) && mistake !== "range_not_locked") ||
         (own.checksRange && writes.includes(shard) && mistake !== "prepared_ignored"))
     );
@@ -81,7 +84,9 @@ export function ranges(scenario: RangesScenario, mistake?: RangeMistake): Model<
     const own = state.progress[op];
     state.clock++;
     if (!operations[op].checksRange || mistake === "gap_ignored") return;
-    own.hasFailed ||= state.changes[shard].some((version) => version > own.validatedAt);
+    if (state.changes[shard].every((version) => version <= own.validatedAt)) return;
+    own.hasFailed = true;
+    own.failedIn = [...new Set(own.failedIn).add(shard)].sort();
   }
 
   function* stepsOf(state: State, op: number): Generator<Step<State>> {
@@ -121,7 +126,7 @@ export function ranges(scenario: RangesScenario, mistake?: RangeMistake): Model<
     }
     const abort = () =>
       step("aborts", (own) => {
-        Object.assign(own, { isOrdered: true, locked: [], hasFailed: false });
+        Object.assign(own, { isOrdered: true, locked: [], failedIn: [], hasFailed: false });
       });
     const needed = shards.filter((shard) => checksRange || writes.includes(shard));
     const left = needed.filter((shard) => !locked.includes(shard) && (isOrdered || shard !== home));
@@ -165,7 +170,7 @@ export function ranges(scenario: RangesScenario, mistake?: RangeMistake): Model<
       progress: operations.map(({ checksRange }) => ({
         phase: checksRange ? "new" : "open",
         ...{ listedAt: 0, validatedAt: 0, version: 0 },
-        ...{ isOrdered: false, locked: [], hasFailed: false },
+        ...{ isOrdered: false, locked: [], failedIn: [], hasFailed: false },
       })),
     },
     nameOf: (state) => JSON.stringify(state),

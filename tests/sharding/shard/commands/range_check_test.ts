@@ -117,6 +117,9 @@ Deno.test("A range check waits for a prepared write in its range, and then sees 
   equal(shard.outcomeOf(25, prepare("4", checking())), "blocked");
   shard.step(40, settle("3", 30));
   equal(shard.outcomeOf(41, checking()), "check_failed");
+  // A part that has failed does not lock the range.
+  equal(shard.outcomeOf(42, prepare("5", checking())), "prepared");
+  equal(shard.outcomeOf(43, putText("r/c", "")), "committed");
 });
 
 Deno.test("A range check waits for a prepared drop, and for a key that its stamp may move into the range", () => {
