@@ -64,7 +64,8 @@ import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { WriterTexts } from "./model/value.ts";
 import { featureOfChecks, hasRanges } from "./commands/check.ts";
-import { validateRanges, withFailedRanges } from "./range_validation.ts";
+import { RangeTurns } from "./range_turns.ts";
+import { isFailedRange, validateRanges, withFailedRanges } from "./range_validation.ts";
 import { catalogRead } from "./reads/catalog.ts";
 import { prefetchKeys, waitForDisk } from "./reads/cold_reads.ts";
 import {
@@ -93,6 +94,8 @@ const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
 const ruleSettledMsMax = 1_000;
+/** Longest wait for a rival on this node, which may be stuck at another key. */
+const rangeTurnMsMax = 1_000;
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig {
@@ -141,6 +144,7 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #clock: Clock;
   readonly #writers: WriterTexts;
   readonly #steps: StepQueue;
+  readonly #rangeTurns: RangeTurns;
   /** Consecutive gets that had to wait for the disk. */
   #missCount = 0;
 
@@ -150,6 +154,7 @@ export class LocalDatabase implements Database, ShardReader {
     this.#clock = config.clock;
     this.#writers = new WriterTexts(config.nodeName);
     this.#steps = new StepQueue(config.clock);
+    this.#rangeTurns = new RangeTurns(config.clock);
   }
 
   get abandoned(): AbandonedSpan | undefined {
@@ -308,12 +313,37 @@ export class LocalDatabase implements Database, ShardReader {
     const { deadlineMs } = options;
     const isRead = given.mutations.length === 0 && options.request === undefined;
     const keys = isRead ? footprint(given).reads : undefined;
-    using validated = await validateRanges(given.checks, { reader: this, deadlineMs, keys });
-    const { checks, at } = validated;
-    const command = { ...given, checks };
-    // Even a failure goes through the log: the change may be that of an earlier attempt of this request.
-    if (!isRead) return await this.#run(command, options);
-    return withFailedRanges(await this.#readTransaction(command, { deadlineMs, at }), checks);
+    const nowMs = this.#clock.monotonicMs();
+    const patientUntilMs = nowMs + Math.min(rangeTurnMsMax, (deadlineMs - nowMs) / 4);
+    for (;;) {
+      using validated = await validateRanges(given.checks, { reader: this, deadlineMs, keys });
+      const { checks, at } = validated;
+      const command = { ...given, checks };
+      if (isRead) {
+        return withFailedRanges(await this.#readTransaction(command, { deadlineMs, at }), checks);
+      }
+      if (checks.some(isFailedRange)) return await this.#failRanges(command, options);
+      const waiting = this.#rangeTurns.whenFree(command, patientUntilMs);
+      if (waiting === undefined) {
+        using _turn = this.#rangeTurns.take(command);
+        return await this.#run(command, options);
+      }
+      await waiting;
+    }
+  }
+
+  /** Returns the result of a transaction with a range that has changed, which no later write undoes. */
+  async #failRanges(
+    command: Extract<Command, { kind: "transaction" }>,
+    options: WriteOptions,
+  ): Promise<CommandResult> {
+    // The change may be that of an earlier attempt of this request, which only the log knows.
+    if (options.request !== undefined) return await this.#run(command, options);
+    const { checks } = command;
+    const others = checks.some((check) => "key" in check)
+      ? await this.#readTransaction({ ...command, mutations: [], reads: [] }, options)
+      : { outcome: "check_failed", failedChecks: [] } as const;
+    return withFailedRanges(others, checks);
   }
 
   #run(command: Command, options: WriteOptions): Promise<CommandResult> {

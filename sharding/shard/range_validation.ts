@@ -54,11 +54,16 @@ export function validateRanges(
   });
 }
 
+/** Returns whether a check is of a range that has failed its validation. */
+export function isFailedRange(check: Check): boolean {
+  return "range" in check && check.validUntil === 0;
+}
+
 /** Adds the range checks that have failed their validation to the result of the other checks. */
 export function withFailedRanges(result: CommandResult, checks: readonly Check[]): CommandResult {
   const others = new Set(result.outcome === "check_failed" ? result.failedChecks : []);
   const failedChecks = checks.flatMap((check, index) =>
-    others.has(index) || ("range" in check && check.validUntil === 0) ? [index] : []
+    others.has(index) || isFailedRange(check) ? [index] : []
   );
   return failedChecks.length === 0 ? result : { outcome: "check_failed", failedChecks };
 }
