@@ -150,7 +150,7 @@ Deno.test("Edits wait until every member has protocol 15, and then work without 
     cluster.start([["c", undefined]], { protocolVersion: 14, isArchiving }),
     cluster.start([["a", undefined], ["b", undefined]], { isArchiving }),
   ]);
-  await commit(cluster, putJson("k", { v: 0 }));
+  const since = await commit(cluster, putJson("k", { v: 0 }));
   const edits: Mutation[] = [increment("k"), merge("k", {}), {
     op: "overwrite",
     key: "k",
@@ -161,7 +161,11 @@ Deno.test("Edits wait until every member has protocol 15, and then work without 
       checks: [{ key: "k", where: ["v=0"] }],
       mutations: [{ op: "delete", key: "k" }],
     });
-    for (const command of [checked, ...edits.map((edit) => mutate(edit))]) {
+    const ranged = transaction({
+      checks: [{ range: { start: "r" }, since }],
+      mutations: [{ op: "delete", key: "k" }],
+    });
+    for (const command of [checked, ranged, ...edits.map((edit) => mutate(edit))]) {
       await rejects(run(cluster, command), { code: "upgrading" });
     }
   };

@@ -15,6 +15,7 @@ const least: Partial<SeedTotals["counts"]> = {
   heldReadCount: 1_500,
   appendCount: 30_000,
   wholeReadCount: 8_000,
+  rangeCheckCount: 1_000,
   watchedCount: 50_000,
   resumeCount: 1_500,
   resetCount: 100,
