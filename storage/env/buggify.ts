@@ -83,8 +83,8 @@ export const buggifyPoints = [
   "home_nearby",
   /** The coordinator of a round does not settle it in a shard. */
   "round_settle_lost",
-  /** A range check searches its range before the records of recent changes. */
-  "range_searched_first",
+  /** A range check searches its two sources in the other order. */
+  "range_search_reversed",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

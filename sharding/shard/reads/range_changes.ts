@@ -64,7 +64,8 @@ export const rangeChangesRead: RangeRead<ChangesRequest, number> = rangeRead({
     if (end !== undefined && end <= start) return versionMax;
     if (isDropped(request, { horizons: context.replica.horizons, through: at })) return 0;
     if (await firstAnswer([writtenByTime, writtenByRange], request, context) !== false) return 0;
-    const due = await firstAnswer([expiryByTime, expiryByRange], request, context) ?? 0;
+    // The values of a small range give the exact version. The index is read only as far as `through`.
+    const due = await firstAnswer([expiryByRange, expiryByTime], request, context) ?? 0;
     return due <= at ? 0 : due;
   },
   merge: (parts) => Math.min(versionMax, ...parts),
@@ -80,7 +81,7 @@ async function firstAnswer<Found>(
   const limitWait = (wait: Promise<unknown>) => waitForDisk(wait, { clock, deadlineMs });
   using task = new ReadTask({ limitWait });
   const running = searches.map((search) => search(request, { replica, task }));
-  if (buggify("range_searched_first")) running.reverse();
+  if (buggify("range_search_reversed")) running.reverse();
   try {
     while (running.length > 0) {
       const step = running[0].next();

@@ -58,6 +58,8 @@ Deno.test("A read-only transaction evaluates conditions on values that other nod
 Deno.test(
   "A range check sees expiries, reverts and drops, but no TTL that was replaced or lies outside",
   inEachLayout(async (cluster) => {
+    // In a range this large, the expiry index answers first.
+    await setMany(cluster, "r/many/");
     await putAll(cluster, ["r/replaced", "r/deleted", "s"], 1_000_000);
     const toVersion = await putAll(cluster, ["r/replaced", "r/1/a"]);
     await commit(cluster, { kind: "delete", key: "r/deleted" });

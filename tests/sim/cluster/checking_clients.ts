@@ -100,8 +100,10 @@ export class CheckingClients {
     const listing = await this.#list(emptyRoom);
     const result = listing && await this.#book(listing);
     const aheadMs = kind.quietMsMax === Infinity ? 0 : 3 * versionsAheadMsMax;
-    const isRetained = scheduler.nowMs - startMs + aheadMs < retentionMs / 2;
-    if (result?.outcome === "check_failed" && isRetained && notes.isTimeKept) {
+    // A check may fail once its version leaves retention, or long after its deadline.
+    const tookMs = scheduler.nowMs - startMs;
+    const isTimely = tookMs < requestMs && tookMs + aheadMs < retentionMs / 2;
+    if (result?.outcome === "check_failed" && isTimely && notes.isTimeKept) {
       notes.wrongs.push(`A check at ${listing?.listedAt} fails, though nobody writes ${emptyRoom}`);
     }
   }
