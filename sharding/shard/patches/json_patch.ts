@@ -222,9 +222,12 @@ function placeIn({ members }: Container, step: string | undefined): string | num
 }
 
 function parseOperation(item: Span, index: number): PatchOperation {
-  const name = textOf(item, "op");
-  const pointer = textOf(item, "path");
+  let isAmbiguous = false;
+  const onRepeat = () => void (isAmbiguous = true);
+  const name = textOf(item, "op", onRepeat);
+  const pointer = textOf(item, "path", onRepeat);
   try {
+    if (isAmbiguous) throw malformed("it must have only one op and one path");
     const op = ops.find((known) => known === name);
     if (op === undefined) throw malformed(`op must be one of ${ops.join(", ")}`);
     const path = pathOf(pointer, "path");
@@ -247,8 +250,8 @@ function parseOperation(item: Span, index: number): PatchOperation {
   }
 }
 
-function textOf(item: Span, name: string): string | undefined {
-  const found = memberOf(item, name);
+function textOf(item: Span, name: string, onRepeat?: () => void): string | undefined {
+  const found = memberOf(item, name, onRepeat);
   return found && found.bytes[found.start] === Mark.quote ? stringOf(found) : undefined;
 }
 

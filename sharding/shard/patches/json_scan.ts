@@ -81,15 +81,26 @@ export function stringOf({ bytes, start, end }: Span): string {
   return JSON.parse(utf8Text(bytes.subarray(start, end)) ?? "");
 }
 
-/** Returns the value of an object's member, the last one if the name is repeated. Allocates nothing for the others. */
-export function memberOf({ bytes, start }: Span, name: string): Span | undefined {
+/**
+ * Returns the value of an object's member, the last one if the name is repeated. Allocates nothing for the others.
+ *
+ * @param onRepeat Called if the name is repeated.
+ */
+export function memberOf(
+  { bytes, start }: Span,
+  name: string,
+  onRepeat?: () => void,
+): Span | undefined {
   if (bytes[start] !== Mark.objectStart) return undefined;
   let found: Span | undefined;
   for (let at = spaceEnd(bytes, start + 1); bytes[at] === Mark.quote;) {
     const nameEnd = stringEnd(bytes, at);
     const valueStart = spaceEnd(bytes, spaceEnd(bytes, nameEnd) + 1);
     const end = valueEnd(bytes, valueStart);
-    if (isName(bytes, at, nameEnd, name)) found = { bytes, start: valueStart, end };
+    if (isName(bytes, at, nameEnd, name)) {
+      if (found !== undefined) onRepeat?.();
+      found = { bytes, start: valueStart, end };
+    }
     at = spaceEnd(bytes, end);
     if (bytes[at] === Mark.comma) at = spaceEnd(bytes, at + 1);
   }

@@ -277,3 +277,16 @@ Deno.test("PUT with keep_ttl keeps the expiry of the value that it replaces", ()
       400,
     );
   }));
+
+Deno.test("An operation with two ops or paths is malformed, as in RFC 6902, A.13", () =>
+  withClient(async (client) => {
+    await client.put("k", '{"a":1,"b":2}');
+    for (const extra of ['"op":"remove"', '"\\u0070ath":"/b"']) {
+      const { status, json } = await client.patch(
+        "k",
+        `[{"op":"add","path":"/a","value":3,${extra}}]`,
+      );
+      deepEqual([status, json.reason, json.operation], [400, "malformed", 0]);
+    }
+    equal((await client.get("k")).text, '{"a":1,"b":2}');
+  }));

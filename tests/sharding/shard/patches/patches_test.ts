@@ -56,8 +56,10 @@ function spelled(random: SeededRandom, value: unknown): string {
   if (Array.isArray(value)) text = `[${list(value.map((item) => spelled(random, item)))}]`;
   else if (isObject(value)) {
     const members = Object.entries(value);
+    // An operation must have exactly one of each.
+    const repeatable = members.filter(([name]) => name !== "op" && name !== "path");
     const all = [
-      ...members.filter(() => random.below(8) === 0).map(([name]) => [name, [7]]),
+      ...repeatable.filter(() => random.below(8) === 0).map(([name]) => [name, [7]]),
       ...members,
     ];
     text = `{${list(all.map((member) => member.map((one) => spelled(random, one)).join(":")))}}`;
