@@ -28,6 +28,7 @@ import type {
   SnapshotHolder,
   WriteOptions,
 } from "./api/database.ts";
+import { patchedSizesOf } from "./batch_weights.ts";
 import { editSizeOf, isEdit } from "./commands/edit.ts";
 import { readsSizeBytesMax } from "./commands/transaction.ts";
 import { ShardError } from "./model/errors.ts";
@@ -43,6 +44,13 @@ const inFlightSizeBytesMax = 16_777_216;
 
 /** Size that a touch, an edit or a get counts as. Each takes a whole value, whose size is not known here. */
 const unknownSizeBytes = 262_144;
+
+/**
+ * Weight of a byte that a patch processes, against one that is only stored. So about 4 MiB of documents wait at a time.
+ * A patch's work is limited, and so is its weight: two can always wait together.
+ */
+const patchedByteWeight = 4;
+const patchWeightBytesMax = inFlightSizeBytesMax / 2;
 
 /** Longest time for which the other operations wait for the first. */
 const firstMsMax = 10_000;
@@ -109,7 +117,12 @@ async function runPlain(
   const readOptions = { deadlineMs: options.deadlineMs };
   await readEarly(early, { operations, results, target, ...readOptions });
   const run = (index: number) => runOne(operations[index], options, target);
-  await runInOrder(late, operations, { results, run, clock: target.clock });
+  await runInOrder(late, operations, {
+    results,
+    run,
+    source: target,
+    deadlineMs: options.deadlineMs,
+  });
   return complete(results);
 }
 
@@ -135,7 +148,12 @@ async function runRemembered(
   if (isRefused) return operations.map(() => first);
   const results: Results = new Array(operations.length);
   const others = operations.map((_, index) => index).slice(1);
-  await runInOrder(others, operations, { results, run, clock: target.clock });
+  await runInOrder(others, operations, {
+    results,
+    run,
+    source: target,
+    deadlineMs: options.deadlineMs,
+  });
   results[0] = await running;
   return complete(results);
 }
@@ -194,19 +212,30 @@ async function readOne(
 async function runInOrder(
   indexes: readonly number[],
   operations: readonly BatchOperation[],
-  target: { results: Results; clock: Clock; run(index: number): Promise<BatchOperationResult> },
+  target: {
+    results: Results;
+    source: BatchTarget;
+    deadlineMs: number;
+    run(index: number): Promise<BatchOperationResult>;
+  },
 ): Promise<void> {
+  const weighing = patchedSizesOf(operations, target.source, target.deadlineMs);
+  const patchedSizes = weighing && await weighing;
   const pending: { readonly settled: Promise<void>; readonly sizeBytes: number }[] = [];
   let oldest = 0;
   let sizeBytesInFlight = 0;
   let readSizeBytes = 0;
-  const slices = new Slices(target.clock, startSlices);
+  const slices = new Slices(target.source.clock, startSlices);
   for (const index of indexes) {
     const operation = operations[index];
     const sizeBytes = operation.op === "set"
       ? operation.value.bytes.length
       : isEdit(operation)
-      ? Math.max(unknownSizeBytes, editSizeOf(operation))
+      ? Math.max(
+        unknownSizeBytes,
+        editSizeOf(operation),
+        Math.min(patchedByteWeight * (patchedSizes?.[index] ?? 0), patchWeightBytesMax),
+      )
       : operation.op === "transaction"
       ? valueSizeOf(operation.command)
       : operation.op === "touch" || operation.op === "get"

@@ -377,3 +377,52 @@ Deno.test("LocalDatabase.batch() runs the others though the shard of the first h
   deepEqual(shown(results), ["failed", "committed"]);
   deepEqual((await send())[1], results[1]);
 });
+
+Deno.test("runBatch() has few expensive patches in the log at a time", async () => {
+  const patchOf = (op: "merge" | "patch", json: unknown) => (key: string): BatchOperation => ({
+    op,
+    key,
+    patch: new TextEncoder().encode(JSON.stringify(json)),
+  });
+  const merge = patchOf("merge", { a: 1 });
+  const increment = (key: string): BatchOperation => ({
+    op: "field_add",
+    key,
+    field: ["a"],
+    digits: "1",
+  });
+  const copies = patchOf("patch", Array(20).fill({ op: "copy", from: "", path: "/-" }));
+  const keys = Array.from({ length: 100 }, (_, index) => String(index));
+  const large = { ...value, bytes: new Uint8Array(1_000_000) };
+  const cases: [storedBytes: number, BatchOperation[], expected: number][] = [
+    [1_000, keys.map(merge), 64],
+    [1_000, keys.map(patchOf("patch", "malformed")), 64],
+    [1_000_000, keys.map(merge), 4],
+    [1_000_000, keys.map(increment), 4],
+    [10, keys.map(copies), 2],
+    [10, [{ op: "set", key: "k", value: large }, ...keys.map(() => merge("k"))], 4],
+  ];
+  for (const [storedBytes, operations, expected] of cases) {
+    for (const request of [undefined, identity(1, 1)]) {
+      const { target } = recorder(undefined, storedBytes);
+      let [count, countMax] = [0, 0];
+      const propose = async (command: Command, writeOptions: WriteOptions) => {
+        if (command.kind === "put") return await target.propose(command, writeOptions);
+        countMax = Math.max(countMax, ++count);
+        await target.clock.yield();
+        count--;
+        return await target.propose(command, writeOptions);
+      };
+      const results = await runBatch(operations, { ...options, request }, { ...target, propose });
+      ok(results.every(({ kind }) => kind === "write"));
+      equal(countMax, expected);
+    }
+  }
+});
+
+Deno.test("runBatch() proposes patches whose documents it cannot read", async () => {
+  const get = () => Promise.reject(new ShardError("no_leader", "Cannot"));
+  const operations = Array(9).fill({ op: "field_add", key: "k", field: ["a"], digits: "1" });
+  const results = await runBatch(operations, options, { ...recorder().target, get });
+  deepEqual(results.map(({ kind }) => kind), Array(9).fill("write"));
+});

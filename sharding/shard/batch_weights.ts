@@ -1,0 +1,119 @@
+/**
+ * Estimates the work of the patches in a batch.
+ *
+ * A patch of a few bytes can take a fifth of a second on a large document, and other writes of its shard wait behind
+ * all those that are in the log. So a batch looks up the sizes of its documents, and proposes few large ones at a time.
+ * The estimates affect only that pace, never a result.
+ *
+ * @module
+ */
+import {
+  type Clock,
+  InvariantError,
+  runSteps,
+  StepMeter,
+  type Steps,
+} from "../../storage/env/mod.ts";
+import type { BatchOperation, Database } from "./api/database.ts";
+import { isFieldArithmetic, type Patch, scanPatch } from "./commands/edit.ts";
+import { parseJsonPatch } from "./patches/json_patch.ts";
+import { PatchError } from "./patches/limits.ts";
+
+/** Dependencies of {@linkcode patchedSizesOf}. */
+export interface SizeSource extends Pick<Database, "get"> {
+  readonly clock: Clock;
+}
+
+/** So few patches are not worth the reads. */
+const unweighedCountMax = 4;
+const readCountAtOnce = 64;
+const readsMsMax = 1_000;
+/** Assumed for the documents that there was no time to read. */
+const unreadSizeBytes = 1_048_576;
+
+/** Returns for each operation the bytes of JSON that it may index or copy; undefined if there are few patches. */
+export function patchedSizesOf(
+  operations: readonly BatchOperation[],
+  source: SizeSource,
+  deadlineMs: number,
+): Promise<readonly number[]> | undefined {
+  const keys = operations.filter(isPatching).map(({ key }) => key);
+  if (keys.length <= unweighedCountMax) return undefined;
+  return storedSizesOf([...new Set(keys)], source, deadlineMs)
+    .then((sizes) => runSteps(estimates(operations, sizes), source.clock));
+}
+
+function isPatching(operation: BatchOperation): boolean {
+  return "patch" in operation || isFieldArithmetic(operation);
+}
+
+async function storedSizesOf(
+  keys: readonly string[],
+  source: SizeSource,
+  requestDeadlineMs: number,
+): Promise<Map<string, number>> {
+  const { clock } = source;
+  const startMs = clock.monotonicMs();
+  const deadlineMs = startMs + Math.min(readsMsMax, (requestDeadlineMs - startMs) / 4);
+  const sizes = new Map(keys.map((key) => [key, unreadSizeBytes]));
+  const read = async (key: string) => {
+    try {
+      const { value } = await source.get(key, { deadlineMs, freshness: { kind: "eventual" } });
+      sizes.set(key, value?.bytes.length ?? 0);
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      // Its shard is probably down, and its patch must not hold up those of the others.
+      sizes.set(key, 0);
+    }
+  };
+  for (let at = 0; at < keys.length && clock.monotonicMs() < deadlineMs; at += readCountAtOnce) {
+    if (at > 0) await clock.yield();
+    await Promise.all(keys.slice(at, at + readCountAtOnce).map(read));
+  }
+  return sizes;
+}
+
+/** @param sizes Follows the documents through the batch. */
+function* estimates(
+  operations: readonly BatchOperation[],
+  sizes: Map<string, number>,
+): Steps<number[]> {
+  const found: number[] = [];
+  const meter = new StepMeter();
+  for (const operation of operations) {
+    const before = sizes.get(operation.key) ?? 0;
+    if ("patch" in operation) {
+      const { copyCount, moveCount } = yield* transfersIn(operation);
+      // A copy can double the document, and a move can scan it again.
+      const after = Math.min(
+        (before + operation.patch.length) * 2 ** copyCount,
+        Number.MAX_SAFE_INTEGER,
+      );
+      sizes.set(operation.key, after);
+      found.push(after * (1 + moveCount));
+    } else {
+      // A conditional set may fail.
+      if ("value" in operation) {
+        sizes.set(operation.key, Math.max(before, operation.value.bytes.length));
+      }
+      found.push(isPatching(operation) ? before : 0);
+    }
+    if (meter.isDue("patch" in operation ? operation.patch.length : 0)) yield;
+  }
+  return found;
+}
+
+function* transfersIn(patch: Patch): Steps<{ copyCount: number; moveCount: number }> {
+  const counts = { copyCount: 0, moveCount: 0 };
+  if (patch.op === "merge") return counts;
+  try {
+    for (const { op } of yield* parseJsonPatch(scanPatch(patch))) {
+      if (op === "copy") counts.copyCount++;
+      if (op === "move") counts.moveCount++;
+    }
+  } catch (error) {
+    // The replicas report it.
+    if (!(error instanceof PatchError)) throw error;
+  }
+  return counts;
+}
