@@ -46,6 +46,20 @@ export const patchBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/router/edits_test.ts"],
   },
   {
+    name: "patch: a batch ignores the sizes of its documents",
+    file: "sharding/shard/batch_weights.ts",
+    find: "value?.bytes.length ?? 0",
+    replace: "value ? 1 : 0",
+    tests: ["tests/sharding/shard/database_batch_test.ts"],
+  },
+  {
+    name: "patch: every append parses its whole value",
+    file: "server/routes/keys/append_warnings.ts",
+    find: "allowance.parsedBytes -= value.bytes.length;",
+    replace: "",
+    tests: ["tests/server/routes/keys/append_warnings_test.ts"],
+  },
+  {
     name: "patch: a returned document has no place among the reads of several shards",
     file: "sharding/shard/commands/part.ts",
     find: 'list === "reads" || isReturned',

@@ -3,10 +3,12 @@
  *
  * The result of the command cannot say so, because replicas of older releases must compute the same result. So the
  * value is read back at the version of the commit. A failure of that read only loses the warning.
+ * Reading and parsing can cost far more than the append, so beyond a fixed rate appends go unexamined.
  *
  * @module
  */
 import { InvariantError } from "../../../storage/env/mod.ts";
+import type { AppContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { documentForm, isInvalidJson } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
@@ -15,6 +17,17 @@ import type { EnqueuingTransaction } from "./queue_enqueue.ts";
 
 const readKeyCountMax = 16;
 const readMsMax = 500;
+const keysPerSecondMax = 200;
+const parsedBytesPerSecondMax = 524_288;
+
+/** What may still be examined in the current second. */
+interface Allowance {
+  readonly endMs: number;
+  keyCount: number;
+  parsedBytes: number;
+}
+
+const allowances = new WeakMap<AppContext, Allowance>();
 
 /** Examines the keys that a committed transaction has appended to. Returns undefined at once if there are none. */
 export function warnOfBrokenJson(
@@ -23,24 +36,43 @@ export function warnOfBrokenJson(
   version: number,
 ): Promise<unknown> | undefined {
   if (!mutations.some(({ op }) => op === "append")) return undefined;
+  const nowMs = exchange.context.clock.monotonicMs();
+  const allowance = allowanceAt(nowMs, exchange.context);
+  if (allowance.keyCount <= 0 || allowance.parsedBytes <= 0) return undefined;
   const appends = mutations.filter((one) => one.op === "append");
   const ofJson = new Set(appends.filter(({ value }) => isJson(value)).map(({ key }) => key));
-  const keys = [...new Set([...ofJson, ...appends.map(({ key }) => key)])];
-  const nowMs = exchange.context.clock.monotonicMs();
+  const keys = [...new Set([...ofJson, ...appends.map(({ key }) => key)])].slice(
+    0,
+    readKeyCountMax,
+  );
+  allowance.keyCount -= keys.length;
   const deadlineMs = nowMs + Math.min(readMsMax, (exchange.deadlineMs - nowMs) / 2);
   return Promise.all(
-    keys.slice(0, readKeyCountMax).map((key) =>
-      examine(exchange, { key, version, deadlineMs, isLikelyJson: ofJson.has(key) })
+    keys.map((key) =>
+      examine(exchange, { key, version, deadlineMs, allowance, isLikelyJson: ofJson.has(key) })
     ),
   );
 }
 
+function allowanceAt(nowMs: number, context: AppContext): Allowance {
+  const current = allowances.get(context);
+  if (current !== undefined && nowMs < current.endMs) return current;
+  const next = {
+    endMs: nowMs + 1_000,
+    keyCount: keysPerSecondMax,
+    parsedBytes: parsedBytesPerSecondMax,
+  };
+  allowances.set(context, next);
+  return next;
+}
+
 async function examine(
   exchange: Exchange,
-  { key, version, deadlineMs, isLikelyJson }: {
+  { key, version, deadlineMs, allowance, isLikelyJson }: {
     readonly key: string;
     readonly version: number;
     readonly deadlineMs: number;
+    readonly allowance: Allowance;
     readonly isLikelyJson: boolean;
   },
 ): Promise<void> {
@@ -52,7 +84,9 @@ async function examine(
       if (value !== undefined && !isJson(value)) return;
     }
     const { value } = await database.get(key, { deadlineMs, at: version });
-    if (value === undefined || !isInvalidJson(value.bytes, documentForm(value.contentType))) return;
+    if (value === undefined || !isJson(value) || allowance.parsedBytes <= 0) return;
+    allowance.parsedBytes -= value.bytes.length;
+    if (!isInvalidJson(value.bytes, documentForm(value.contentType))) return;
     exchange.warn(
       "append_breaks_json",
       `append adds bytes, so the value of ${excerpt(keyText(key) ?? key)} is not valid JSON now; ` +
