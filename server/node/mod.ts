@@ -223,7 +223,9 @@ export {
 export { rangeReads } from "../../sharding/shard/reads/registry.ts";
 export {
   type ConflictPolicy,
+  isLinked,
   linksOf,
+  policyOf,
   unnamedLinks,
 } from "../../sharding/shard/conflicts/settings.ts";
 export { isFilesReport } from "./files/file_guard.ts";

@@ -14,6 +14,7 @@ export const warningCodes = [
   "sql_condition",
   "json_as_text",
   "append_breaks_json",
+  "linked_field_add",
 ] as const;
 
 /** The code of a warning. */

@@ -63,6 +63,7 @@ import {
 import { freshnessQuery } from "../../wire/parameters.ts";
 import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
+import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { checkEditFields, editFields, readPatch } from "./edits.ts";
 import {
@@ -154,6 +155,8 @@ export const batchRoutes: readonly Route[] = [route({
       : given as Asked;
     const operations = asked.filter(isOperation);
     await warnOfJsonAsText(exchange, operations);
+    const linked = warnOfLinkedIncrements(exchange, operations);
+    if (linked !== undefined) await linked;
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);

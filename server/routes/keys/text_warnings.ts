@@ -7,6 +7,7 @@
  * @module
  */
 import {
+  type Catalog,
   type DeclaredIndex,
   documentForm,
   isInvalidJson,
@@ -15,11 +16,10 @@ import {
   prefixRange,
   userKeyOf,
 } from "../../node/mod.ts";
-import { InvariantError } from "../../../storage/env/mod.ts";
-import type { AppContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
+import { CatalogCache } from "./catalog_cache.ts";
 
 /** A mutation, or an operation of a batch. */
 interface Write {
@@ -30,17 +30,12 @@ interface Write {
 
 type SetWrite = Write & { readonly key: string; readonly value: NewValue };
 
-/** Beyond this rate, writes use the previous result. */
-const readsPerSecondMax = 20;
-const readMsMax = 500;
-/** While a shard is unreachable, only one write in this time waits for it. */
-const pauseAfterFailureMs = 30_000;
 /** Larger values are judged by their first byte. */
 const parsedSizeBytesMax = 65_536;
 const parsedCountMax = 16;
 const [brace, quote, space, byteOrderMark] = [0x7b, 0x22, 0x20, 0xef];
 
-const caches = new WeakMap<AppContext, IndexCache>();
+const indexCache = new CatalogCache(valueIndexesOf, { readCountMax: 20, periodMs: 1_000 });
 
 /** Returns true if a value starts like a JSON object, but queries will not read it as one. */
 export function mayBeJsonAsText({ bytes, contentType }: NewValue): boolean {
@@ -66,11 +61,9 @@ function isSuspect(write: Write): write is SetWrite {
 }
 
 async function warn(exchange: Exchange, writes: readonly SetWrite[]): Promise<void> {
-  const { context, caller: { rights }, deadlineMs } = exchange;
-  const cache = caches.get(context) ?? new IndexCache(context);
-  caches.set(context, cache);
+  const { rights } = exchange.caller;
   // As in query plans, a token learns only of indexes whose keys it can read.
-  const indexes = (await cache.read(deadlineMs))
+  const indexes = (await indexCache.read(exchange) ?? [])
     .filter(({ prefix }) => rights.covers("read", prefixRange(prefix)));
   let parsedCount = 0;
   for (const { key, value } of writes) {
@@ -102,40 +95,9 @@ function holdsJson({ bytes, contentType }: NewValue): boolean {
   return !isInvalidJson(new TextEncoder().encode(inner), "json");
 }
 
-/** The indexes on fields of values, with their prefixes as user keys. */
-class IndexCache {
-  readonly #context: AppContext;
-  #indexes: readonly DeclaredIndex[] = [];
-  #isReading = false;
-  #readsLeft = 0;
-  #refillAtMs = -Infinity;
-
-  constructor(context: AppContext) {
-    this.#context = context;
-  }
-
-  async read(requestDeadlineMs: number): Promise<readonly DeclaredIndex[]> {
-    const { clock, database } = this.#context;
-    const nowMs = clock.monotonicMs();
-    if (nowMs >= this.#refillAtMs) {
-      [this.#readsLeft, this.#refillAtMs] = [readsPerSecondMax, nowMs + 1_000];
-    }
-    if (this.#isReading || this.#readsLeft === 0) return this.#indexes;
-    this.#readsLeft--;
-    this.#isReading = true;
-    try {
-      // The write keeps most of its time.
-      const deadlineMs = nowMs + Math.min(readMsMax, (requestDeadlineMs - nowMs) / 4);
-      const { indexes } = await database.catalog({ deadlineMs, freshness: { kind: "eventual" } });
-      this.#indexes = indexes
-        .filter(({ fields }) => parseIndexFields(fields).some((field) => typeof field !== "number"))
-        .map((index) => ({ ...index, prefix: userKeyOf(index.prefix) }));
-    } catch (error) {
-      if (error instanceof InvariantError) throw error;
-      [this.#readsLeft, this.#refillAtMs] = [0, nowMs + pauseAfterFailureMs];
-    } finally {
-      this.#isReading = false;
-    }
-    return this.#indexes;
-  }
+/** Returns the indexes on fields of values, with their prefixes as user keys. */
+function valueIndexesOf({ indexes }: Catalog): readonly DeclaredIndex[] {
+  return indexes
+    .filter(({ fields }) => parseIndexFields(fields).some((field) => typeof field !== "number"))
+    .map((index) => ({ ...index, prefix: userKeyOf(index.prefix) }));
 }

@@ -60,6 +60,7 @@ import {
   readEnqueue,
   runEnqueuing,
 } from "./queue_enqueue.ts";
+import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { checkEditFields, editFields, readPatch } from "./edits.ts";
 import { numberText, responseNumber } from "../../wire/numbers.ts";
@@ -136,6 +137,8 @@ export const transactionRoutes: readonly Route[] = [route({
     const command = await runSteps(readTransaction(fields, exchange), clock);
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
     await warnOfJsonAsText(exchange, command.mutations);
+    const linked = warnOfLinkedIncrements(exchange, command.mutations);
+    if (linked !== undefined) await linked;
     if (command.reads.length > 0) exchange.resources.admitAnswer();
     const request = await runSteps(
       identityInSteps(exchange, () => ({

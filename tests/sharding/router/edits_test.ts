@@ -11,7 +11,7 @@ import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { ArchivedCluster, target, TestStore } from "../../server/backup/archive_fixture.ts";
 import { LinkedClusters } from "../../server/links/linked_clusters.ts";
-import { PatchClient } from "../../server/routes/keys/patch_client.ts";
+import { PatchClient, type Reply } from "../../server/routes/keys/patch_client.ts";
 import { application } from "../../support/server/application.ts";
 import { harness, idleNode } from "../../support/server/harness.ts";
 import { putJson, transaction } from "../../support/sharding/entry_building.ts";
@@ -47,6 +47,10 @@ function increment(key: string): Mutation {
 
 function mutate(...mutations: Mutation[]): Command {
   return transaction({ mutations });
+}
+
+function warningOf({ headers }: Reply): string | undefined {
+  return headers.get("ankylo-warning")?.split(":")[0];
 }
 
 /** Runs commands at once, on all nodes in turn. */
@@ -267,7 +271,9 @@ Deno.test("Concurrent edits in linked clusters follow the conflict policy of the
   await all.settled();
   all.cut("east", "west");
   for (const key of policies) {
-    equal((await east.mutate({ op: "add", key, field: "n", value: 1 })).status, 200);
+    const added = await east.mutate({ op: "add", key, field: "n", value: 1 });
+    equal(added.status, 200);
+    equal(warningOf(added), key === "home" ? undefined : "linked_field_add");
     await all.clock.sleep(10);
     equal((await west.merge(key, '{"w":1}')).json.code, key === "home" ? "not_home" : undefined);
   }
@@ -283,4 +289,17 @@ Deno.test("Concurrent edits in linked clusters follow the conflict policy of the
     });
   }
   ok((await east.get("both")).headers.has("ankylo-conflicts"));
+  const add = { op: "add", key: "counter", value: 1 };
+  // Equal results are no conflict, so the warning is all that tells of the lost increment.
+  all.cut("east", "west");
+  for (const client of [east, west]) {
+    equal(warningOf(await client.mutate({ ...add, key: "merge", field: "n" })), "linked_field_add");
+  }
+  all.heal();
+  await all.settled();
+  const { json, headers } = await east.get("merge");
+  deepEqual([json.n, headers.has("ankylo-conflicts")], [3, false]);
+  equal(warningOf(await west.post("batch", { operations: [add] })), undefined);
+  const operations = [{ ...add, key: "last", field: "n" }];
+  equal(warningOf(await west.post("batch", { operations })), "linked_field_add");
 });
