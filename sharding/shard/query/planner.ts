@@ -235,8 +235,11 @@ class Costing {
       return Math.max(place - (near - wanted) * gap, Math.min(place, wanted * gap));
     };
     const isOver = ({ examinedCount }: Estimate) => Number(examinedCount > examinedCountMax);
+    // Other lanes may leave some of their share. So among counts beyond it, the shortest is the least likely to fail.
+    const excess = (one: Estimate) =>
+      wantedCount === 0 ? isOver(one) * one.examinedCount : isOver(one);
     return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one))))
-      .sort((left, right) => isOver(left) - isOver(right) || left.cost - right.cost);
+      .sort((left, right) => excess(left) - excess(right) || left.cost - right.cost);
   }
 
   #estimate({ path, oddCount, keyShare }: Counted, walkedCount: number): Estimate {

@@ -118,6 +118,18 @@ Deno.test("advice names the index that would help, and the query passes with it"
   match((await ask(`${query}&at=${versionstampText(version)}`)).advice, /not built at that/);
 });
 
+Deno.test("groups that a scan can count are not refused for the entries of a wider index", async () => {
+  await using cluster = await placedCluster();
+  // Each shard plans with half of the limit, and one of them has more of the 27 keys.
+  const { send } = listsOf(cluster, { queryEntryCountMax: 27 });
+  await createIndexes(cluster, "c/", "m");
+  await putAll(cluster, rows(40));
+  for (const index of ["&index=none", ""]) {
+    const { body } = await send("GET", `/v1/kv?start=c/10013&end=c/2&group=m${index}`);
+    deepEqual(body.groups ?? body, [0, 1, 2].map((value) => ({ value, count: 9 })));
+  }
+});
+
 Deno.test("explain and advice go on while holders of an older version know of no catalog", async () => {
   await using cluster = await placedCluster();
   const { send, ask } = listsOf(cluster, { queryEntryCountMax: 10 });
