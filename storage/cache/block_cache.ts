@@ -12,13 +12,15 @@
  * It takes the block of a scan within as many misses as it holds blocks, so a repeated scan that fits
  * is cached. The blocks of a longer scan die young, instead of piling up in V8's old generation.
  *
- * Memory that no block needs goes to key caches (`key_cache.ts`), for the blocks with many point lookups.
+ * Memory that no block needs goes to key caches (`key_cache.ts`), for the blocks with many point lookups. A full
+ * cache gives them a share, but only for blocks whose lookups outweigh the misses that this causes. A hit in a key
+ * cache does not mark its block, so the hand skips those blocks, and each of its rounds starts without key caches.
  *
  * Invariants:
  *
  *  1. The sum of all charges is at most the capacity.
  *  2. A block is in the ring if and only if it is in its table's slot.
- *  3. A key cache has only cached blocks: all key caches are dropped before a block is evicted.
+ *  3. A key cache has only cached blocks: it is dropped before one of them is evicted.
  *
  * Source: the CLOCK policy (Corbató, 1968).
  *
@@ -36,6 +38,10 @@ const missCountMin = 1_024;
 const missCountMax = 16_777_216;
 /** The keys of a block are cached at this many point lookups, which have cost about as much as that does. */
 export const keyCachingLookupCount = 16;
+/** The part of a full cache that key caches may take. */
+const keyShareMax = 1 / 4;
+/** A full cache adds one block to a key cache for so many hits, on average: each round of the hand undoes that work. */
+const hitsPerKeyedBlock = 256;
 
 interface CachedBlock {
   readonly block: Block;
@@ -45,7 +51,10 @@ interface CachedBlock {
   /** The place in the ring. */
   readonly place: number;
   isUsed: boolean;
+  /** From `keyCachingLookupCount` on, the key cache of its table may have it. */
   lookupCount: number;
+  /** The miss count of the cache at the first of those lookups. */
+  firstMissCount: number;
 }
 
 /** The cached blocks of an open table. */
@@ -73,6 +82,10 @@ export class BlockCache {
   /** True once a block had to leave for another. */
   #isFull: boolean;
   #sizeBytes = 0;
+  /** The part of `#sizeBytes` that key caches take. */
+  #keysSizeBytes = 0;
+  /** The hit count that pays for the blocks which were added to key caches while the cache was full. */
+  #spentHitCount = -Infinity;
   #hitCount = 0;
   #missCount = 0;
 
@@ -129,7 +142,7 @@ export class BlockCache {
     }
     this.#hitCount++;
     cached.isUsed = true;
-    if (isPointLookup && ++cached.lookupCount === keyCachingLookupCount) this.#cacheKeys(cached);
+    if (isPointLookup) this.#countLookup(cached);
     return cached.block;
   }
 
@@ -142,7 +155,7 @@ export class BlockCache {
     const missesSince = misses[at] === id ? (now - misses[at + 1]) >>> 0 : now;
     misses[at] = id;
     misses[at + 1] = now;
-    const blockCount = this.#ring.length - this.#freePlaces.length;
+    const blockCount = this.#blockCount;
     return !this.#isFull || missesSince <= (isScan ? blockCount : Math.ceil(blockCount / 4));
   }
 
@@ -154,7 +167,16 @@ export class BlockCache {
     if (held !== undefined) this.#remove(held);
     this.#makeRoom(chargeBytes);
     const place = this.#freePlaces.pop() ?? this.#ring.length;
-    const cached = { block, chargeBytes, table, index, place, isUsed: false, lookupCount: 0 };
+    const cached = {
+      block,
+      chargeBytes,
+      table,
+      index,
+      place,
+      isUsed: false,
+      lookupCount: 0,
+      firstMissCount: 0,
+    };
     this.#ring[place] = cached;
     table.slots.set(index, cached);
     this.#sizeBytes += chargeBytes;
@@ -173,32 +195,65 @@ export class BlockCache {
     }
   }
 
+  get #blockCount(): number {
+    return this.#ring.length - this.#freePlaces.length;
+  }
+
+  #countLookup(cached: CachedBlock): void {
+    if (cached.lookupCount === keyCachingLookupCount) return;
+    if (cached.lookupCount === 0) cached.firstMissCount = this.#missCount;
+    if (++cached.lookupCount < keyCachingLookupCount) return;
+    const isHot = this.#missCount - cached.firstMissCount <= this.#blockCount / 4;
+    if (!this.#isFull || (isHot && this.#spendHits())) this.#cacheKeys(cached);
+    else cached.lookupCount = 0;
+  }
+
+  /** Takes from a token bucket that hits fill, up to the price of all blocks. Returns false if it is empty. */
+  #spendHits(): boolean {
+    if (this.#spentHitCount > this.#hitCount) return false;
+    const oldest = this.#hitCount - hitsPerKeyedBlock * this.#blockCount;
+    this.#spentHitCount = Math.max(this.#spentHitCount, oldest) + hitsPerKeyedBlock;
+    return true;
+  }
+
   #cacheKeys({ table, block }: CachedBlock): void {
-    if (this.#isFull) return;
     const keys = table.keys ??= new KeyCache();
     this.#tablesWithKeys.add(table);
     const { sizeBytes } = keys;
-    keys.add(block, this.capacityBytes - this.#sizeBytes);
-    this.#sizeBytes += keys.sizeBytes - sizeBytes;
+    const spareBytes = this.#isFull
+      ? keyShareMax * this.capacityBytes - this.#keysSizeBytes
+      : this.capacityBytes - this.#sizeBytes;
+    keys.add(block, spareBytes);
+    this.#countKeys(keys.sizeBytes - sizeBytes);
+    this.#makeRoom(0);
+  }
+
+  #countKeys(sizeBytes: number): void {
+    this.#sizeBytes += sizeBytes;
+    this.#keysSizeBytes += sizeBytes;
   }
 
   #dropKeys(table: CachedTable): void {
     if (!this.#tablesWithKeys.delete(table)) return;
-    this.#sizeBytes -= table.keys?.sizeBytes ?? 0;
+    this.#countKeys(-(table.keys?.sizeBytes ?? 0));
     table.keys = undefined;
+    for (const cached of table.slots.values()) cached.lookupCount = 0;
   }
 
   #makeRoom(chargeBytes: number): void {
     for (const table of this.#tablesWithKeys) {
-      if (this.#sizeBytes + chargeBytes <= this.capacityBytes) return;
+      if (this.#isFull || this.#sizeBytes + chargeBytes <= this.capacityBytes) break;
       this.#dropKeys(table);
     }
-    const stepCountMax = 2 * this.#ring.length;
+    const stepCountMax = 3 * this.#ring.length;
     for (let step = 0; this.#sizeBytes + chargeBytes > this.capacityBytes; step++, this.#hand++) {
-      invariant(step <= stepCountMax, "Two rounds evict every block");
-      if (this.#hand >= this.#ring.length) this.#hand = 0;
+      invariant(step <= stepCountMax, "Three rounds evict every block");
+      if (this.#hand >= this.#ring.length) {
+        this.#hand = 0;
+        for (const table of this.#tablesWithKeys) this.#dropKeys(table);
+      }
       const cached = this.#ring[this.#hand];
-      if (cached === undefined) continue;
+      if (cached === undefined || cached.lookupCount === keyCachingLookupCount) continue;
       if (cached.isUsed) cached.isUsed = false;
       else {
         this.#remove(cached);

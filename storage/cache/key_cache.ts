@@ -40,6 +40,8 @@ export class KeyCache {
   #bytes = new Uint8Array(0);
   #wordCount = 1;
   #keyCount = 0;
+  /** Set once it could not grow, so that no further block is decoded in vain. */
+  #isCapped = false;
 
   /** Its memory, without the blocks. */
   get sizeBytes(): number {
@@ -78,16 +80,17 @@ export class KeyCache {
   }
 
   /**
-   * Adds the keys of a block, unless it would have to grow by more than `spareBytes`.
+   * Adds the keys of a block, unless it has to grow by more than `spareBytes`: then it takes no more blocks.
    *
    * @throws {StorageError} `corruption`.
    */
   add(block: Block, spareBytes: number): void {
-    if (this.#keyCount >= keyCountMax) return;
+    if (this.#isCapped || this.#keyCount >= keyCountMax) return;
     const entries = newestEntriesOf(block);
     const wordCount = entries.reduce((sum, { key }) => sum + recordWordCount(key), this.#wordCount);
     if (entries.length === 0) return;
-    if (!this.#reserve(this.#keyCount + entries.length, { wordCount, spareBytes })) return;
+    this.#isCapped = !this.#reserve(this.#keyCount + entries.length, { wordCount, spareBytes });
+    if (this.#isCapped) return;
     const number = this.#sources.push(block.bytes) - 1;
     const words = this.#words;
     for (const { key, version, kind, valueStart, valueEnd } of entries) {

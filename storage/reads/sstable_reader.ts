@@ -227,7 +227,7 @@ export class SstableReader {
     };
   }
 
-  /** Undefined until a block has had many point lookups, and while the block cache is full. */
+  /** Undefined until a block has had many point lookups. */
   get keyCache(): KeyCache | undefined {
     return this.#cached.keys;
   }

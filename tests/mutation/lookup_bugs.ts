@@ -50,8 +50,15 @@ export const lookupBugs: readonly PlantedBug[] = [
   {
     name: "lookups: blocks are evicted while key caches stay",
     file: "storage/cache/block_cache.ts",
-    find: "for (const table of this.#tablesWithKeys)",
-    replace: "for (const table of [])",
+    find: "if (this.#isFull || this.#sizeBytes + chargeBytes <= this.capacityBytes) break;",
+    replace: "break;",
+    tests: gets,
+  },
+  {
+    name: "lookups: key caches displace blocks while reads mostly miss",
+    file: "storage/cache/block_cache.ts",
+    find: "isHot && this.#spendHits()",
+    replace: "this.#spendHits()",
     tests: gets,
   },
   {

@@ -2,6 +2,7 @@ import { equal, ok, strictEqual, throws } from "node:assert/strict";
 import { EntryKind } from "../../../storage/model/cursor.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { BlockCache } from "../../../storage/cache/block_cache.ts";
+import { KeyCache } from "../../../storage/cache/key_cache.ts";
 import { BlockBuilder } from "../../../storage/sstable/block_builder.ts";
 import { Block } from "../../../storage/sstable/block_reader.ts";
 import * as fc from "../../support/fast_check.ts";
@@ -72,6 +73,27 @@ Deno.test("BlockCache.drop() removes the blocks of one table only", () => {
   ok(cache.get(right, 2) !== undefined);
   cache.drop(right);
   equal(cache.sizeBytes, 0);
+});
+
+Deno.test("BlockCache does not keep rebuilding key caches that do not fit beside its hot blocks", () => {
+  const builder = new BlockBuilder({ restartInterval: 16, capacityBytes: 64 });
+  for (const key of "abcdefgh") builder.add(key, 1, EntryKind.value, new Uint8Array(64), 0, 64);
+  const hot = new Block(builder.finish().slice(), { path: "x", offset: 0 });
+  const cache = new BlockCache(100 * hot.chargeBytes);
+  const table = cache.register(101);
+  for (let index = 100; index >= 0; index--) cache.set(table, index, hot);
+  const { prototype, prototype: { add } } = KeyCache;
+  using stack = new DisposableStack();
+  stack.defer(() => void (prototype.add = add));
+  let addedCount = 0;
+  prototype.add = function (this: KeyCache, ...given: Parameters<typeof add>) {
+    addedCount++;
+    add.apply(this, given);
+  };
+  for (let count = 0; count < 100_000; count++) {
+    if (cache.get(table, count % 95, true) === undefined) cache.set(table, count % 95, hot);
+  }
+  ok(addedCount > 0 && addedCount < 600, `${addedCount} blocks were added`);
 });
 
 Deno.test("BlockCache of capacity 0 keeps nothing", () => {

@@ -115,17 +115,79 @@ Deno.test("Key caches are charged to the block cache, and give way to blocks", a
   const cache = new BlockCache(16_384);
   {
     await using engine = await filled("v", cache);
+    // The first block that would be evicted.
+    applyEntry(engine, [{ key: "j", value: "v" }]);
+    await engine.flush();
+    engine.get("j", 2);
     const { missCount, sizeBytes } = cache;
     ok(cachedCount(engine, 1) > 0);
     applyEntry(engine, [{ key: "l", value: "v".repeat(cache.capacityBytes - sizeBytes) }]);
     await engine.flush();
-    engine.get("l", 2);
+    engine.get("l", 3);
     equal(cachedCount(engine, 1), 0);
     ok(cache.sizeBytes <= cache.capacityBytes);
     warm(engine);
+    engine.get("j", 2);
     equal(cache.missCount, missCount + 1, "No block was evicted");
   }
   equal(cache.sizeBytes, 0);
+});
+
+/** Opens an engine whose keys `cold0` to `cold399` have four times the bytes of its cache, and fills that. */
+async function overfilled(cache: BlockCache): Promise<Engine & AsyncDisposable> {
+  const engine = await filled("v", cache);
+  const value = "v".repeat(cache.capacityBytes / 100);
+  applyEntry(engine, numbersTo(400).map((number) => ({ key: `cold${number}`, value })));
+  await engine.flush();
+  readCold(engine);
+  return engine;
+}
+
+/** Reads each cold key three times in a row, so that a full cache admits its block. */
+function readCold(engine: Engine): void {
+  for (const count of numbersTo(1_200)) engine.get(`cold${Math.floor(count / 3)}`, 2);
+}
+
+Deno.test("A full block cache builds key caches for hot blocks, and evicts both once they are cold", async () => {
+  const cache = new BlockCache(65_536);
+  {
+    await using engine = await overfilled(cache);
+    for (let round = 0; round < 2; round++) {
+      equal(cachedCount(engine, 1), 0);
+      const { missCount } = cache;
+      warm(engine);
+      warm(engine);
+      ok(cache.missCount > missCount, "The blocks were evicted");
+      ok(cachedCount(engine, 1) > keys.length / 2);
+      ok(cache.sizeBytes <= cache.capacityBytes);
+      readCold(engine);
+    }
+  }
+  equal(cache.sizeBytes, 0);
+});
+
+Deno.test("A full block cache builds no key caches while reads mostly miss", async () => {
+  await using engine = await overfilled(new BlockCache(65_536));
+  const random = new SeededRandom(1);
+  for (let count = 0; count < 300; count++) {
+    engine.get(keys[1], 1);
+    equal(cachedCount(engine, 1), 0);
+    for (let miss = 0; miss < 8; miss++) engine.get(`cold${random.below(400)}`, 2);
+  }
+});
+
+Deno.test("A key cache returns once memory is spare again", async () => {
+  const cache = new BlockCache(16_384);
+  await using engine = await filled("v", cache);
+  {
+    await using other = await open({ options: stillOptions, blockCache: cache });
+    applyEntry(other, [{ key: "l", value: "v".repeat(cache.capacityBytes - cache.sizeBytes) }]);
+    await other.flush();
+    other.get("l", 1);
+    equal(cachedCount(engine, 1), 0);
+  }
+  warm(engine);
+  ok(cachedCount(engine, 1) > keys.length / 2);
 });
 
 Deno.test("Keys and values that fit no record of a key cache are still found", async () => {
