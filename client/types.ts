@@ -699,7 +699,7 @@ export interface LeasedItem<T = unknown> extends QueueItem<T> {
   readonly until: Date;
 }
 
-/** The depth of a queue. The server caches counts above 10,000. */
+/** The depth of a queue. The server caches parts of counts above 10,000. */
 export interface QueueStats {
   readonly ready: number;
   /** Items that wait for their delay, or for a retry after a release. */

@@ -1,13 +1,20 @@
 /**
  * Counts the items of a queue by their state.
  *
- * The count reads keys, because a counter would be a hot key that older releases and plain deletes do not update. A
- * large count is reused for a multiple of the time that it took, which bounds its share of the CPU.
+ * The count reads keys, because a counter would be a hot key that older releases and plain deletes do not update.
+ * A backlog changes at its ends, so the counts of the pages between them are cached and only the ends are read again.
+ * Items that are due later change anywhere, so a large count of those is cached whole. A cached count lasts for a
+ * multiple of the time that it took, which bounds the share of the CPU.
  *
  * @module
  */
 import { Slices } from "../../../storage/env/mod.ts";
-import { prefixRange, type SnapshotHold } from "../../node/mod.ts";
+import {
+  prefixRange,
+  type ScanResult,
+  type SnapshotHold,
+  type StoredEntry,
+} from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { deadFolder, type ItemName, parseItemName } from "../../wire/queue_item.ts";
 import { itemsOf, keyAfter } from "./queue_time.ts";
@@ -20,45 +27,58 @@ export interface QueueDepth {
   /** Leased, or in the backoff after an expired lease. */
   readonly leased: number;
   readonly dead: number;
+  /** The time of the oldest count that went into it. */
   readonly countedAt: number;
 }
 
-interface Counted {
-  readonly depth: Promise<QueueDepth>;
-  /** Infinite while the count runs. */
-  reusableUntilMs: number;
+/** Consecutive pages of due items. */
+interface Backlog {
+  pages: { readonly start: string; readonly end: string; readonly count: number }[];
+  countedAt: number;
+  untilMs: number;
 }
 
-/** Smaller queues are counted for each request. */
-const smallCountMax = 10_000;
-const reuseFactor = 20;
-const pageKeyCount = 4_096;
+/** The items that are not due yet. */
+type Later = Omit<QueueDepth, "ready"> & { readonly untilMs: number };
+
+/** What is cached of one queue. */
+interface Cache {
+  readonly ready: Backlog;
+  readonly dead: Backlog;
+  later?: Later;
+  /** Counts take turns, so that each can use the pages of the one before. */
+  turn: Promise<unknown>;
+}
+
+/** One count. */
+interface Reading {
+  readonly exchange: Exchange;
+  readonly snapshot: SnapshotHold;
+  readonly now: number;
+}
+
+const pageKeyCount = 5_000;
+/** Fewer later items are counted for each request. */
+const laterCountMax = 2 * pageKeyCount;
+const reuseFactor = 50;
+/** An enqueue in flight may still add an item that was due this long ago. */
+const settledMicros = 1_000_000;
 const queueCountMax = 1_000;
 
 /** The counts of one node. */
 export class QueueDepths {
-  /** The queues that were large when they were last counted. */
-  readonly #large = new Map<string, Counted>();
+  /** Least recently used first. */
+  readonly #caches = new Map<string, Cache>();
 
   /** Returns the depth of a queue whose prefix the caller may read. */
-  async of(exchange: Exchange, prefix: string, isFresh = false): Promise<QueueDepth> {
-    const { clock } = exchange.context;
-    const startMs = clock.monotonicMs();
-    const known = this.#large.get(prefix);
-    if (known !== undefined && !isFresh && startMs <= known.reusableUntilMs) {
-      // The request that counts may have had an earlier deadline.
-      return await known.depth.catch(() => this.of(exchange, prefix, true));
-    }
-    const counted = { depth: countItems(exchange, prefix), reusableUntilMs: Infinity };
-    if (known !== undefined) this.#large.set(prefix, counted);
-    const depth = await counted.depth.finally(() => this.#large.delete(prefix));
-    if (depth.ready + depth.delayed + depth.leased + depth.dead > smallCountMax) {
-      const endMs = clock.monotonicMs();
-      counted.reusableUntilMs = endMs + reuseFactor * (endMs - startMs);
-      this.#large.set(prefix, counted);
-      const [oldest] = this.#large.keys();
-      if (this.#large.size > queueCountMax) this.#large.delete(oldest);
-    }
+  of(exchange: Exchange, prefix: string, isFresh = false): Promise<QueueDepth> {
+    const cache = (isFresh ? undefined : this.#caches.get(prefix)) ?? emptyCache();
+    this.#caches.delete(prefix);
+    this.#caches.set(prefix, cache);
+    const [oldest] = this.#caches.keys();
+    if (this.#caches.size > queueCountMax) this.#caches.delete(oldest);
+    const depth = cache.turn.then(() => countItems(exchange, prefix, cache));
+    cache.turn = depth.catch(() => {});
     return depth;
   }
 }
@@ -76,51 +96,102 @@ export async function oldestAgeMs(
   return due === undefined || due > now ? null : Math.floor((now - due) / 1_000);
 }
 
-async function countItems(exchange: Exchange, prefix: string): Promise<QueueDepth> {
-  const { deadlineMs, owner, context: { database } } = exchange;
+function emptyCache(): Cache {
+  const backlog = () => ({ pages: [], countedAt: 0, untilMs: 0 });
+  return { ready: backlog(), dead: backlog(), turn: Promise.resolve() };
+}
+
+async function countItems(exchange: Exchange, prefix: string, cache: Cache): Promise<QueueDepth> {
+  const { deadlineMs, owner, context: { clock, database } } = exchange;
   const range = prefixRange(prefix);
   const version = await database.fresh({ deadlineMs, range });
   // The version of a read stands still while nobody writes.
   const now = Math.max(version, database.versionNow);
   const snapshot = await database.hold({ kind: "read", owner }, { version, range });
   try {
-    const deadPrefix = prefix + deadFolder;
-    const [ready, dead] = await Promise.all([prefix, deadPrefix].map(async (folder) => {
-      const due = { start: keyAfter(folder, -1), end: keyAfter(folder, now) };
-      return (await database.count(due, { deadlineMs, snapshot })).count;
-    }));
-    const depth = { ready, delayed: 0, leased: 0, dead, countedAt: now };
-    await visitLater(exchange, { prefix, now, snapshot }, ({ due, tryCount }) => {
-      depth[tryCount > 0 && due % 2 === 0 ? "leased" : "delayed"]++;
-    });
-    await visitLater(exchange, { prefix: deadPrefix, now, snapshot }, ({ tryCount }) => {
-      depth[tryCount === 0 ? "leased" : "dead"]++;
-    });
-    return depth;
+    const reading = { exchange, snapshot, now };
+    const ready = await countDue(reading, prefix, cache.ready);
+    const dead = await countDue(reading, prefix + deadFolder, cache.dead);
+    const later = cache.later !== undefined && clock.monotonicMs() <= cache.later.untilMs
+      ? cache.later
+      : await countLater(reading, prefix);
+    const { delayed, leased } = later;
+    cache.later = delayed + leased + later.dead > laterCountMax ? later : undefined;
+    const countedAt = Math.min(later.countedAt, cache.ready.countedAt, cache.dead.countedAt);
+    return { ready, delayed, leased, dead: dead + later.dead, countedAt };
   } finally {
     snapshot.release();
   }
 }
 
-/** Visits the items that are not due yet. */
-async function visitLater(
-  { deadlineMs, context: { clock, database } }: Exchange,
-  { prefix, now, snapshot }: {
-    readonly prefix: string;
-    readonly now: number;
-    readonly snapshot: SnapshotHold;
-  },
-  visit: (name: ItemName) => void,
-): Promise<void> {
+/** Counts the items that are due. The pages that it adds to the cache outlive a missed deadline. */
+async function countDue(reading: Reading, prefix: string, backlog: Backlog): Promise<number> {
+  const { exchange: { deadlineMs, context: { clock, database } }, snapshot, now } = reading;
+  const range = { start: keyAfter(prefix, -1), end: keyAfter(prefix, now) };
+  if (clock.monotonicMs() > backlog.untilMs) backlog.pages = [];
+  if (backlog.pages.length > 0) {
+    const options = { deadlineMs, snapshot, limit: 1, keysOnly: true };
+    const { entries: [first] } = await database.scan(range, options);
+    backlog.pages = backlog.pages.filter(({ start }) => first !== undefined && start > first.key);
+  }
+  const { pages } = backlog;
+  let count = pages.reduce((sum, page) => sum + page.count, 0);
+  if (pages.length === 0) Object.assign(backlog, { countedAt: now, untilMs: clock.monotonicMs() });
+  else {
+    const head = { start: range.start, end: pages[0].start };
+    count += (await database.count(head, { deadlineMs, snapshot })).count;
+  }
+  const settled = keyAfter(prefix, now - settledMicros);
+  const rest = { start: pages.at(-1)?.end ?? range.start, end: range.end };
+  let pageAtMs = clock.monotonicMs();
+  for await (const { entries, start, end } of pagesOf(reading, rest)) {
+    count += entries.length;
+    if (end === undefined || end > settled) continue;
+    pages.push({ start, end, count: entries.length });
+    const nowMs = clock.monotonicMs();
+    backlog.untilMs += reuseFactor * (nowMs - pageAtMs);
+    pageAtMs = nowMs;
+  }
+  return count;
+}
+
+async function countLater(reading: Reading, prefix: string): Promise<Later> {
+  const { exchange: { context: { clock } }, now } = reading;
+  const startMs = clock.monotonicMs();
+  const counts = { delayed: 0, leased: 0, dead: 0 };
+  for (const folder of [prefix, prefix + deadFolder]) {
+    const range = { start: keyAfter(folder, now), end: itemsOf(folder).end };
+    for await (const { entries } of pagesOf(reading, range)) {
+      for (const { key } of entries) {
+        const name = parseItemName(key.slice(folder.length));
+        if (name !== undefined) counts[stateOf(name, folder !== prefix)]++;
+      }
+    }
+  }
+  const untilMs = startMs + reuseFactor * (clock.monotonicMs() - startMs);
+  return { ...counts, countedAt: now, untilMs };
+}
+
+/** Returns the state of an item that is not due yet; `queue_moves.ts` explains its name. */
+function stateOf(
+  { due, tryCount }: ItemName,
+  isInDeadQueue: boolean,
+): "delayed" | "leased" | "dead" {
+  if (isInDeadQueue) return tryCount === 0 ? "leased" : "dead";
+  return tryCount > 0 && due % 2 === 0 ? "leased" : "delayed";
+}
+
+/** Yields the keys of a range in pages. The last one has no `end`. */
+async function* pagesOf(
+  { exchange: { deadlineMs, context: { clock, database } }, snapshot }: Reading,
+  range: { readonly start: string; readonly end: string | undefined },
+): AsyncGenerator<{ entries: readonly StoredEntry[]; start: string; end: string | undefined }> {
   const slices = new Slices(clock);
   const options = { deadlineMs, snapshot, limit: pageKeyCount, keysOnly: true };
-  for (let start = keyAfter(prefix, now);; await slices.next()) {
-    const { entries, hasMore } = await database.scan({ ...itemsOf(prefix), start }, options);
-    for (const { key } of entries) {
-      const name = parseItemName(key.slice(prefix.length));
-      if (name !== undefined) visit(name);
-    }
-    if (!hasMore) return;
-    start = `${entries[entries.length - 1].key}\0`;
+  for (let start: string | undefined = range.start; start !== undefined; await slices.next()) {
+    const { entries, hasMore }: ScanResult = await database.scan({ ...range, start }, options);
+    const end: string | undefined = hasMore ? `${entries[entries.length - 1].key}\0` : undefined;
+    yield { entries, start, end };
+    start = end;
   }
 }

@@ -29,7 +29,10 @@ const statsProperties = {
   leased: described("integer", "Items that are leased, or in the backoff after an expired lease"),
   dead: described("integer", "Items in the dead-letter queue"),
   oldestAgeMs: described("integer|null", "Time for which the first item has been ready"),
-  countedAt: described("string", "Time of the counts; those of a large queue are cached"),
+  countedAt: described(
+    "string",
+    "Time of the oldest count used; those of a large queue are cached",
+  ),
 };
 const listedItem = objectSchema("QueueItem", {
   ...itemProperties,

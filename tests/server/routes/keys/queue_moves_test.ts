@@ -1,5 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { itemName, withTerms } from "../../../../server/wire/queue_item.ts";
+import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
+import { ServedCluster } from "../../access/served_cluster.ts";
 import { application } from "../../../support/server/application.ts";
 import { type Harness, harness, problem, put } from "../../../support/server/harness.ts";
 import { add, depth, end, json, take, takeAll } from "../../../support/server/queue_client.ts";
@@ -180,4 +182,21 @@ Deno.test("queues named release and redrive still take items", async () => {
     await json(h, `POST /v1/queue/${name}`, { body: 1 });
     equal((await takeAll(h, name)).length, 1);
   }
+});
+
+// Guarantee: QUE-2
+Deno.test("an exhausted item is dead after the loss of the node that leased it", async () => {
+  await using served = new ServedCluster(await unplacedCluster());
+  const send = async (node: string, request: string, body?: unknown) => {
+    const [method, path] = request.split(" ");
+    return (await served.send("root", { node, method, path, body })).body;
+  };
+  await send("a", "POST /v1/queue/jobs?attempts=1", "job");
+  match((await send("a", "POST /v1/queue/jobs/take?for=20s")).id, /^dead\//);
+  served.cluster.kill("a");
+  await served.cluster.run(10_000);
+  equal((await send("b", "GET /v1/queue/jobs")).leased, 1);
+  await served.cluster.run(11_000);
+  equal((await send("b", "GET /v1/queue/jobs")).dead, 1);
+  equal((await send("c", "POST /v1/queue/jobs/dead/take")).value, "job");
 });

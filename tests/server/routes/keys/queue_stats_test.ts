@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { type Harness, harness } from "../../../support/server/harness.ts";
-import { add, depth, json, take } from "../../../support/server/queue_client.ts";
+import { add, depth, end, json, take } from "../../../support/server/queue_client.ts";
 
 async function listed(h: Harness, query = ""): Promise<unknown[]> {
   const { queues, more, complete } = await json(h, `GET /v1/queues${query}`);
@@ -21,21 +21,55 @@ Deno.test("a queue reports its depth by state, and how long its first item has b
   deepEqual(await depth(h), [4, 0, 0, 0]);
 });
 
-Deno.test("the count of a large queue is reused for twenty times its duration", async () => {
+Deno.test("a backlog is counted exactly from its ends, and its middle again later", async () => {
   const h = harness();
-  await add(h, "a");
-  let countCount = 0;
-  h.database.count = ({ start }) => {
-    if (start?.includes("dead")) return Promise.resolve({ count: 0, version: 0 });
-    h.clock.advance(100);
-    return Promise.resolve({ count: 1_000_000 + ++countCount, version: 0 });
+  const enqueue = async (length: number) => {
+    const operations = Array(length).fill({ op: "enqueue", queue: "jobs", value: 1 });
+    const { results } = await json(h, "POST /v1/batch", { body: { operations } });
+    return results.map(({ id }: { id: string }) => id);
   };
-  equal((await depth(h))[0], 1_000_001);
-  h.clock.advance(1_900);
-  equal((await depth(h))[0], 1_000_001);
-  equal((await depth(h, "?fresh"))[0], 1_000_002);
-  h.clock.advance(2_100);
-  equal((await depth(h))[0], 1_000_003);
+  const scan = h.database.scan.bind(h.database);
+  let readCount = 0;
+  h.database.scan = async (range, options) => {
+    // As if ten keys filled a page, which takes 100 ms.
+    const page = await scan(range, { ...options, limit: Math.min(options.limit, 10) });
+    readCount += page.entries.length;
+    if (page.entries.length === 10) h.clock.advance(100);
+    return page;
+  };
+  const ids = await enqueue(205);
+  h.clock.advance(2_000);
+  deepEqual(await depth(h), [205, 0, 0, 0]);
+  for (const id of ids.slice(0, 33)) await end(h, id);
+  await take(h, "?for=1h");
+  await enqueue(3);
+  readCount = 0;
+  deepEqual([await depth(h), readCount < 20], [[174, 0, 1, 0], true]);
+  await end(h, ids[100]);
+  equal((await depth(h))[0], 174);
+  equal((await depth(h, "?fresh"))[0], 173);
+  await end(h, ids[101]);
+  h.clock.advance(100_000);
+  equal((await depth(h))[0], 172);
+  await json(h, "DELETE /v1/kv?prefix=jobs/");
+  await enqueue(1);
+  deepEqual(await depth(h), [1, 0, 0, 0]);
+});
+
+Deno.test("many delayed items are not counted for each request", async () => {
+  const h = harness();
+  await add(h, "a", "?delay=1h");
+  const scan = h.database.scan.bind(h.database);
+  let copyCount = 10_001;
+  h.database.scan = async (range, options) => {
+    const page = await scan(range, options);
+    if (page.entries.length === 0 || options.limit === 1) return page;
+    h.clock.advance(100);
+    return { ...page, entries: Array(copyCount++).fill(page.entries[0]) };
+  };
+  deepEqual([(await depth(h))[1], (await depth(h))[1]], [10_001, 10_001]);
+  h.clock.advance(5_000);
+  equal((await depth(h))[1], 10_002);
 });
 
 Deno.test("queues are listed by name, with their dead items and without other keys", async () => {
