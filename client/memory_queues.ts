@@ -150,7 +150,9 @@ export class MemoryQueues {
       leased: leased.length + lastCount,
       dead: failed.length - lastCount,
       oldestAgeMs: ready.length > 0 ? Math.floor((now - ready[0].due) / 1_000) : null,
-      items: peek && items.slice(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
+      items: peek &&
+        items.filter((item) => !prefix.endsWith(`/${dead}`) || item.tries > 0 || item.due <= now)
+          .slice(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
     };
   }
 

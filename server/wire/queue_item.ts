@@ -87,6 +87,11 @@ export function parseItemName(text: string): ItemName | undefined {
   return { due: parseInt(match[1], 16), serial: match[2], tryCount: Number(match[3]) };
 }
 
+/** Tells whether a key of a dead-letter queue is an item whose last lease still runs. */
+export function isOnLastAttempt(prefix: string, { due, tryCount }: ItemName, now: number): boolean {
+  return prefix.endsWith(`/${deadFolder}`) && tryCount === 0 && due > now;
+}
+
 /** Returns a random serial. */
 export function newSerial(): string {
   return crypto.getRandomValues(new Uint8Array(4)).toHex();

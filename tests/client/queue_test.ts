@@ -61,7 +61,7 @@ testBoth("an item is extended, released, dead-lettered and redriven", async (db)
     ok(item.until > until);
     await rejects(queue.extend(id), { code: "gone" });
     equal(await queue.release(id), false);
-    deepEqual(await depthOf(queue), [0, 1, 1, 0]);
+    deepEqual([await depthOf(queue), await queue.dead.peek()], [[0, 1, 1, 0], []]);
     equal(await queue.release(item, { reason: `no ${tries}` }), true);
   }
   deepEqual(await depthOf(queue), [0, 1, 0, 1]);

@@ -8,8 +8,8 @@ import { durationText } from "../../wire/durations.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
-import { itemType, openItem, parseItemName } from "../../wire/queue_item.ts";
-import { timeText } from "../../wire/times.ts";
+import { isOnLastAttempt, itemType, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownValue, storedBytes } from "../support/entry_text.ts";
@@ -179,10 +179,11 @@ async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise
 async function runList(io: CliIo, queue: string, options: QueueOptions): Promise<void> {
   const query = queryOf({ prefix: `${queue}/0`, limit: String(options.limit) });
   const page = await rangeClientOf(io, options).json(`/v1/kv${query}`);
+  const now = Math.max(parseVersionstamp(String(page.versionstamp)) ?? 0, Date.now() * 1_000);
   const items = (page.entries as EntryFields[]).flatMap((entry) => {
     const id = entry.key?.slice(queue.length + 1) ?? "";
     const name = parseItemName(id);
-    return name === undefined
+    return name === undefined || isOnLastAttempt(`${queue}/`, name, now)
       ? []
       : { id, ...payloadOf(entry), tries: name.tryCount, due: timeText(name.due) };
   });

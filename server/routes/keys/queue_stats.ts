@@ -11,7 +11,7 @@ import { traits } from "../../middleware/route_traits.ts";
 import { flag, integerText, text } from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import { pageSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
-import { openItem, parseItemName } from "../../wire/queue_item.ts";
+import { isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
 import { oldestAgeMs, QueueDepths } from "./queue_depth.ts";
@@ -122,11 +122,12 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
 async function peek(exchange: Exchange, prefix: string, limit: number): Promise<ShownItem[]> {
   const { deadlineMs, context: { database } } = exchange;
   const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax };
-  const { entries } = await database.scan(itemsOf(prefix), options);
+  const { entries, version } = await database.scan(itemsOf(prefix), options);
+  const now = Math.max(version, database.versionNow);
   return entries.flatMap((entry) => {
     const id = entry.key.slice(prefix.length);
     const name = parseItemName(id);
-    if (name === undefined) return [];
+    if (name === undefined || isOnLastAttempt(prefix, name, now)) return [];
     const { value, terms: { reason } } = openItem(entry);
     return { id, value, fields: { tries: name.tryCount, due: timeText(name.due), reason } };
   });

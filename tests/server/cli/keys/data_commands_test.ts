@@ -127,6 +127,10 @@ Deno.test("data commands against one node", (t) =>
       match(await out("queue", "list", `${queue}/dead`), /"no such user"/);
       equal(await out("queue", "redrive", queue), "redriven: 1");
       equal(JSON.parse(await out("queue", "stats", queue, "-o", "json")).ready, 1);
+      await out("queue", "add", "once", "a", "--attempts", "1");
+      const [last] = (await out("queue", "take", "once", "--lease", "1h")).split("\n");
+      equal(JSON.parse(await out("queue", "list", "once/dead", "-o", "json")).items.length, 0);
+      await out("queue", "ack", "once", await out("queue", "extend", "once", last));
     });
 
     await t.step("watch --exec passes keys and values as data", async () => {
