@@ -136,7 +136,7 @@ class MemoryStore {
       case "POST /v1/batch":
         return {
           results: this.#json.parse<{ operations: Fields[] }>(body).operations.map((one) =>
-            one.op === "enqueue" ? this.#enqueue(one) : this.#operate(one)
+            this.#operate(one)
           ),
         };
       case "POST /v1/txn":
@@ -245,15 +245,6 @@ class MemoryStore {
     }
   }
 
-  #enqueue(operation: Fields): Fields {
-    try {
-      const set = this.queues.asSet(operation);
-      return { ...this.#operate(set), id: String(set.key).split("/").at(-1) };
-    } catch (error) {
-      return problemOf(error);
-    }
-  }
-
   #transact({ checks = [], reads = [], mutations = [], label }: Record<string, Fields[]>): Fields {
     const failedChecks = checks.flatMap((check, at) => this.#holds(check) ? [] : [at]);
     if (failedChecks.length > 0) {
@@ -265,9 +256,12 @@ class MemoryStore {
       return value === undefined ? null : { key, ...value };
     });
     const results: unknown[] = [];
+    const writes = mutations.map((one) => this.queues.asSet(one));
+    const ids = writes.filter((one, at) => one !== mutations[at])
+      .map(({ key }) => String(key).split("/").at(-1));
     const versionstamp = this.#commit((version) => {
       const after = new Map<string, Change[1]>();
-      for (const mutation of mutations.map((one) => this.queues.asSet(one))) {
+      for (const mutation of writes) {
         const key = String(mutation.key);
         const current = after.get(key) ?? this.#values.get(key);
         const now = this.#changed(
@@ -281,7 +275,7 @@ class MemoryStore {
       }
       return [...after];
     }, label);
-    const answer = { ok: true, versionstamp, reads: found };
+    const answer = { ok: true, versionstamp, reads: found, ...ids.length > 0 && { ids } };
     return results.length === 0 ? answer : { ...answer, results };
   }
 

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { batchPath, type CallQueue } from "./call_queue.ts";
+import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { AnkyloError } from "./errors.ts";
 import { millisecondsOf, now } from "./time.ts";
 import type { Duration, LeasedItem, QueueItem, QueueStats, Releasing, Taking } from "./types.ts";
 import { pathOf, type Shown, valueOf } from "./wire.ts";
@@ -191,28 +191,27 @@ export class QueueCalls {
         next.reject(error);
       }
     }
-    if (batch.length === 0) return;
-    await this.connection.send({
-      path: batchPath,
-      body: `{"operations":[${texts}]}`,
-      key: this.#key,
-      isWrite: true,
-      options,
-      read: async (answer, doubt) => {
-        const { results } = await this.connection.json.read<{ results: (Shown & ShownItem)[] }>(
-          answer,
-        );
-        let failure: AnkyloError | undefined;
-        results.forEach((result, at) => {
-          if (result.status === 200) return batch[at].resolve(result.id);
-          const error = errorOf(result, true);
-          if (isFinal(error)) batch[at].reject(error.code === "quota_exceeded" && doubt || error);
-          else if (failure?.code !== "unknown") failure = error;
-        });
-        // The retry has the same `Idempotency-Key`, so only the failed operations run again.
-        if (failure) throw failure;
-      },
-    }).catch((error) => batch.forEach(({ reject }) => reject(error)));
+    if (batch.length > 0) await this.#commit(batch, texts);
+  }
+
+  /** Enqueues in one transaction: the retry of a partly applied batch would change the order. Never rejects. */
+  async #commit(batch: readonly Addition[], texts: readonly string[]): Promise<void> {
+    try {
+      const { ids } = await this.connection.send<{ ids: string[] }>({
+        path: "/v1/txn",
+        body: `{"mutations":[${texts}]}`,
+        key: this.#key,
+        isWrite: true,
+        options: batch[0].options,
+      });
+      batch.forEach(({ resolve }, at) => resolve(ids[at]));
+    } catch (error) {
+      const mayBeOfOne = error instanceof AnkyloError && /^(invalid|not_unique)$/.test(error.code);
+      if (batch.length === 1 || !mayBeOfOne) return batch.forEach(({ reject }) => reject(error));
+      const half = batch.length >> 1;
+      await this.#commit(batch.slice(0, half), texts.slice(0, half));
+      await this.#commit(batch.slice(half), texts.slice(half));
+    }
   }
 }
 

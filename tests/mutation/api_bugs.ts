@@ -60,14 +60,14 @@ export const apiBugs: readonly PlantedBug[] = [
     tests: queue,
   },
   {
-    name: "a retried transaction that begins with an enqueue enqueues again",
+    name: "a retried transaction that only enqueues enqueues again",
     file: "server/routes/keys/queue_enqueue.ts",
-    find: "request !== undefined && isEnqueue(first)",
-    replace: "request === null && isEnqueue(first)",
+    find: "mutations.length === 0 ? anchorOf",
+    replace: "mutations.length < 0 ? anchorOf",
     tests: ["tests/server/routes/keys/queue_enqueue_test.ts"],
   },
   {
-    name: "a lease overwrites another item with the same serial",
+    name: "a lease overwrites another item with its new name",
     file: "server/routes/keys/queue_moves.ts",
     find: ", freeKey: key }",
     replace: " }",

@@ -2,7 +2,7 @@
  * New queue items, and the `enqueue` operation of transactions and batches.
  *
  * An enqueue is a `set` of a new key with a check that it is free, so every release can apply it. A request is
- * remembered beside its first key, and an item's key differs between retries. A command that begins with an enqueue
+ * remembered beside its first key, and an item's key differs between retries. A command that only enqueues
  * therefore gets an _anchor_: a first key that depends only on the request, and is left without a value.
  *
  * @module
@@ -61,6 +61,16 @@ export interface Enqueue {
 /** A transaction as a client sent it. */
 export interface EnqueuingTransaction extends Omit<Transaction, "mutations"> {
   readonly mutations: readonly (Mutation | Enqueue)[];
+}
+
+/** A committed transaction, with the IDs of the items that it enqueued. */
+export type Enqueued = Awaited<ReturnType<typeof runCommand>> & {
+  readonly ids?: readonly string[];
+};
+
+interface RunOptions {
+  readonly request?: RequestIdentity;
+  readonly label?: string;
 }
 
 const pause = time(0, queueBackoffMsMax);
@@ -167,24 +177,15 @@ export function readEnqueue(
   return { op: "enqueue", key, ...item };
 }
 
-/** As `runCommand`, for a transaction that may have enqueues. */
+/** As `runCommand`, for a transaction that may have enqueues. The result has the IDs of their items. */
 export function runEnqueuing(
   exchange: Exchange,
   given: EnqueuingTransaction,
-  options: { readonly request?: RequestIdentity; readonly label?: string },
-): ReturnType<typeof runCommand> {
-  if (!given.mutations.some(isEnqueue)) return runCommand(exchange, given as Transaction, options);
-  return withItemKeys(exchange, given, options.request)
-    .then((command) => runCommand(exchange, command, options))
-    .catch((error) => {
-      if (!(error instanceof RequestError) || error.code !== "check_failed") throw error;
-      const all = error.details?.failedChecks as readonly number[];
-      const failedChecks = all.filter((at) => at < given.checks.length);
-      if (failedChecks.length === all.length) throw error;
-      const message = "Cannot enqueue: another item has drawn the same ID; nothing was written, " +
-        "so send the request again with a new Idempotency-Key";
-      throw new RequestError("check_failed", message, { ...error.details, failedChecks });
-    });
+  options: RunOptions,
+): Promise<Enqueued> {
+  return given.mutations.some(isEnqueue)
+    ? runWithItems(exchange, given, options)
+    : runCommand(exchange, given as Transaction, options);
 }
 
 /** An enqueue of a batch, ready to run. */
@@ -212,7 +213,7 @@ export async function withBatchEnqueues(
     ),
   ).then((all) => all.flat());
   const now = versions.length > 0 ? dueAfter(database, versions) : database.versionNow;
-  const firstSerial = request?.id.subarray(0, 4).toHex() ?? newSerial();
+  const firstSerial = firstSerialOf(request);
   return asked.map((one, at): BatchOperation | BatchEnqueue | RequestError => {
     if (!isEnqueue(one)) return one;
     const due = now + one.delayMicros;
@@ -244,26 +245,54 @@ export function isEnqueue(operation: object): operation is Enqueue {
   return "op" in operation && operation.op === "enqueue";
 }
 
-async function withItemKeys(
+async function runWithItems(
   exchange: Exchange,
   given: EnqueuingTransaction,
-  request: RequestIdentity | undefined,
-): Promise<Transaction> {
-  const now = await nextDue(exchange, queuesOf(given.mutations));
-  const firstSerial = newSerial();
-  const checks = [...given.checks];
-  const mutations = given.mutations.map((one, at): Mutation => {
-    if (!isEnqueue(one)) return one;
-    const due = now + one.delayMicros;
-    const key = one.key + itemName({ due, serial: serialAt(firstSerial, at), tryCount: 0 });
-    checks.push({ key, version: null });
-    return { op: "set", key, value: one.value };
-  });
-  const [first] = given.mutations;
-  if (request !== undefined && isEnqueue(first)) {
-    mutations.unshift({ op: "delete", key: anchorOf(first.key, request, 0) });
+  options: RunOptions,
+): Promise<Enqueued> {
+  const { request } = options;
+  const enqueues = given.mutations.filter(isEnqueue);
+  const now = await nextDue(exchange, queuesOf(enqueues));
+  const firstSerial = firstSerialOf(request);
+  const idsAt = (version: number) =>
+    enqueues.map(({ delayMicros }, at) =>
+      itemName({ due: version + delayMicros, serial: serialAt(firstSerial, at), tryCount: 0 })
+    );
+  const ids = idsAt(now);
+  const sets = enqueues.map((
+    { key, value },
+    at,
+  ) => ({ op: "set", key: key + ids[at], value } as const));
+  const mutations = given.mutations.filter((one): one is Mutation => !isEnqueue(one));
+  if (request !== undefined) {
+    // The last number tells a retry when the items were due.
+    const key = mutations.length === 0 ? anchorOf(enqueues[0].key, request, 0) : sets[0].key;
+    mutations.push({ op: "max", key, operand: now }, { op: "delete", key });
   }
-  return { ...given, checks, mutations };
+  const checks = [...given.checks, ...sets.map(({ key }) => ({ key, version: null }))];
+  const command = { ...given, checks, mutations: [...mutations, ...sets] };
+  const result = await runCommand(exchange, command, options).catch((error) => {
+    throw withoutOwnChecks(error, given.checks.length);
+  });
+  if (request === undefined) return { ...result, ids };
+  const numbers = [...result.numbers ?? []];
+  const firstIds = idsAt(Number(numbers.pop()));
+  return { ...result, numbers: numbers.length > 0 ? numbers : undefined, ids: firstIds };
+}
+
+function withoutOwnChecks(error: unknown, givenCount: number): unknown {
+  if (!(error instanceof RequestError) || error.code !== "check_failed") return error;
+  const all = error.details?.failedChecks as readonly number[];
+  const failedChecks = all.filter((at) => at < givenCount);
+  if (failedChecks.length === all.length) return error;
+  const message = "Cannot enqueue: another item has drawn the same ID; nothing was written, " +
+    "so send the request again with a new Idempotency-Key";
+  return new RequestError("check_failed", message, { ...error.details, failedChecks });
+}
+
+/** A retry must draw the same. */
+function firstSerialOf(request: RequestIdentity | undefined): string {
+  return request?.id.subarray(0, 4).toHex() ?? newSerial();
 }
 
 function queuesOf(operations: readonly object[]): string[] {

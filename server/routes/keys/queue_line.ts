@@ -191,7 +191,7 @@ export class QueueLine {
         // Another key of the user.
         if (name === undefined) continue;
         if (name.due > version) return this.#seen({ items, version, nextDue: name.due });
-        items.push({ ...name, entry });
+        items.push({ ...name, entry, place: items.length });
       }
       const last = entries.at(-1);
       // One scan has a bounded size, however many workers wait.

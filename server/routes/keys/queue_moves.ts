@@ -49,6 +49,8 @@ import { itemsOf, keyAfter, presentVersion } from "./queue_time.ts";
 /** An item as it was read. */
 export interface Item extends ItemName {
   readonly entry: StoredEntry;
+  /** Its position among the items that are leased together. They keep that order if their leases expire. */
+  readonly place?: number;
 }
 
 /** An item that a worker has for some time. */
@@ -95,7 +97,7 @@ export function canFileLastAttempts({ cluster, peers }: AppContext): boolean {
 /** Leases an item. Returns undefined if another node was faster, or the item had no attempt left. */
 export async function leaseItem(
   exchange: Exchange,
-  { entry, serial, due: dueBefore, tryCount: before }: Item,
+  { entry, serial, due: dueBefore, tryCount: before, place = 0 }: Item,
   { prefix, now, until, canFile, counts }: {
     readonly prefix: string;
     readonly now: number;
@@ -117,7 +119,7 @@ export async function leaseItem(
   // The keys for undelivered messages must get nothing before the lease is over.
   const isDead = isLast && canFile && terms.undelivered.length === 0;
   const due = until + (pausesMs[before] ?? 0) * 1_000;
-  const id = idOf({ due: leaseDue(due), isDead }, { serial, tryCount });
+  const id = idOf({ due: leaseDue(due) + 2 * place, isDead }, { serial, tryCount });
   const stored = isDead ? fitted(exchange, value, deadTerms(terms)) : bare(entry);
   const result = await rename(exchange, entry, { key: prefix + id, value: stored });
   if (result === undefined) return undefined;

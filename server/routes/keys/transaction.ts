@@ -53,8 +53,9 @@ import {
 import { versionstampText } from "../../wire/times.ts";
 import { checkFields, readChecks } from "./checks.ts";
 import { warnOfBrokenJson } from "./append_warnings.ts";
-import { identityInSteps, type runCommand } from "./commands.ts";
+import { identityInSteps } from "./commands.ts";
 import {
+  type Enqueued,
   enqueueSchema,
   type EnqueuingTransaction,
   readEnqueue,
@@ -118,6 +119,7 @@ export const transactionRoutes: readonly Route[] = [route({
       listSchema({ type: ["number", "boolean"] }),
       "In mutation order: the result of add, min and max, and whether touch found the key",
     ),
+    "ids?": described(listSchema({ type: "string" }), "The IDs of the enqueued items, in order"),
   }),
   problems: [
     ...keyWriteProblems,
@@ -163,13 +165,14 @@ export const transactionRoutes: readonly Route[] = [route({
 function answerCommitted(
   exchange: Exchange,
   command: Transaction,
-  { version, reads, numbers }: Awaited<ReturnType<typeof runCommand>>,
+  { version, reads, numbers, ids }: Enqueued,
 ): Response | Promise<Response> {
   // Others may have taken the room meanwhile.
   if (reads.length > 0 && command.mutations.length === 0) exchange.resources.admitAnswer();
   const results = numbers &&
     resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
   const versionstamp = versionstampText(version);
+  const rest = { ...results && { results }, ...ids && { ids } };
   const sizeOf = (found: typeof reads[number]) => found?.bytes.length ?? 0;
   function* build(isLarge: boolean): Steps<Response> {
     if (exchange.form === "msgpack") {
@@ -178,7 +181,7 @@ function answerCommitted(
         (found, at) => found ? entryObject(command.reads[at], found) : null,
         (_, found) => sizeOf(found),
       );
-      const answer = { ok: true, versionstamp, reads: objects, ...results && { results } };
+      const answer = { ok: true, versionstamp, reads: objects, ...rest };
       return yield* packedAnswer(exchange, answer, isLarge);
     }
     return yield* jsonAnswer(exchange, {
@@ -186,7 +189,7 @@ function answerCommitted(
       texts: reads.values().map((found, at) =>
         found ? entryJson(command.reads[at], found) : "null"
       ),
-      tail: results === undefined ? "]}" : `],"results":${JSON.stringify(results)}}`,
+      tail: results || ids ? `],${JSON.stringify(rest).slice(1)}` : "]}",
     });
   }
   const isRead = command.mutations.length === 0;

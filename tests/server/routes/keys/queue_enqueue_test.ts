@@ -19,7 +19,8 @@ Deno.test("an enqueue commits with its transaction or not at all", async () => {
     checks: [{ key: "order", versionstamp: null }],
     mutations: [enqueue({ order: 1 }), { op: "add", key: "order", value: 5 }],
   };
-  deepEqual((await json(h, "POST /v1/txn", { body, key: "first" })).results, [5]);
+  const { results, ids } = await json(h, "POST /v1/txn", { body, key: "first" });
+  deepEqual([results, ids], [[5], [(await json(h, "GET /v1/queue/jobs?peek=9")).items[0].id]]);
   const { failedChecks } = await problem(await h.post("/v1/txn", body), 409, "check_failed");
   deepEqual([failedChecks, await valuesOf(h)], [[0], [{ order: 1 }]]);
 });
@@ -51,8 +52,8 @@ Deno.test("a retry through another node enqueues nothing again, and learns the s
   const set = { op: "set", key: "order", value: 1 };
   for (
     const [request, body] of [
-      ["POST /v1/txn", { mutations: [enqueue(1), enqueue(2), set] }],
-      ["POST /v1/txn", { mutations: [set, enqueue(3)] }],
+      ["POST /v1/txn", { mutations: [enqueue(1), enqueue(2)] }],
+      ["POST /v1/txn", { mutations: [enqueue(3), { op: "add", key: "n", value: 2 }] }],
       ["POST /v1/batch", { operations: [enqueue(4), set, enqueue(5), enqueue(6)] }],
     ] as const
   ) {
@@ -61,7 +62,7 @@ Deno.test("a retry through another node enqueues nothing again, and learns the s
     deepEqual(await json(b, request, { body, key: "once" }), first);
   }
   deepEqual(await valuesOf(b), [1, 2, 3, 4, 5, 6]);
-  equal((await json(a, "GET /v1/kv?count_only")).count, 7);
+  equal((await json(a, "GET /v1/kv?count_only")).count, 8);
 });
 
 Deno.test("a batch returns the IDs of its items, and refuses bad ones alone", async () => {

@@ -126,13 +126,28 @@ Deno.test("one take leases several items in order, and the workers behind it get
   equal((await h.send("POST", "/v1/queue/jobs/take?limit=2")).status, 204);
 });
 
-Deno.test("items with the same serial do not overwrite each other when they are leased together", async () => {
+Deno.test("items that are leased together keep their order when their leases expire", async () => {
   const h = harness();
-  for (const due of [1, 2]) {
-    await put(h, `jobs/${itemName({ due, serial: "0000000a", tryCount: 0 })}`, `${due}`);
+  for (const [due, serial] of ["0000000b", "0000000a", "0000000a"].entries()) {
+    await put(h, `jobs/${itemName({ due, serial, tryCount: 0 })}`, `${due}`);
   }
-  const taken = [...await takeAll(h), ...await takeAll(h)];
-  deepEqual([taken.map(({ value }) => value), await depth(h)], [["1", "2"], [0, 0, 2, 0]]);
+  for (let round = 0; round < 2; round++, h.clock.advance(60_000)) {
+    deepEqual((await takeAll(h)).map(({ value }) => value), ["0", "1", "2"]);
+  }
+});
+
+Deno.test("a lease does not overwrite an item that has its new name", async () => {
+  const h = harness();
+  await add(h, "a");
+  const run = h.database.run.bind(h.database);
+  h.database.run = async (command, options) => {
+    h.database.run = run;
+    const last = command.kind === "transaction" ? command.mutations.at(-1) : undefined;
+    await put(h, last?.key ?? "", "other");
+    h.clock.advance(1);
+    return run(command, options);
+  };
+  deepEqual([(await take(h))?.value, await depth(h)], ["a", [0, 0, 2, 0]]);
 });
 
 Deno.test("a redrive restores the attempts and the order, and stops at items that fail again", async () => {
