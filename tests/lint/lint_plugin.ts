@@ -7,6 +7,7 @@
  *  - `ankylo/throw-error`: what is thrown is an error.
  *  - `ankylo/floating-promise`: an asynchronous function of the same file is awaited, returned or
  *    handed on.
+ *  - `ankylo/console`: `no-console` is not bypassed through `globalThis`, except in listed files.
  *  - `ankylo/protocol-gate`: only the peer transport compares protocol versions.
  *
  * What needs more than one file is in `source_rules.ts`.
@@ -45,6 +46,11 @@ const pureNames: Readonly<Record<string, RegExp | undefined>> = {
   "node:buffer": /./,
   "node:crypto": /^(createCipheriv|createDecipheriv|createHash|hkdfSync)$/,
   "node:zlib": /^(crc32|constants)$|Sync$/,
+};
+
+/** The exceptions to `no-console`, which Deno cannot configure per file, with their reasons. */
+const consoleUsers: Readonly<Record<string, string | undefined>> = {
+  "client/warnings.ts": "a library has no logger, and must report ignored options",
 };
 
 function relativePath(filename: string): string {
@@ -181,6 +187,18 @@ const floatingPromise: Deno.lint.Rule = {
   },
 };
 
+const consoleUse: Deno.lint.Rule = {
+  create(context) {
+    if (consoleUsers[relativePath(context.filename)] !== undefined) return {};
+    return {
+      MemberExpression(node) {
+        if (!/^(globalThis|self|window)\.console$/.test(memberName(node) ?? "")) return;
+        context.report({ node, message: "Cannot use the console here: write to a logger" });
+      },
+    };
+  },
+};
+
 const protocolGate: Deno.lint.Rule = {
   create(context) {
     if (/^(consensus\/peers|tests)\//.test(relativePath(context.filename))) return {};
@@ -250,6 +268,7 @@ const plugin: Deno.lint.Plugin = {
     "file-name": fileName,
     "throw-error": throwError,
     "floating-promise": floatingPromise,
+    "console": consoleUse,
     "protocol-gate": protocolGate,
   },
 };

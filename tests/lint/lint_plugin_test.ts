@@ -44,6 +44,12 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     want: ["ankylo/protocol-gate"],
   },
   {
+    name: "the console reached through the global object",
+    path: "client/mod.ts",
+    source: 'globalThis.console.warn("a");',
+    want: ["ankylo/console"],
+  },
+  {
     name: "wall time below the server",
     path: "storage/engine.ts",
     source: "export const now = (): number => Date.now();",
