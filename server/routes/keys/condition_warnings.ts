@@ -32,6 +32,7 @@ const list = "write a list as a:1,2, without brackets or spaces";
 const conjunction = "pass each condition separately; all must hold";
 const disjunction = "there is no OR, but a:1,2 matches any of several values";
 const wildcard = "there are no wildcards, but a^=text matches a prefix";
+const numbers = "write numbers as in JSON, such as 0.5 or 1000";
 const spaces = "remove the spaces around the operator and the values";
 
 /** For the text before the operator. These conditions are rejected as well. */
@@ -56,6 +57,8 @@ const operatorRules: readonly Rule[] = [
   [/^(?:==|<=>|:=)/, "write = for equal"],
   [/^(?:=[<>]|:[<>])/, "the comparisons are <, <=, > and >="],
   [/^=~/, wildcard],
+  [/^[<>]=?(?:[+$€£]\d+(?:\.\d+)?|\$?-?\d{1,3}(?:,\d{3})+(?:\.\d+)?)$/, numbers],
+  [/^[<>]=?\d+(?:\.\d+)?[+*]\d+(?:\.\d+)?$/, "there is no arithmetic; write the value itself"],
   [/^::/, "there are no casts"],
   [/^:\s{0,4}[([{]|^!?=\s{0,4}(?:any\s?|array\s?)?[([].*[)\]]$/is, list],
   [/^!?=-?\d+(?:,\s?-?\d+)+$/, list],
@@ -74,7 +77,9 @@ const textRules: readonly Rule[] = [
   [/;$/, "omit the semicolon"],
   [/^(?![\d.]+%$)(?:[%*]|.*[%*]$)/s, wildcard],
   [/^(?:true|false)$/i, "write true and false in lower case"],
-  [/^-?(?:\.\d+|\d+\.)$/, "write numbers as in JSON, such as 0.5"],
+  [/^-?(?:\.\d+|\d+\.)$/, numbers],
+  [/^\?$/, "there are no placeholders; write the value itself"],
+  [/^[\w.]{1,64}&[\w.]{1,64}(?:[=<>]|[!^]=)\S/, conjunction],
   [
     /^(?:(?:date|timestamp|interval)\s'|\w+\(\)|(?:lower|upper|date)\(|current_(?:date|timestamp)\b)/i,
     "there are no functions; write the value itself",

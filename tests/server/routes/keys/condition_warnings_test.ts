@@ -30,7 +30,10 @@ const mistakes: readonly (readonly [advice: RegExp, status: number, conditions: 
   [/null or absent/, 200, ["s=null", "s!=NULL", "s:CA,null"]],
   [/write a list/, 200, ["s:(CA,TX)", "n=[1,2]", "s=('CA','TX')", "n=1,2", "n=ANY(1,2)"]],
   [/lower case/, 200, ["b=TRUE", "b=False"]],
-  [/as in JSON/, 200, ["n>.5"]],
+  [/as in JSON/, 200, ["n>.5", "n>1,000", "n<=$5", "n>+5"]],
+  [/no arithmetic/, 200, ["n>60*60", "n<1+2"]],
+  [/no placeholders/, 200, ["s=?"]],
+  [/separately/, 200, ["s=CA&n=1", "n>1&n<5"]],
   [/semicolon/, 200, ["n=1;"]],
   [/no functions/, 200, ["t<now()", "t>CURRENT_DATE", "t>DATE '2020-01-01'"]],
   [/no casts/, 200, ["n::int>1"]],
@@ -63,6 +66,7 @@ Deno.test("ordinary conditions and quoted operands get no warning", async () => 
     ...["s=Trinidad and Tobago", "s=Trick or Treat", "s=Washington, DC", "s=O'Brien", "s=50%"],
     ...["s='s-Hertogenbosch", "t>=2026-01-01T10:00:00+01:00", "s=https://a.example/?b=1&c=2"],
     ...[`s="'CA'"`, 's="null"', 's="C%"', 's="a AND b=1"', '"first name"=Ada', '"is in (x)"=1'],
+    ...["s=AT&T", "s=$5", "s=Why?", "d>2026-01"],
     ...["zip=01010", "phone=+43660", "s=YQ==", "s=Frankfurt (Oder)", "s^=null", "s=a@b.example"],
   ];
   for (const condition of conditions) {
