@@ -120,7 +120,7 @@ export function writesTo<Builder>(
   const method =
     (op: keyof typeof writeOptions) => (key: Key, given?: unknown, options?: object) => {
       // Ignoring a condition would write where the caller meant not to.
-      if (options && "where" in options && options.where !== undefined) {
+      if ((options as Conditional | undefined)?.where !== undefined) {
         throw new AnkyloError("invalid", `Cannot use where in ${owner}.${op}(): add a check()`);
       }
       checkOnly(`${owner}.${op}`, options, writeOptions[op]);
@@ -128,7 +128,9 @@ export function writesTo<Builder>(
     };
   return {
     set: method("set"),
-    delete: (key, options) => method("delete")(key, undefined, options as object),
+    // `keys.forEach(tx.delete)` passes an index.
+    delete: (key, options) =>
+      method("delete")(key, undefined, typeof options === "number" ? undefined : options as object),
     add: method("add"),
     min: method("min"),
     max: method("max"),

@@ -51,7 +51,7 @@ import type {
   StandardSchemaV1,
   Watching,
 } from "./types.ts";
-import { checkOnly, checkOptions } from "./warnings.ts";
+import { checkOnly, checkOptions, checkRange } from "./warnings.ts";
 import { changesOf, mirrorOf } from "./watch.ts";
 import { refuseWhere } from "./wire.ts";
 
@@ -187,6 +187,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
         refuseWhere(range, options);
+        checkRange(range);
         checkOptions("deleteAll", options);
         for (let count = 0;;) {
           const query = { ...range, limit: 10_000 };

@@ -16,12 +16,13 @@ export interface Content {
   readonly valueBase64?: string;
   readonly contentType?: string;
   readonly expiresAt: string | null;
+  readonly lease?: string;
 }
 
 /** A mutation as the HTTP API receives it. */
 export type Mutation = Readonly<Record<string, unknown>>;
 
-type Body = Omit<Content, "expiresAt">;
+type Body = Omit<Content, "expiresAt" | "lease">;
 
 /** Keeps integers beyond 2^53. */
 export const exactJson: JsonCodec = new JsonCodec(true);
@@ -37,10 +38,11 @@ export function mutated(before: Content | undefined, mutation: Mutation): Conten
     throw refusal(400, "invalid_request", "Cannot combine ttl with keepTtl or window");
   }
   const life = ttl ?? (before === undefined ? window : undefined);
-  const kept = op === "set" && !keepTtl ? null : before?.expiresAt ?? null;
-  const expiresAt = life === undefined ? kept : endOf(String(life));
+  const kept = op === "set" && !keepTtl ? undefined : before;
+  const expiresAt = life === undefined ? kept?.expiresAt ?? null : endOf(String(life));
+  const lease = mutation.lease as string | undefined ?? kept?.lease;
   if (op === "touch") return before && { ...before, expiresAt };
-  return { ...bodyAfter(before, mutation), expiresAt };
+  return { ...bodyAfter(before, mutation), expiresAt, ...lease && { lease } };
 }
 
 /** Returns the number that `add`, `min` or `max` has left. */

@@ -19,6 +19,7 @@ import type {
   Reading,
   Scalar,
 } from "./types.ts";
+import { checkRange } from "./warnings.ts";
 import { entryOf, inOrder, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** Options of a list, perhaps of some fields. */
@@ -74,6 +75,7 @@ export function queryOf(
   { at, maxStaleness, where, index }: Filtering,
 ): Record<string, unknown> {
   refuseWhere(range);
+  checkRange(range);
   // A field of that name is no word of the API.
   const fields = index?.join().replace(/^none$/, '"none"');
   return {

@@ -101,7 +101,8 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     // `keys.map(tx.get)` passes an index.
     if (typeof options === "object") checkOnly("tx.get", options, []);
     const found = await (written.get(nameOf(key))?.() ?? reads.get(nameOf(key)));
-    return found && await entryOf(key, found);
+    // The callback may modify its value, from which later reads and counts are computed.
+    return found && await entryOf(key, structuredClone(found));
   };
   const reader = () => ({ connection, reads, written: new Map(written) });
   const tx = {

@@ -29,6 +29,9 @@ export interface RangeReader {
 
 type Bounds = { readonly prefix?: string; readonly start?: string; readonly end?: string };
 
+/** A count reads the written keys in its range, and a commit checks at most 1,000. With more, it lists the range. */
+const readKeyCountMax = 500;
+
 /** Lists a range page by page. */
 export async function* listWithin(
   { connection, reads, written }: RangeReader,
@@ -51,7 +54,8 @@ export async function* listWithin(
     order.length > 0
       ? byFields(asDocument(left), asDocument(right))
       : inOrder(left.key, right.key) * (reverse ? -1 : 1);
-  let added = await matching([...own.values()], options);
+  // The callback may modify the values that it gets.
+  let added = structuredClone(await matching([...own.values()], options));
   let left = limit;
   const reader = {};
   const pages = pagesOf(connection, range, {
@@ -84,11 +88,19 @@ export async function* listWithin(
 
 /** Counts a range. */
 export async function countWithin(
-  { connection, reads, written }: RangeReader,
+  reader: RangeReader,
   range: Range,
   options: Selecting & Timed,
 ): Promise<number> {
+  const { connection, reads, written } = reader;
   const own = [...written].filter(([key]) => isIn(key, range));
+  if (own.length > readKeyCountMax) {
+    const { where, index, signal, endsAt, onCut } = options;
+    const listing = { where, index, signal, endsAt, onCut, keysOnly: true };
+    let count = 0;
+    for await (const { entries } of listWithin(reader, range, listing)) count += entries.length;
+    return count;
+  }
   const [before, after] = await Promise.all([
     matching(own.map(([key]) => () => reads.get(key)), options),
     matching(own.map(([, pending]) => pending), options),

@@ -19,6 +19,12 @@ const replacements: ReadonlyMap<string, string> = new Map([
   ["filter", "where"],
 ]);
 
+/** The client overwrites these when it turns a range into a query. The server rejects unknown names. */
+const misplacedOptions: readonly string[] = [
+  ...["limit", "reverse", "order", "select", "index", "cursor", "maxStaleness"],
+  ...["from", "prev", "conflicts"],
+];
+
 /** Each method and option that was reported. Bounded, because a caller may pass data as options. */
 const reported = new Set<string>();
 const reportedCountMax = 1_000;
@@ -41,6 +47,15 @@ export function checkOnly(method: string, options: unknown, known: readonly stri
   if (hasUnknown(options, known, known)) report(method, options, known);
 }
 
+/** Warns of options that were put into a range, as in `list({ prefix, limit })`. */
+export function checkRange(range: object): void {
+  for (const name of misplacedOptions) {
+    if ((range as Record<string, unknown>)?.[name] !== undefined && isNew(`range ${name}`)) {
+      warn(`${name} is not part of a range: pass it in the options, after the range`);
+    }
+  }
+}
+
 /** Parses an `Ankylo-Warning` header. Older servers send some warnings without a code. */
 export function warningsOf(header: string): Warning[] {
   return header.split(/, (?=[a-z_]+: )/).map((line) => {
@@ -56,7 +71,7 @@ export function warningsOf(header: string): Warning[] {
 
 /** Prints a warning. */
 export function warn(text: string): void {
-  // The only console output in the project: a library has no logger.
+  // The lint rule `ankylo/console` makes an exception for this file.
   globalThis.console.warn(`ankylo: ${text}`);
 }
 

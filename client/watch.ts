@@ -8,7 +8,7 @@ import { AnkyloError, errorOf, isFinal } from "./errors.ts";
 import type { SilenceWatch } from "./liveness.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "./types.ts";
-import { checkOptions } from "./warnings.ts";
+import { checkOptions, checkRange } from "./warnings.ts";
 import { entryOf, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
@@ -67,6 +67,7 @@ async function* follow(
   options: Watching,
   from: string | null | undefined,
 ): AsyncGenerator<News> {
+  checkRange(range);
   const ending = alarm(Infinity, connection.closing.signal, options.signal);
   const { signal } = ending;
   let version = from;

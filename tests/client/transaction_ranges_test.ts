@@ -147,3 +147,49 @@ Deno.test("a transaction may read one range often, and a range whose bounds are 
     });
     equal(await db.get("done"), true);
   }));
+
+Deno.test("a callback that modifies the values it has read changes no later read", () =>
+  withClient(async (db) => {
+    const open = { where: ["state=open"] };
+    await db.atomic().set("k/a", { state: "open" }).set("k/b", { state: "open" }).commit();
+    await db.transaction(async (tx) => {
+      const task = Object.assign(await tx.get<object>("k/a") ?? {}, { state: "done" });
+      deepEqual(await tx.get("k/a"), { state: "open" });
+      equal(await tx.set("k/a", task).count(range, open), 1);
+      for await (const { value } of tx.list<{ state: string }>(range)) value.state = "open";
+      equal(await tx.count(range, open), 1);
+    });
+    equal(await db.count(range, open), 1);
+  }));
+
+Deno.test("tx.count() includes more writes than a commit can check", () =>
+  withClient(async (db) => {
+    await db.atomic().set("k/0", { n: 1 }).set("k/old", { n: 1 }).commit();
+    const counts = await db.transaction(async (tx) => {
+      for (let at = 0; at < 1_002; at++) tx.set(`k/${at}`, { n: at % 2 });
+      return [await tx.count(range), await tx.count(range, { where: ["n=1"] })];
+    });
+    deepEqual(counts, [1_003, 502]);
+  }));
+
+Deno.test("an entry that the client computes has the lease that the server keeps", () =>
+  withClient(async (db) => {
+    await using lease = await db.lease("5m");
+    const writes: ((tx: Transaction) => unknown)[] = [
+      (tx) => tx.set("k", { n: 1 }, { lease }),
+      (tx) => tx.merge("k", { m: 1 }),
+      (tx) => tx.add("k", 1, { field: "n" }),
+      (tx) => tx.set("k", {}, { keepTtl: true }),
+      (tx) => tx.set("k", {}),
+    ];
+    for (const [at, write] of writes.entries()) {
+      const inside = await db.transaction((tx) => (write(tx), tx.getEntry("k")));
+      const returned = await db.merge("k", {}, { returning: true });
+      const want = at < 4 ? lease.id : undefined;
+      deepEqual([inside?.lease, returned.lease, (await db.getEntry("k"))?.lease], [
+        want,
+        want,
+        want,
+      ]);
+    }
+  }));

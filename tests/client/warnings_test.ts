@@ -100,3 +100,30 @@ Deno.test("the client reports each kind of the server's warnings once", async ()
   for (const condition of ["s='CA'", "s<>CA"]) await db.count({}, { where: [condition] });
   deepEqual(warnings.map(({ code }) => code), ["sql_condition"]);
 });
+
+Deno.test("an option inside a range gets one warning", async () => {
+  using output = captured();
+  await using db = connect("http://test", { fetch: memory() });
+  const range = (more: object) => ({ prefix: "r/", ...more });
+  await db.list(range({ start: "r/a", limit: undefined })).toArray();
+  for (let count = 0; count < 2; count++) await db.list(range({ limit: 1 })).toArray();
+  await db.transaction((tx) => tx.list(range({ reverse: true })).toArray());
+  await db.deleteAll(range({ index: ["a"] }));
+  await using _ = await db.mirror(range({ from: "5m" }));
+  deepEqual(
+    output.lines.map((line) => /^ankylo: (\w+) is not part of a range/.exec(line)?.[1]),
+    ["limit", "reverse", "index", "from"],
+  );
+});
+
+Deno.test("the delete of a builder works as a callback, without a warning", async () => {
+  using output = captured();
+  await using db = connect("http://test", { fetch: memory() });
+  const keys = ["a", "b", "c", "d"];
+  await Promise.all(keys.map((key) => db.set(key, 1)));
+  await db.transaction((tx) => keys.slice(0, 2).forEach(tx.delete));
+  const atomic = db.atomic();
+  keys.slice(2).forEach(atomic.delete);
+  await atomic.commit();
+  deepEqual([await db.count({}), output.lines], [0, []]);
+});

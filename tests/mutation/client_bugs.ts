@@ -141,4 +141,11 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/client/transaction_ranges_test.ts"],
   },
+  {
+    name: "a transaction counts from a value that its callback has modified",
+    file: "client/transaction.ts",
+    find: "structuredClone(found)",
+    replace: "found",
+    tests: ["tests/client/transaction_ranges_test.ts"],
+  },
 ];
