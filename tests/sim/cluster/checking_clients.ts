@@ -4,7 +4,8 @@
  * - Each lists its room and books a seat, while a rival books, puts or deletes one. `shards/range_history.ts` finds
  *   phantoms and write skew among them.
  * - A range that nobody writes lies between the rooms. Its checks must hold.
- * - A guard goes off duty on the condition that another is on duty. Write skew would leave none.
+ * - A guard goes off duty on the condition that another is on duty. Write skew would leave none. It
+ *   patches its document, and counts its turns in a field.
  *
  * @module
  */
@@ -31,7 +32,7 @@ import {
   write,
 } from "./cluster_clients.ts";
 
-type Committed = Extract<CommandResult, { outcome: "committed" }>;
+type Guard = { readonly turns: number; readonly isOn: boolean };
 type Listing = Omit<CheckedCommit, "version">;
 
 const firstClientId = 7_000;
@@ -47,6 +48,8 @@ const attemptCountMax = 3;
 export class CheckingClients {
   readonly #stage: ClusterStage;
   readonly #history: RangeHistory = { writes: [], commits: [] };
+  /** The version at which each guard had each turn. */
+  readonly #turns = new Map<string, number>();
   #requestCount = 0;
   /** The usual duration of a booking. */
   #commitMs = 20;
@@ -165,13 +168,24 @@ export class CheckingClients {
     const { random, notes } = this.#stage;
     const [own, other] = random.below(2) === 0 ? guards : guards.toReversed();
     const isOn = random.below(3) === 0;
-    const value = { ...text(`{"isOn":${isOn}}`), contentType: "application/json" };
     const checks = isOn ? [] : [{ key: other, where: ["isOn=true"] }];
-    const mutations = [{ op: "set" as const, key: own, value }];
+    const mutations: Mutation[] = [
+      { op: "field_add", key: own, field: ["turns"], digits: "1" },
+      { op: "merge", key: own, patch: text(`{"isOn":${isOn}}`).bytes, isReturned: true },
+    ];
     const result = await this.#send({ kind: "transaction", checks, mutations, reads: guards });
     if (result?.outcome !== "committed") return;
-    const onDuty = guardsOnDuty(result);
-    const isNoneOn = onDuty.length === 0 && result.reads.some((read) => read !== undefined);
+    const [after, ...before] = result.reads.map((read): Guard | undefined =>
+      read && JSON.parse(new TextDecoder().decode(read.bytes))
+    );
+    const turns = (before[guards.indexOf(own)]?.turns ?? 0) + 1;
+    const isRepeated = (this.#turns.get(`${own} ${turns}`) ?? result.version) !== result.version;
+    this.#turns.set(`${own} ${turns}`, result.version);
+    if (isRepeated || after?.turns !== turns || after.isOn !== isOn) {
+      notes.wrongs.push(`Lost update: turn ${turns} of ${own} leaves ${JSON.stringify(after)}`);
+    }
+    const onDuty = guards.filter((_, at) => before[at]?.isOn);
+    const isNoneOn = onDuty.length === 0 && before.some((read) => read !== undefined);
     if (isNoneOn || (!isOn && !onDuty.includes(other))) {
       notes.wrongs.push(`Write skew: on duty at ${result.version} are only [${onDuty}]`);
     }
@@ -211,8 +225,4 @@ export class CheckingClients {
 
 function drawSeat(random: Random, prefix: string): string {
   return `${prefix}${random.below(seatCount)}`;
-}
-
-function guardsOnDuty({ reads }: Committed): string[] {
-  return guards.filter((_, at) => new TextDecoder().decode(reads[at]?.bytes).includes("true"));
 }
