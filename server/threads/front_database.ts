@@ -242,7 +242,14 @@ export class FrontDatabase implements AppDatabase {
   }
 
   lease(request: LeaseRequest, options: Options<"lease">): Promise<Answer<"lease">> {
-    return this.#call(this.#portOfKey(leaseKeyOf(request.lease)), "lease", [request], options);
+    const asked = { deadlineMs: this.#leftMs(options.deadlineMs) };
+    const port = this.#portOfKey(leaseKeyOf(request.lease));
+    // A refused renewal could cost the holder its keys.
+    const isRenewal = request.op === "renew";
+    return port.call("database", ["lease", [request], asked], {
+      isRead: isRenewal || request.op === "inspect",
+      isUrgent: isRenewal,
+    });
   }
 
   fresh(options: Options<"fresh">): Promise<number> {
@@ -330,7 +337,7 @@ export class FrontDatabase implements AppDatabase {
       deadlineMs: this.#leftMs(options.deadlineMs),
       snapshot: hold && { id: hold.id, version: hold.version },
     };
-    const isRead = method !== "batch" && method !== "lease";
+    const isRead = method !== "batch";
     return (hold === undefined ? port : this.#first).call("database", [method, args, asked], {
       isRead,
     });

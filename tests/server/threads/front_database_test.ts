@@ -71,6 +71,17 @@ Deno.test("FrontDatabase.get() has all that was found at once, unless its time h
   await rejects(until(database.get("a", within(-5))), { code: "deadline_exceeded" });
 });
 
+Deno.test("FrontDatabase passes a renewal on while its port is full", async () => {
+  const done = { outcome: "done", id: "0".repeat(24), ttlMs: 1_000, owner: "" } as const;
+  using front = await open(() => ({ lease: () => Promise.resolve(done) }));
+  const { database, until, within, ports: [port] } = front;
+  Object.defineProperty(port, "isFull", { value: true });
+  const ask = (op: "renew" | "inspect") =>
+    until(database.lease({ op, lease: done.id, token: "" }, within(5)));
+  await rejects(ask("inspect"), { code: "overloaded" });
+  deepStrictEqual(await ask("renew"), done);
+});
+
 Deno.test("FrontDatabase.batch() has the error of an operation that has failed alone", async () => {
   const error = new ShardError("contended", "Held");
   using front = await open(() => ({ batch: () => Promise.resolve([{ kind: "failed", error }]) }));
