@@ -253,6 +253,11 @@ export class Exchange {
     return message;
   }
 
+  /** True if the cluster has several tenants. */
+  get isShared(): boolean {
+    return this.#host.authenticator.isShared;
+  }
+
   /** The quotas of all requests. */
   get quotas(): Quotas {
     return this.#host.quotas;

@@ -108,7 +108,8 @@ export const problemKinds = {
   lease_limit_exceeded: {
     status: 409,
     title: "Lease limit exceeded",
-    description: "The lease would exceed `limit` keys, or its shard `limit` leases.",
+    description:
+      "The lease would exceed `limit` keys or their size limits, or its shard or tenant `limit` leases.",
   },
   refused: {
     status: 409,

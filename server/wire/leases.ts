@@ -42,9 +42,9 @@ export function leaseRefusal(
       return new RequestError("forbidden", message, details);
     }
     case "lease_full": {
-      const { keyCountMax: limit, keySizeBytesMax } = leaseLimits;
+      const { keyCountMax: limit, keySizeBytesMax, valueSizeKibMax } = leaseLimits;
       const message = `Cannot attach: a lease is limited to ${limit} keys, whose names may total ` +
-        `${keySizeBytesMax} bytes; use another lease`;
+        `${keySizeBytesMax} bytes and whose values ${valueSizeKibMax} KiB; use another lease`;
       return new RequestError("lease_limit_exceeded", message, { ...details, limit });
     }
     case "lease_linked":

@@ -33,6 +33,7 @@ const pageCountMax = 1_000;
 
 const grantFields = { ttl: required(time(leaseLimits.ttlMsMin, leaseLimits.ttlMsMax)) };
 const cursor = textField("the cursor of a page", (given) => isLeaseId(given) ? given : undefined);
+const emptyValue = { bytes: new Uint8Array(0), contentType: "" };
 const text = { type: "string" };
 const parameters = { id: "Lease ID" };
 const granted = {
@@ -61,9 +62,7 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
     answer: lease,
     problems: [...writeProblems, "lease_not_found", "lease_limit_exceeded"],
     async handle(exchange) {
-      if (exchange.caller.rights.granted.every(({ can }) => can === "read")) {
-        throw forbidden("write", "some prefix");
-      }
+      checkMayAttach(exchange);
       const ttlMs = Math.ceil(readFields(grantFields, (await exchange.readMessage()).value).ttl);
       const identity = identityOf(
         exchange,
@@ -71,12 +70,14 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
       );
       const id = (identity?.id ?? crypto.getRandomValues(new Uint8Array(16))).toHex();
       const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id };
-      const token = exchange.caller.id;
+      const { id: token, tenant } = exchange.caller;
       const done = await run(exchange, {
         op: "grant",
         lease: id.slice(0, 8),
         token,
         ttlMs,
+        tenant,
+        isShared: exchange.isShared,
         request,
       });
       return exchange.answerObject({ id: done.id, ttlMs });
@@ -174,6 +175,16 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
   }),
 ]);
 
+/** A lease is for a token that can write somewhere. @throws {RequestError} `forbidden`, `quota_exceeded`. */
+function checkMayAttach({ caller, quotas }: Exchange): void {
+  const writable = caller.rights.granted.filter(({ can }) => can !== "read");
+  if (writable.length === 0) throw forbidden("write", "some prefix");
+  const refusals = writable.map(({ prefix: key }) =>
+    quotas.refusalOf?.({ kind: "put", key, value: emptyValue })
+  );
+  if (!refusals.includes(undefined)) throw refusals[0];
+}
+
 function summaryOf({ id, ttlMs, owner }: LeaseSummary): object {
   return { id, ttlMs, token: owner, grantedAt: timeText(grantVersionOf(id)) };
 }
@@ -190,14 +201,16 @@ async function run({ context, deadlineMs }: Exchange, request: LeaseRequest): Pr
   const { outcome } = result;
   if (outcome === "done") return result;
   if (outcome === "request_mismatch") throw refusalOf({ outcome });
-  if (outcome !== "too_many_leases") {
+  if (outcome !== "too_many_leases" && outcome !== "share_exceeded") {
     throw leaseRefusal({
       reason: outcome,
       lease: request.op === "grant" ? undefined : request.lease,
     });
   }
   const limit = leaseLimits.leaseCountMax;
-  const message =
-    `Cannot grant a lease: the shard has ${limit} already; revoke some, or share them`;
+  const cause = outcome === "share_exceeded"
+    ? `the tenant has its share of the ${limit} in the shard`
+    : `the shard has ${limit} already`;
+  const message = `Cannot grant a lease: ${cause}; revoke some, or attach more keys to each`;
   throw new RequestError("lease_limit_exceeded", message, { limit });
 }

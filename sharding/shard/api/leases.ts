@@ -18,6 +18,10 @@ export type LeaseRequest =
     | {
       readonly op: "grant";
       readonly ttlMs: number;
+      /** The tenant of the token. */
+      readonly tenant?: string;
+      /** Set if there are other tenants. Then it may hold no more of a shard's leases than remain free. */
+      readonly isShared?: boolean;
       /** The identity of the request, in hex. A repeat gets the same lease, renewed. */
       readonly request: { readonly id: string; readonly fingerprint: string };
     }
@@ -49,6 +53,7 @@ export type LeaseResult =
       | "lease_not_found"
       | "lease_not_owned"
       | "too_many_leases"
+      | "share_exceeded"
       | "request_mismatch";
   };
 

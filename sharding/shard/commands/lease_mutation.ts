@@ -16,7 +16,8 @@
  *
  * ```
  * after the key:  u8 action | varint length, lease | varint length, UTF-8 token | varint TTL in ms
- *                 | varint count: varint length, key | require: condition
+ *                 | varint count: varint length, key | attach: varint KiB for each key
+ *                 | grant: varint length, UTF-8 tenant | require: condition
  * ```
  *
  * @module
@@ -35,6 +36,7 @@ import type { Declaration } from "../model/declarations.ts";
 import {
   decodeLeaseRecord,
   encodeLeaseRecord,
+  encodeMember,
   keyOfMember,
   leaseIdOf,
   leaseLimits,
@@ -65,8 +67,12 @@ export interface LeaseMutation {
   readonly token?: string;
   /** Of `grant`. */
   readonly ttlMs?: number;
+  /** Of `grant`. */
+  readonly tenant?: string;
   /** Of `attach` and `detach`, each once. */
   readonly keys?: readonly string[];
+  /** Of `attach`: the size of the value of each key. */
+  readonly sizesKib?: readonly number[];
   /** Of `require`. */
   readonly condition?: Condition;
 }
@@ -94,6 +100,8 @@ export function encodeLeaseMutation(out: ByteWriter, mutation: LeaseMutation): v
   out.varint(ttlMs);
   out.varint(keys.length);
   for (const key of keys) out.latin1Prefixed(key);
+  if (action === "attach") keys.forEach((_, at) => out.varint(mutation.sizesKib?.[at] ?? 0));
+  if (action === "grant") out.bytesPrefixed(new TextEncoder().encode(mutation.tenant));
   encodeCondition(out, condition);
 }
 
@@ -110,8 +118,10 @@ export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutat
   const ttlMs = reader.varint();
   const keys: string[] = [];
   for (let count = reader.varint(); count > 0; count--) keys.push(reader.latin1Prefixed());
+  const sizesKib = action === "attach" ? keys.map(() => reader.varint()) : undefined;
+  const tenant = action === "grant" ? new TextDecoder().decode(reader.bytesPrefixed()) : undefined;
   const condition = action === "require" ? decodeCondition(reader) : undefined;
-  return { op: "lease", key, action, lease, token, ttlMs, keys, condition };
+  return { op: "lease", key, action, lease, token, ttlMs, tenant, keys, sizesKib, condition };
 }
 
 /** Tells whether a mutation only helps to delete keys. A full disk lets it pass. */
@@ -169,10 +179,11 @@ export function* refusalOfLinking(
 }
 
 function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] | CommandResult> {
-  const { action, lease, token = "", ttlMs = 0 } = mutation;
+  const { action, lease, token = "", ttlMs = 0, tenant = "" } = mutation;
   const { store, version } = commit;
   if (action === "grant") {
-    const record = { ttlMs, owner: token, isClosed: false, memberCount: 0, memberSizeBytes: 0 };
+    const empty = { memberCount: 0, memberSizeBytes: 0, valueSizeKib: 0 };
+    const record = { ttlMs, owner: token, tenant, isClosed: false, ...empty };
     return [recordWrite(leaseIdOf(lease, version), record)];
   }
   const found = store.get(recordEntryOf(lease), version);
@@ -195,27 +206,31 @@ function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] 
 }
 
 function* memberWrites(
-  { action, lease, keys = noKeys }: LeaseMutation,
+  { action, lease, keys = noKeys, sizesKib }: LeaseMutation,
   record: LeaseRecord,
   { store, version, meter }: Commit,
 ): Steps<LeaseWrite[] | CommandResult> {
-  const isAdded = action === "attach";
   const writes: LeaseWrite[] = [];
-  let { memberCount, memberSizeBytes } = record;
-  for (const key of keys) {
+  let { memberCount, memberSizeBytes, valueSizeKib } = record;
+  for (const [at, key] of keys.entries()) {
     const entry = memberEntryOf(lease, key);
-    if ((store.get(entry, version) === undefined) === isAdded) {
-      writes.push({ entry, bytes: isAdded ? noBytes : undefined });
-      memberCount += isAdded ? 1 : -1;
-      memberSizeBytes += isAdded ? key.length : -key.length;
+    const found = store.get(entry, version);
+    const before = found && new ByteReader(found.bytes).varint();
+    const after = action === "attach" ? sizesKib?.[at] ?? 0 : undefined;
+    if (before !== after) {
+      writes.push({ entry, bytes: after === undefined ? undefined : encodeMember(after) });
+      const addedCount = Number(after !== undefined) - Number(before !== undefined);
+      memberCount += addedCount;
+      memberSizeBytes += addedCount * key.length;
+      valueSizeKib += (after ?? 0) - (before ?? 0);
     }
     if (meter.isDue()) yield;
   }
-  if (memberCount > leaseLimits.keyCountMax || memberSizeBytes > leaseLimits.keySizeBytesMax) {
-    return refused("lease_full", lease);
-  }
+  const isFull = memberCount > leaseLimits.keyCountMax ||
+    memberSizeBytes > leaseLimits.keySizeBytesMax || valueSizeKib > leaseLimits.valueSizeKibMax;
+  if (isFull) return refused("lease_full", lease);
   if (writes.length === 0) return writes;
-  return [recordWrite(lease, { ...record, memberCount, memberSizeBytes }), ...writes];
+  return [recordWrite(lease, { ...record, memberCount, memberSizeBytes, valueSizeKib }), ...writes];
 }
 
 function recordWrite(id: string, record: LeaseRecord): LeaseWrite {

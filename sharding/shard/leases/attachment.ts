@@ -8,6 +8,7 @@
  */
 import type { Command, CommandResult, Mutation, RequestIdentity } from "../api/database.ts";
 import { onLease } from "../commands/lease_mutation.ts";
+import { sizeKibOf } from "../model/lease.ts";
 
 /** Tells whether a command attaches a key, or changes a lease. */
 export function involvesLease(command: Command): boolean {
@@ -31,8 +32,11 @@ export function withAttachments(command: Command, token = ""): Command {
   const attachments: Mutation[] = [];
   for (const [lease, mutations] of Map.groupBy(command.mutations, leaseNamedBy)) {
     if (lease === undefined) continue;
-    const keys = [...new Set(mutations.map(({ key }) => key))];
-    attachments.push(onLease({ action: "attach", lease, token, keys }));
+    const sizes = new Map(
+      mutations.map((one) => [one.key, "value" in one ? sizeKibOf(one.value.bytes) : 0]),
+    );
+    const [keys, sizesKib] = [[...sizes.keys()], [...sizes.values()]];
+    attachments.push(onLease({ action: "attach", lease, token, keys, sizesKib }));
   }
   return { ...command, mutations: [...attachments, ...command.mutations] };
 }

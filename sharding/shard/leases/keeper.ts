@@ -104,7 +104,11 @@ export class LeaseKeeper {
       return { outcome: "lease_not_found" };
     }
     const { ttlMs, owner } = lease.record;
-    if (!mayUseLease(lease.record, token) && (op === "renew" || request.isAdmin !== true)) {
+    // The keys of a lease from before authentication were attached without any check of permissions.
+    const isOwn = op === "revoke" && token !== ""
+      ? owner === token
+      : mayUseLease(lease.record, token);
+    if (!isOwn && (op === "renew" || request.isAdmin !== true)) {
       return { outcome: "lease_not_owned" };
     }
     const done = { outcome: "done", id, ttlMs, owner } as const;
@@ -140,13 +144,15 @@ export class LeaseKeeper {
   }
 
   async #grant(
-    { lease, token, ttlMs, request }: Extract<LeaseRequest, { op: "grant" }>,
+    { lease, token, ttlMs, tenant = "", isShared, request }: Extract<LeaseRequest, { op: "grant" }>,
     reaper: Reaper,
     deadlineMs: number,
   ): Promise<LeaseResult> {
-    if (reaper.leases.size >= leaseLimits.leaseCountMax) return { outcome: "too_many_leases" };
+    const freeCount = leaseLimits.leaseCountMax - reaper.leases.size;
+    if (freeCount <= 0) return { outcome: "too_many_leases" };
+    if (isShared && reaper.countOf(tenant) >= freeCount) return { outcome: "share_exceeded" };
     const { database, counts } = this.#config;
-    const mutations = [onLease({ action: "grant", lease, token, ttlMs })];
+    const mutations = [onLease({ action: "grant", lease, token, ttlMs, tenant })];
     const result = await database.run({ kind: "transaction", checks: [], mutations, reads: [] }, {
       deadlineMs,
       request: {

@@ -76,7 +76,7 @@ export async function removeLeases(
     const label = leases.length === 1 ? `lease ${leases[0]} ended` : "leases ended";
     const { outcome } = await commit({ mutations: [...ends, ...releases], label }, context);
     if (outcome === "committed") return;
-    // Indexed values can exceed what one commit may change. They must not stay for ever.
+    // Edits and indexes can outgrow the limits of a lease, and so one commit. The keys must not stay for ever.
     const half = releases.length >> 1;
     if (outcome !== "invalid" || leases.length > 1 || half === 0) {
       throw new Error(`Cannot delete the keys of a lease: the result is ${outcome}`);

@@ -97,6 +97,7 @@ export class Reaper {
   readonly #config: ReaperConfig;
   readonly #timers = new LeaseTimers<LedLease>();
   readonly #ending = new Set<LedLease>();
+  readonly #countsByTenant = new Map<string, number>();
   readonly #unswept = new Set<LedLease>();
   #sweeping: Promise<void> | undefined;
   readonly #task: PeriodicTask;
@@ -126,6 +127,11 @@ export class Reaper {
   /** The last time at which a quorum was known to follow this leader, while it had leases. */
   get confirmedAtMs(): number {
     return this.#confirmedAtMs;
+  }
+
+  /** Returns the number of leases of a tenant. */
+  countOf(tenant: string): number {
+    return this.#countsByTenant.get(tenant) ?? 0;
   }
 
   /** Moves the deadline of a lease forward, unless this leader has renewed it. */
@@ -201,6 +207,7 @@ export class Reaper {
     if (record === undefined) {
       if (lease === undefined) return;
       this.leases.delete(id);
+      this.#count(lease.record, -1);
       this.#timers.remove(lease);
       this.#unswept.delete(lease);
       return void this.#ending.delete(lease);
@@ -214,12 +221,19 @@ export class Reaper {
         id,
         lease = { id, record, deadlineMs, bucket: 0, sweptAtCount, isRenewed: false },
       );
+      this.#count(record, 1);
       this.#timers.add(lease);
       this.#task.start();
     }
     lease.record = record;
     if (record.isClosed) this.#beginEnd(lease);
     else if (record.memberCount >= lease.sweptAtCount) this.#unswept.add(lease);
+  }
+
+  #count({ tenant }: LeaseRecord, addedCount: number): void {
+    const count = this.countOf(tenant) + addedCount;
+    if (count === 0) this.#countsByTenant.delete(tenant);
+    else this.#countsByTenant.set(tenant, count);
   }
 
   #beginEnd(lease: LedLease): NonNullable<LedLease["end"]> {

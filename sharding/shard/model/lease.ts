@@ -5,8 +5,8 @@
  * ```
  * id:     8 hex digits that select the shard | 16 hex digits, the version of the grant
  * record: "ml" | id         u8 1 if closed | varint TTL in ms | varint members | varint bytes of their keys
- *                           | UTF-8 owner, to the end
- * member: "mk" | id | key   nothing
+ *                           | varint KiB of their values | varint length, UTF-8 tenant | UTF-8 owner, to the end
+ * member: "mk" | id | key   varint KiB of its value when it was last attached
  * ```
  *
  * A key is attached while its envelope names the lease (`value.ts`). Every attached key has a member. A key that was
@@ -23,10 +23,13 @@ export interface LeaseRecord {
   readonly ttlMs: number;
   /** ID of the token that was granted it; empty while the API is open. */
   readonly owner: string;
+  /** The tenant of that token, whose share of the shard's leases it counts against. */
+  readonly tenant: string;
   /** Set once it has expired or was revoked. Its keys are about to be deleted. */
   readonly isClosed: boolean;
   readonly memberCount: number;
   readonly memberSizeBytes: number;
+  readonly valueSizeKib: number;
 }
 
 /** A write of a record or a member; without bytes, its removal. */
@@ -41,6 +44,8 @@ export const leaseLimits = {
   ttlMsMax: 86_400_000,
   keyCountMax: 10_000,
   keySizeBytesMax: 4_194_304,
+  /** The rest of `loadBytesMax` is for their index entries. */
+  valueSizeKibMax: 49_152,
   /** In one shard. */
   leaseCountMax: 100_000,
 } as const;
@@ -101,9 +106,9 @@ export function memberRangeOf(id = ""): TreeRange {
 export function encodeLeaseRecord(record: LeaseRecord): Uint8Array {
   const out = new ByteWriter(64);
   out.u8(record.isClosed ? 1 : 0);
-  for (const number of [record.ttlMs, record.memberCount, record.memberSizeBytes]) {
-    out.varint(number);
-  }
+  const { ttlMs, memberCount, memberSizeBytes, valueSizeKib } = record;
+  for (const number of [ttlMs, memberCount, memberSizeBytes, valueSizeKib]) out.varint(number);
+  out.bytesPrefixed(new TextEncoder().encode(record.tenant));
   out.bytes(new TextEncoder().encode(record.owner));
   return out.copy();
 }
@@ -119,8 +124,22 @@ export function decodeLeaseRecord(reader: ByteReader): LeaseRecord {
     ttlMs: reader.varint(),
     memberCount: reader.varint(),
     memberSizeBytes: reader.varint(),
+    valueSizeKib: reader.varint(),
+    tenant: new TextDecoder().decode(reader.bytesPrefixed()),
     owner: new TextDecoder().decode(reader.bytes(reader.remaining)),
   };
+}
+
+/** Returns the size of a value as leases count it. Rounding spares most rewrites a change of the record. */
+export function sizeKibOf({ length }: Uint8Array): number {
+  return Math.ceil(length / 1_024);
+}
+
+/** Returns the bytes of a member. */
+export function encodeMember(valueSizeKib: number): Uint8Array {
+  const out = new ByteWriter(8);
+  out.varint(valueSizeKib);
+  return out.copy();
 }
 
 /** Returns writes as the value of a lock: each `varint length, tree key | u8 1 if it has bytes | varint length, bytes`. */
