@@ -21,6 +21,7 @@ import { reconciliationRequest } from "../../sharding/shard/commands/declare.ts"
 import type { Database } from "../../sharding/shard/api/database.ts";
 import { isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
 import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
+import { LeaseRepair } from "./lease_repair.ts";
 import type { NodeParts } from "./opening.ts";
 import {
   planReconciliation,
@@ -32,7 +33,7 @@ import {
 /** Dependencies of a {@linkcode Reconciler}. */
 export interface ReconcilerConfig {
   readonly parts: Pick<NodeParts, "machine" | "control" | "router" | "shards">;
-  readonly database: Pick<Database, "fresh" | "run" | "catalog">;
+  readonly database: Pick<Database, "fresh" | "run" | "catalog" | "scan" | "get" | "lease">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -58,6 +59,7 @@ export class Reconciler {
   readonly #config: ReconcilerConfig;
   readonly #stop = new AbortController();
   #running: Promise<void> | undefined;
+  #leaseRepair: { readonly id: number; readonly repair: LeaseRepair } | undefined;
 
   constructor(config: ReconcilerConfig) {
     this.#config = config;
@@ -79,6 +81,10 @@ export class Reconciler {
       : reconciliation;
   }
 
+  get #isResponsible(): boolean {
+    return this.#config.parts.shards.some(({ group, has }) => group.isLeader && has(""));
+  }
+
   get #deadline(): { readonly deadlineMs: number } {
     return { deadlineMs: this.#config.clock.monotonicMs() + stepMsMax };
   }
@@ -88,13 +94,13 @@ export class Reconciler {
   }
 
   async #run(): Promise<void> {
-    const { parts, clock, logger } = this.#config;
+    const { clock, logger } = this.#config;
     const { signal } = this.#stop;
     // The caller may be inside the apply loop.
     await clock.yield();
     for (let pending = this.#pending; pending !== undefined; pending = this.#pending) {
       try {
-        if (parts.shards.some(({ group, has }) => group.isLeader && has(""))) {
+        if (this.#isResponsible) {
           const isFirst = pending.phase === "reconciling";
           await untilStopped(isFirst ? this.#reconcile(pending) : this.#validate(pending), signal);
         }
@@ -131,10 +137,32 @@ export class Reconciler {
   }
 
   async #validate({ id, indexVersions = [] }: Reconciliation): Promise<void> {
+    const repaired = await this.#repairLeases(id);
     const { indexes } = await this.#config.database.catalog(this.#deadline);
     const rebuilt = indexes.filter(({ version }) => indexVersions.includes(version));
     if (rebuilt.some(isBeingBuilt)) return;
-    await this.#record({ id, step: "finish", report: rebuilt.map(validationResult) });
+    await this.#record({
+      id,
+      step: "finish",
+      report: [...repaired, ...rebuilt.map(validationResult)],
+    });
+  }
+
+  /** Continues the repair of leases while this node is responsible. Returns its lines of the report. */
+  async #repairLeases(id: number): Promise<string[]> {
+    const { parts, database, logger } = this.#config;
+    if (parts.machine.state.features?.includes("leases") !== true) return [];
+    if (this.#leaseRepair?.id !== id) {
+      this.#leaseRepair = { id, repair: new LeaseRepair({ database, logger }) };
+    }
+    const { repair } = this.#leaseRepair;
+    while (!repair.isDone) {
+      if (this.#pending?.id !== id || !this.#isResponsible) {
+        throw new Error("The repair of leases was interrupted");
+      }
+      await repair.step(() => this.#deadline);
+    }
+    return repair.report;
   }
 
   /** Reads the definitions of all shards once they have closed a version, the home of declarations first. */

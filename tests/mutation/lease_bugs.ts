@@ -11,6 +11,7 @@ const mutation = "sharding/shard/commands/lease_mutation.ts";
 const folder = "tests/sim/cluster/leases";
 const routes = (filter: string) => ({ tests: [`${folder}/routes_test.ts`], filter });
 const expiry = (filter: string) => ({ tests: [`${folder}/expiry_test.ts`], filter });
+const limits = (filter: string) => ({ tests: [`${folder}/limits_test.ts`], filter });
 const simulation = { tests: [`${folder}/simulate_leases_test.ts`], filter: "fixed seed" };
 
 /** Every one of them. */
@@ -91,5 +92,42 @@ export const leaseBugs: readonly PlantedBug[] = [
     file: "sharding/shard/commands/across.ts",
     find: 'effects.result.reason === "leased"',
     replace: "false",
+  },
+  {
+    ...limits("more bytes"),
+    name: "a lease takes values without limit",
+    file: mutation,
+    find: "valueSizeKib > leaseLimits.valueSizeKibMax",
+    replace: "false",
+  },
+  {
+    ...limits("before authentication"),
+    name: "any token revokes a lease without an owner",
+    file: keeper,
+    find: 'op === "revoke" && token !== ""',
+    replace: "false",
+  },
+  {
+    ...limits("half of"),
+    name: "one tenant takes all leases of a shard",
+    file: keeper,
+    find: "reaper.countOf(tenant) >= freeCount",
+    replace: "false",
+  },
+  {
+    tests: ["tests/server/threads/front_database_test.ts"],
+    filter: "renewal",
+    name: "an HTTP worker sheds renewals of leases",
+    file: "server/threads/front_database.ts",
+    find: "isUrgent: isRenewal",
+    replace: "isUrgent: false",
+  },
+  {
+    tests: ["tests/server/node/reconciler_test.ts"],
+    filter: "outlives its lease",
+    name: "a forced recovery leaves keys without their lease",
+    file: "server/node/reconciler.ts",
+    find: "await this.#repairLeases(id)",
+    replace: "[]",
   },
 ];

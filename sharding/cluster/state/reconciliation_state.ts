@@ -6,7 +6,7 @@
  * | ------------- | ---------------------------------------------- | --------------------------------------------------- |
  * | `reconciling` | all shards get the definitions of the newest   | writes to stale shards and under unique indexes,    |
  * |               |                                                | declarations, builds, splits, merges, links, VACUUM |
- * | `validating`  | the unique indexes are rebuilt                 | new values under an index that is being rebuilt     |
+ * | `validating`  | unique indexes are rebuilt, leases repaired    | new values under an index that is being rebuilt     |
  * | `done`        |                                                |                                                     |
  *
  * @module

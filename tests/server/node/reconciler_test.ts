@@ -1,5 +1,12 @@
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { type Command, recoverQuorum } from "../../../server/node/mod.ts";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import {
+  type Command,
+  leaseKeyOf,
+  type LeaseRequest,
+  type Mutation,
+  recoverQuorum,
+} from "../../../server/node/mod.ts";
+import { onLease } from "../../../sharding/shard/commands/lease_mutation.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { fewOf, numbersTo } from "../../support/share.ts";
@@ -105,6 +112,56 @@ Deno.test("A unique index fails, and names the keys, if a lost delete has left a
   match((await report(cluster)).join(), /FAILED and not enforced, because "u\/\d+" and "u\/\d+"/);
   deepEqual((await builtIndex(cluster)).clash?.toSorted(), [`u/${taker}`, `u/${former}`].sort());
   await commit(cluster, putUser(former, "y"));
+});
+
+Deno.test("After recover-quorum no key outlives its lease", async () => {
+  await using cluster = await unplacedCluster();
+  const lease = (request: LeaseRequest) => {
+    const { node, scheduler, soon } = cluster.member();
+    return scheduler.until(node.database.lease(request, soon));
+  };
+  const grantIn = async (place: number, skippedCount: number) => {
+    const { shardMap } = cluster.member().node.cluster;
+    const digits = numbersTo(32).map((at) => String(at).padStart(8, "0"))
+      .filter((one) => shardMap.shardOf(leaseKeyOf(one)) === place)[skippedCount];
+    const request = { id: digits.repeat(4), fingerprint: digits.repeat(4) };
+    const granted = await lease({ op: "grant", lease: digits, token: "", ttlMs: 3.6e6, request });
+    ok(granted.outcome === "done");
+    return granted.id;
+  };
+  const attach = (key: string, lease: string): Command => (
+    { kind: "put", key, value: { bytes: Uint8Array.of(49), contentType: "text/plain", lease } }
+  );
+  const [[current, other], [stale, healthy]] = [0, 1].map((place) =>
+    usersIn(cluster, place).map((name) => `u/${name}`)
+  );
+  const [ended, kept, forgetful] = [await grantIn(0, 0), await grantIn(0, 1), await grantIn(1, 0)];
+  await expectAll(cluster, [[attach(stale, ended)], [attach(healthy, kept)], [
+    putText(other, "x"),
+  ]]);
+  const end: Mutation[] = [
+    onLease({ action: "end", lease: ended }),
+    { op: "lease", action: "release", key: stale, lease: ended },
+  ];
+  await recover(cluster, {
+    place: 1,
+    missed: [
+      { kind: "transaction", checks: [], mutations: end, reads: [] },
+      attach(current, forgetful),
+    ],
+  });
+  const lines = await report(cluster);
+  const texts = async () => {
+    const found = [];
+    for (const key of [stale, current, healthy, other]) {
+      found.push(await cluster.member().text(key));
+    }
+    return found;
+  };
+  deepEqual(await texts(), [undefined, "1", "1", "x"]);
+  deepEqual(lines, ["keys whose lease is gone: 1 deleted"]);
+  await lease({ op: "revoke", lease: forgetful, token: "" });
+  deepEqual(await texts(), [undefined, undefined, "1", "x"]);
 });
 
 Deno.test("A recovered node opens even if all its timers fire late", async () => {
