@@ -40,12 +40,16 @@ interface Look {
   readonly version: number;
   /** Time at which the next item is due. */
   readonly nextDue: number | undefined;
+  /** False if it began at the cached head, before which a late commit or a restore may have put an item. */
+  readonly isWhole: boolean;
 }
 
 /** A put that is on its way may still bring an item that was due earlier. */
 const lateMicros = 10_000_000;
 /** After that time all keys are looked at again: a write of an old leader may have come late. */
 const wholeMs = 30_000;
+/** A queue that seems empty is read whole sooner: after this multiple of the time that the last such read took. */
+const recheckFactor = 50;
 /** Shortest wait for an item: the time of this node may be ahead of the leader's. */
 const dueMsMin = 5;
 /** Share of a request's timeout that is reserved for the commit and the response. */
@@ -66,6 +70,7 @@ export class QueueLine {
   /** Start of the names that may still be there: what was ended leaves traces until VACUUM. */
   #start = "0";
   #wholeAtMs = -Infinity;
+  #recheckAtMs = -Infinity;
   /** The watch of the last wait, and its first result. */
   #watching: { readonly watch: Watch; readonly next: Promise<unknown> } | undefined;
 
@@ -160,7 +165,11 @@ export class QueueLine {
   /** Looks at the queue, at a version that tells the time if something is due. Otherwise nothing is written for it. */
   async #lookNow(): Promise<Look> {
     const { clock, database } = this.#context;
-    const look = await this.#look();
+    let look = await this.#look();
+    if (look.items.length === 0 && !look.isWhole && clock.monotonicMs() >= this.#recheckAtMs) {
+      this.#wholeAtMs = -Infinity;
+      look = await this.#look();
+    }
     const { items, version, nextDue = Infinity } = look;
     const validUntil = items.length > 0 ? version + ageMicrosMax : nextDue;
     if (database.versionNow < validUntil) return look;
@@ -173,7 +182,8 @@ export class QueueLine {
   async #look(): Promise<Look> {
     const { clock, database } = this.#context;
     const nowMs = clock.monotonicMs();
-    if (nowMs - this.#wholeAtMs > wholeMs) {
+    const isWhole = nowMs - this.#wholeAtMs >= wholeMs;
+    if (isWhole) {
       this.#wholeAtMs = nowMs;
       this.#start = "0";
     }
@@ -190,14 +200,14 @@ export class QueueLine {
         const name = parseItemName(entry.key.slice(this.#prefix.length));
         // Another key of the user.
         if (name === undefined) continue;
-        if (name.due > version) return this.#seen({ items, version, nextDue: name.due });
+        if (name.due > version) return this.#seen({ items, version, nextDue: name.due, isWhole });
         items.push({ ...name, entry, place: items.length });
       }
       const last = entries.at(-1);
       // One scan has a bounded size, however many workers wait.
       const isEnough = items.length > 0 || this.#takers.length === 0;
       const isOver = !hasMore || last === undefined || isEnough;
-      if (isOver) return this.#seen({ items, version, nextDue: undefined });
+      if (isOver) return this.#seen({ items, version, nextDue: undefined, isWhole });
       start = `${last.key}\0`;
       await slices.next();
     }
@@ -207,6 +217,10 @@ export class QueueLine {
     const { items: [first], version, nextDue = version } = look;
     const oldest = Math.max(0, Math.min(first?.due ?? nextDue, version - lateMicros));
     this.#start = oldest.toString(16).padStart(16, "0");
+    if (look.isWhole) {
+      const tookMs = this.#context.clock.monotonicMs() - this.#wholeAtMs;
+      this.#recheckAtMs = this.#wholeAtMs + Math.min(recheckFactor * tookMs, wholeMs);
+    }
     return look;
   }
 
@@ -246,7 +260,7 @@ export class QueueLine {
   }
 
   /** Waits until something may be due, or another worker comes. */
-  async #news({ version, nextDue = Infinity }: Look): Promise<void> {
+  async #news({ version, nextDue = Infinity, isWhole }: Look): Promise<void> {
     const { clock, database } = this.#context;
     const range = itemsOf(this.#prefix);
     await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault, range });
@@ -258,8 +272,10 @@ export class QueueLine {
       progressMs: 2 * waitMsMax,
       owner: "queue",
     });
-    const dueMs = Math.max((nextDue - database.versionNow) / 1_000 + 1, dueMsMin);
-    const timer = clock.setTimer(Math.min(dueMs, wholeMs), this.#call.resolve);
+    const dueMs = (nextDue - database.versionNow) / 1_000 + 1;
+    const recheckMs = isWhole ? wholeMs : this.#recheckAtMs - clock.monotonicMs();
+    const sleepMs = Math.max(Math.min(dueMs, recheckMs), dueMsMin);
+    const timer = clock.setTimer(sleepMs, this.#call.resolve);
     this.#watching = { watch, next: watch.next() };
     try {
       await Promise.race([this.#call.promise, this.#watching.next]);

@@ -4,8 +4,9 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { harness, problem, put } from "../../../support/server/harness.ts";
-import { add, end, take } from "../../../support/server/queue_client.ts";
+import { type Harness, harness, problem, put } from "../../../support/server/harness.ts";
+import { itemName } from "../../../../server/wire/queue_item.ts";
+import { add, end, settled, take } from "../../../support/server/queue_client.ts";
 
 Deno.test("a queue gives its items out once each, in order, until they are ended", async () => {
   const h = harness();
@@ -40,4 +41,47 @@ Deno.test("other keys under the prefix of a queue are no items", async () => {
   await problem(await h.send("POST", "/v1/queue/"), 400, "invalid_request");
   await problem(await h.send("POST", `/v1/queue/${"x".repeat(2_040)}`), 400, "key_too_large");
   await problem(await h.send("POST", "/v1/queue/jobs/take?for=0s"), 400, "invalid_request");
+});
+
+/** The key of an item that was due a minute ago, as after a slow commit or a restore. */
+function oldKey(h: Harness): string {
+  const due = h.clock.wallMicros() - 60_000_000;
+  return `jobs/${itemName({ due, serial: "00000000", tryCount: 0 })}`;
+}
+
+Deno.test("an item that appears before the head of an empty queue is taken", async () => {
+  const h = harness();
+  equal(await take(h), undefined);
+  await put(h, oldKey(h), "old");
+  equal((await take(h))?.value, "old");
+});
+
+Deno.test("a waiting worker finds an item before the head, with few reads from the start", async () => {
+  const h = harness();
+  const scan = h.database.scan.bind(h.database);
+  let wholeCount = 0;
+  h.database.scan = (range, options) => {
+    // As if deleted items made such a read take 20 ms.
+    if (range.start === "jobs/0") {
+      h.clock.advance(20);
+      wholeCount++;
+    }
+    return scan(range, options);
+  };
+  const waiting = take(h, "?wait=5s");
+  await settled();
+  await put(h, oldKey(h), "old");
+  for (let count = 0; count < 10; count++) await take(h);
+  equal(wholeCount, 1);
+  for (let second = 0; second < 6; second++, await settled()) h.clock.advance(1_000);
+  equal((await waiting)?.value, "old");
+});
+
+Deno.test("the items that a take leaves behind keep their turn", async () => {
+  const h = harness();
+  for (const value of "ab") await add(h, value);
+  h.clock.advance(1_000);
+  await take(h);
+  await add(h, "c");
+  equal((await take(h))?.value, "b");
 });
