@@ -70,8 +70,13 @@ export class Rates {
         retryAfter: Math.ceil(waitMs / 1_000),
       });
     }
-    for (const [id, perSecond] of rates) {
-      const takenMs = (count - takenCount) * burstMs / perSecond;
+    this.charge(token, count - takenCount, nowMs);
+  }
+
+  /** Takes operations from all buckets of a token, even if that leaves a debt. */
+  charge(token: MadeToken, count: number, nowMs = this.#clock.monotonicMs()): void {
+    for (const [id, perSecond] of ratesOf(token)) {
+      const takenMs = count * burstMs / perSecond;
       const fullAtMs = nowMs + this.#fillMs(id, nowMs) + takenMs;
       if (this.#shared?.set(id, fullAtMs) !== true) this.#fullAtMs.set(id, fullAtMs);
     }

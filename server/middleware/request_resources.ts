@@ -206,6 +206,14 @@ export class RequestResources implements Applicant, BodyOwner {
     this.#takenCount = count;
   }
 
+  /** As `countOperations`, for work that is done and whose size was unknown before. Later requests pay the debt. */
+  chargeOperations(count: number): void {
+    const { made } = this.caller;
+    if (!this.hasRate || made === undefined || count <= this.#takenCount) return;
+    this.#pools.rates.charge(made, count - this.#takenCount);
+    this.#takenCount = count;
+  }
+
   /**
    * Checks that there is memory for a large answer. Called before the work for it.
    *

@@ -143,7 +143,6 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
         exchange.resources.admitAnswer();
         const prefix = prefixInPath(exchange, { ending: "/take" });
         const countMax = limit ?? 1;
-        exchange.resources.countOperations(countMax);
         const line = lineOf(prefix);
         const { promise, resolve, reject } = Promise.withResolvers<readonly TakenItem[]>();
         const heldMicros = holdMs * 1_000;
@@ -165,6 +164,7 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
             // It may have got an item just now.
             return await promise;
           })).catch(explainOutage(exchange, prefix));
+        exchange.resources.chargeOperations(items.length);
         if (items.length === 0) {
           return exchange.response.empty(204);
         }
@@ -291,9 +291,9 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { limit = queueItemCountMax, id, before }) {
         const prefix = prefixInPath(exchange, { ending: "/redrive" });
-        exchange.resources.countOperations(id === undefined ? limit : 1);
         const moved = await redriveItems(exchange, prefix, { limit, id, before, counts })
           .catch(explainOutage(exchange, prefix));
+        exchange.resources.chargeOperations(moved.count);
         if (id !== undefined && moved.count === 0) {
           throw new RequestError("not_found", "Cannot redrive: no dead item has this ID");
         }

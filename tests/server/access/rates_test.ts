@@ -147,3 +147,19 @@ Deno.test("a router counts the operations of a large body without parsing it in 
   const range = message([1, textKey("a".repeat(40_000))], [2, textKey("b")], [3, 1]);
   equal(await operationCountOf(traitsOf("readKv"), message([1, range], [1, range]), () => null), 1);
 });
+
+Deno.test("Rates counts the items that a take or a redrive moves, not its limit", async () => {
+  const h = harness(config);
+  const headers = await token(h, "slow", { requestsPerSecond: 10 });
+  const root = { authorization: "Bearer r" };
+  const post = async (path: string) => (await h.send("POST", path, { headers })).status;
+  equal(await post("/v1/queue/jobs/take?limit=500"), 204);
+  equal(await post("/v1/queues/jobs/redrive"), 200);
+  equal(await drain(h, headers), 8);
+  const mutations = Array(4).fill({ op: "enqueue", queue: "jobs/dead", value: 1 });
+  equal((await h.post("/v1/txn", { mutations }, root)).status, 200);
+  h.clock.advance(1_000);
+  equal(await post("/v1/queues/jobs/redrive"), 200);
+  equal(await post("/v1/queue/jobs/take?limit=500"), 200);
+  equal(await drain(h, headers), 2);
+});
