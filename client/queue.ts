@@ -66,7 +66,7 @@ export function queueOf(
       during(
         ["release", "reason", "delay", "dead"],
         options,
-        () => requests.release(idOf(item), options),
+        async () => await requests.release(idOf(item), options) !== undefined,
       ),
     extend: (item, lease, options = {}) =>
       during(["extend"], options, async () => {
@@ -119,8 +119,8 @@ function operationOf(
 
 function checkedName(key: Key): string {
   const name = key && nameOf(key);
-  // URLs cannot carry the segments `.` and `..`.
-  if (typeof name === "string" && !/^\.{0,2}\/?$|\p{Cs}/u.test(name)) {
+  // URLs cannot carry the segments `.` and `..`. The server drops one more final slash.
+  if (typeof name === "string" && !/^\.{0,2}\/?$|\/\/$|\p{Cs}/u.test(name)) {
     return name.replace(/\/$/, "");
   }
   throw new AnkyloError("invalid", `Cannot use ${JSON.stringify(name)} as the name of a queue`);

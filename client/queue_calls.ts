@@ -101,7 +101,8 @@ export class QueueCalls {
     return (await this.#calls.add({ op: "delete", key }, options)).deleted === true;
   }
 
-  async release(id: string, options: Releasing & Timed): Promise<boolean> {
+  /** Returns the item's new ID; undefined if the lease was lost. */
+  async release(id: string, options: Releasing & Timed): Promise<string | undefined> {
     const { delay, dead } = options;
     const body = JSON.stringify({
       id: checkedId(id),
@@ -110,8 +111,15 @@ export class QueueCalls {
       dead,
     });
     const path = `/v1/queues/${this.#encoded}/release`;
-    return await this.connection.send({ path, body, key: this.#key, isWrite: true, options })
-      .then(() => true, (error) => isLost(error) ? false : Promise.reject(error));
+    return await this.connection
+      .send<{ id: string }>({ path, body, key: this.#key, isWrite: true, options })
+      .then(({ id }) => id, (error) => isLost(error) ? undefined : Promise.reject(error));
+  }
+
+  /** Makes an item that no handler has seen available at once, even if this was its last attempt. */
+  async giveBack(id: string, options: Timed & Pick<Releasing, "reason">): Promise<void> {
+    const released = await this.release(id, { ...options, delay: "0s" });
+    if (released?.startsWith("dead/")) await this.redrive({ ...options, id: released });
   }
 
   async extend(

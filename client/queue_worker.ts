@@ -199,13 +199,17 @@ class WorkLoop {
     this.#wake();
     // An extension in flight changes the ID.
     await renewal?.stop();
-    await this.#settle(id, release).catch((error) => this.#report(error, job));
+    const endsAt = now() + Math.max(settleMsMin, Math.min(this.#leaseMs, settleMsMax));
+    // An item that arrived after an abort has not failed.
+    const settling = job === undefined && aborter.signal.aborted
+      ? calls.giveBack(id, { reason, endsAt })
+      : this.#settle(id, release, endsAt);
+    await settling.catch((error) => this.#report(error, job));
     this.#openCount--;
     this.#wake();
   }
 
-  async #settle(id: string, release: Releasing | undefined): Promise<void> {
-    const endsAt = now() + Math.max(settleMsMin, Math.min(this.#leaseMs, settleMsMax));
+  async #settle(id: string, release: Releasing | undefined, endsAt: number): Promise<void> {
     if (release) await this.#calls.release(id, { ...release, endsAt });
     else if (!await this.#calls.ack(id, { endsAt })) {
       const message = "Cannot acknowledge the item: its lease expired, and it was redelivered";

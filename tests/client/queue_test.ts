@@ -105,7 +105,7 @@ testBoth("a schema checks what is added, and a take releases what fails it", asy
 Deno.test("a queue refuses bad names and IDs without a request", async () => {
   const { asked, fetch } = recorded();
   await using db = connect("http://test", { fetch });
-  for (const name of ["", "/", "..", "\ud800", undefined]) {
+  for (const name of ["", "/", "a//", "..", "\ud800", undefined]) {
     throws(() => db.queue(name as string), { code: "invalid" });
   }
   await rejects(db.queue("user").ack("1"), { code: "invalid" });

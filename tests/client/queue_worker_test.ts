@@ -108,3 +108,21 @@ Deno.test("a worker ends with its client, during an outage, and without permissi
     await rejects(workers[2].done, { code: "denied" });
     ok(performance.now() < 2_000);
   }));
+
+Deno.test("an item that arrives after a worker's abort is neither dead nor delayed", () =>
+  inVirtualWorld(async ({ join }) => {
+    for (const attempts of [1, 2]) {
+      const queue = join().db.queue(`jobs${attempts}`, { attempts, backoff: "1h" });
+      const aborter = new AbortController();
+      const seen: unknown[] = [];
+      const { done } = queue.work(({ value }) => seen.push(value), {
+        signal: aborter.signal,
+        onError() {},
+      });
+      await sleep(100);
+      aborter.abort();
+      await queue.add("a");
+      await done;
+      deepEqual([seen, (await queue.take())?.value], [[], "a"]);
+    }
+  }));
