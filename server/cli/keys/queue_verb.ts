@@ -91,7 +91,7 @@ export function addQueue(program: Command, io: CliIo): void {
     .argument("<id>", idHelp)
     .option("--lease <duration>", leaseHelp, duration)
     .action(async (queue: string, id: string, options: QueueOptions) => {
-      const path = pathOf(queue, id) + queryOf({ for: options.lease });
+      const path = pathOf(bareName(queue), id) + queryOf({ for: options.lease });
       const kept = await clientOf(io, options).json(path, { method: "PUT" });
       await (options.output === "json" ? printJson(io, kept) : io.write(`${kept.id}\n`));
     });
@@ -99,7 +99,9 @@ export function addQueue(program: Command, io: CliIo): void {
     .description("acknowledge and delete an item")
     .argument("<id>", idHelp)
     .action(async (queue: string, id: string, options: QueueOptions) => {
-      const ended = await clientOf(io, options).json(pathOf(queue, id), { method: "DELETE" });
+      const ended = await clientOf(io, options).json(pathOf(bareName(queue), id), {
+        method: "DELETE",
+      });
       if (ended.deleted !== true) {
         throw new CliError(
           "not_found",
@@ -137,7 +139,7 @@ export function addQueue(program: Command, io: CliIo): void {
   subcommand("list", "mail/dead")
     .description("list items in delivery order without leasing them")
     .option("-l, --limit <n>", "maximum number of items", wholeNumber(1), 100)
-    .action((queue: string, options: QueueOptions) => runList(io, queue, options));
+    .action((queue: string, options: QueueOptions) => runList(io, bareName(queue), options));
 }
 
 /** Slashes are escaped, so that adding to the queue `a/take` does not take from `a`. */
@@ -146,6 +148,11 @@ function pathOf(...segments: string[]): string {
     percentEncode(keyBytes(text, false)).replaceAll("/", "%2F")
   );
   return `/v1/queue/${encoded.join("/")}`;
+}
+
+/** The server reads `mail/` as `mail`, except in the key of an item. */
+function bareName(queue: string): string {
+  return queue.replace(/\/$/, "");
 }
 
 function actionPathOf(queue: string, action: string): string {

@@ -110,6 +110,10 @@ Deno.test("data commands against one node", (t) =>
         equal(await codeOf("queue", "ack", queue, id), "not_found");
       }
       equal(await codeOf("queue", "take", queue), "queue_empty");
+      const added = await out("queue", "add", "slash/", "a");
+      ok((await out("queue", "list", "slash/")).includes(added));
+      const [id] = (await out("queue", "take", "slash/")).split("\n");
+      await out("queue", "ack", "slash/", await out("queue", "extend", "slash/", id));
     });
 
     await t.step("a queue releases, counts and redrives its items", async () => {
