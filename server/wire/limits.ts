@@ -42,6 +42,8 @@ export const conflictCountMax = 1_000;
 
 /** Most range checks of a transaction. */
 export const transactionRangeCountMax = 100;
+/** Most bytes of all conditions of a transaction. They are parsed without a pause. */
+export const transactionConditionsSizeBytesMax = 262_144;
 /** Most checks of a transaction. */
 export const transactionCheckCountMax = 1_000;
 /** Most reads of a transaction. */

@@ -18,6 +18,7 @@ import { encodedBytes, keyFields, plainBytes, readKey } from "../../wire/keys.ts
 import {
   conditionCountMax,
   querySizeBytesMax,
+  transactionConditionsSizeBytesMax,
   transactionRangeCountMax,
 } from "../../wire/limits.ts";
 import { readRange } from "../../wire/parameters.ts";
@@ -59,10 +60,15 @@ export const checkFields = { ...keyCheckFields, ...rangeCheckFields };
 
 /** Reads the checks of a transaction. @throws {RequestError} */
 export function readChecks(given: readonly unknown[], exchange: Exchange): Check[] {
+  let conditionsSizeBytes = 0;
   const checks = given.map((check, index) => {
     const path = `checks[${index}]`;
     const fields = readFields(checkFields, check, path);
-    if (fields.where !== undefined) warnOfConditions(exchange, fields.where);
+    if (fields.where !== undefined) {
+      conditionsSizeBytes += sizeOf(fields.where);
+      checkSize(conditionsSizeBytes, { field: "checks", limit: transactionConditionsSizeBytesMax });
+      warnOfConditions(exchange, fields.where);
+    }
     const isOfRange = rangeCheckNames.some((name) => name in fields);
     return isOfRange ? readRangeCheck(fields, path) : readKeyCheck(fields, path);
   });
@@ -112,13 +118,23 @@ function readKeyCheck(fields: ValuesOf<typeof checkFields>, path: string): Check
 }
 
 function checkConditions(where: readonly string[], field: string): void {
-  if (where.reduce((sum, { length }) => sum + length, 0) > querySizeBytesMax) {
-    const message = `Cannot read ${field}: conditions have at most ${querySizeBytesMax} bytes`;
-    throw new RequestError("invalid_request", message, { field, limit: querySizeBytesMax });
-  }
+  checkSize(sizeOf(where), { field, limit: querySizeBytesMax });
   try {
     filterOf(where);
   } catch (error) {
     throw error instanceof QuerySyntaxError ? unreadable({ field }, error.message) : error;
   }
+}
+
+function sizeOf(where: readonly string[]): number {
+  return where.reduce((sum, { length }) => sum + length, 0);
+}
+
+function checkSize(
+  sizeBytes: number,
+  { field, limit }: { readonly field: string; readonly limit: number },
+): void {
+  if (sizeBytes <= limit) return;
+  const message = `Cannot read ${field}: conditions have at most ${limit} bytes`;
+  throw new RequestError("invalid_request", message, { field, limit });
 }

@@ -102,6 +102,15 @@ Deno.test("The conditions of a transaction examine a bounded number of bytes", (
     deepEqual([await statusOf(4), await statusOf(5)], [200, 400]);
   }));
 
+Deno.test("The conditions of a transaction have a bounded size in total", () =>
+  withApp(new MemoryDisk(), async (app) => {
+    const answerTo = (length: number) =>
+      transact(app, { checks: Array(length).fill({ key: "k", where: ["n=".padEnd(8_192, "x")] }) });
+    equal((await answerTo(32)).status, 409);
+    const { status, body } = await answerTo(33);
+    deepEqual([status, body.field, body.limit], [400, "checks", 262_144]);
+  }));
+
 async function listVersion(app: Hono): Promise<string> {
   return (await send(app, "kv?prefix=r/")).body.versionstamp;
 }
