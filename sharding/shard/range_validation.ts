@@ -6,7 +6,6 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import type { Check, CommandResult, KeyRange } from "./api/database.ts";
 import { rangeChecksOf } from "./commands/check.ts";
-import { checkKept } from "./model/abandoned_span.ts";
 import { type DatabaseContext, dispatch, type ShardReader } from "./reads/dispatcher.ts";
 import { rangeChangesRead } from "./reads/range_changes.ts";
 import { readHolder } from "./reads/range_read.ts";
@@ -36,7 +35,6 @@ export function validateRanges(
   const range = hullOf(ranges.map((check) => check.range));
   return reader.atVersion({ deadlineMs, freshness, range, keys }, async (at, context) => {
     const { replica } = context;
-    for (const { since } of ranges) checkKept(replica.abandoned, since);
     const through = Math.max(at, replica.versionNow) + leftMicros(context.clock, deadlineMs);
     // With a short retention, the change records could be vacuumed before the command is applied.
     const readsChanges = through - at > replica.retentionMicros;

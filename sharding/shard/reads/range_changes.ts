@@ -27,6 +27,7 @@ import {
   type RangeCheck,
   writtenRanges,
 } from "../commands/range_check.ts";
+import { checkKept } from "../model/abandoned_span.ts";
 import { entriesOf } from "../model/cursor_entries.ts";
 import { expiryTreeKey, parseExpiryKey } from "../model/expiry_index.ts";
 import { checkDeadline } from "../model/failures.ts";
@@ -60,7 +61,9 @@ const entriesPerStep = 256;
 export const rangeChangesRead: RangeRead<ChangesRequest, number> = rangeRead({
   name: "range_changes",
   async read(request, context) {
-    const { range: { start = "", end }, at } = request;
+    const { range: { start = "", end }, since, at } = request;
+    // A node without shards may not have heard of the restore yet.
+    checkKept(context.replica.abandoned, since);
     if (end !== undefined && end <= start) return versionMax;
     if (isDropped(request, { horizons: context.replica.horizons, through: at })) return 0;
     if (await firstAnswer([writtenByTime, writtenByRange], request, context) !== false) return 0;

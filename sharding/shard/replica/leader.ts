@@ -20,6 +20,7 @@
  */
 import { ByteReader, ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { ConsensusError } from "../../../consensus/mod.ts";
+import { checkKept } from "../model/abandoned_span.ts";
 import { ShardError } from "../model/errors.ts";
 import { decodeCommand, footprint, freesRoom } from "../commands/command.ts";
 import {
@@ -305,6 +306,8 @@ export class Leader {
     const touched = footprint(command);
     const isAhead = touched.past !== undefined && touched.past.version > replica.newestVersion;
     if (isAhead && !group.holdsLease()) await group.confirmRead({ deadlineMs });
+    // A sender without shards may not have heard of the restore yet.
+    if (touched.past !== undefined) checkKept(replica.abandoned, touched.past.version);
     try {
       const probing = probeInSlices(touched, { request, replica, clock: this.#config.clock });
       if (probing !== undefined) await this.#afterReading(probing);

@@ -18,6 +18,7 @@ import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory as simDirectory } from "../../sim/single_node.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
+import { join, place } from "../../sharding/router/placed_cluster.ts";
 import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
@@ -379,6 +380,36 @@ Deno.test("Another restore may begin where one was broken off, and none where on
   await using node = await TestNode.openOn(disk, {});
   deepEqual(await content(node), [`a 2 ${start + 2}`, `c/1 3 ${start + 3}`]);
   equal(disk.list(`${dataDirectory}/groups`).length, 2);
+});
+
+Deno.test("A node without shards rejects range checks and reverts with a discarded version right after its start", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  const { world, world: { scheduler } } = cluster;
+  const [clock, disk, archive] = [new SimClock(scheduler), new SimDisk(), new HandArchive()];
+  const to = clock.wallMicros();
+  await archive.full([write("r/a", to - 1_000, "")], to);
+  const layout = { shardCount: 2 };
+  const given = { to, disk, clock, layout, dataDirectory: simDirectory, nodeName: "a" };
+  await scheduler.until(restore(archive, given));
+  await scheduler.run(1_000);
+  const open = async (name: string, image: DiskImage) =>
+    cluster.members.set(name, await SimMember.open(world, name, image));
+  await scheduler.until(open("a", disk.image));
+  await join(cluster, "b", "data");
+  await join(cluster, "c", "data");
+  await place(cluster, ["a", "a"]);
+  await cluster.run(5_000);
+  // The commands arrive before any report of the shards' leader.
+  const holder = cluster.kill("a");
+  await scheduler.until(open("b", cluster.kill("b")));
+  const { node, soon } = cluster.member("b");
+  equal(node.database.abandoned, undefined);
+  const checks = [{ range: { start: "r/" }, since: to + 1 }];
+  const revert = { kind: "revert", key: "r/a", toVersion: to + 1 } as const;
+  const rejections = [transaction({ checks }), revert].map((command) =>
+    rejects(node.database.run(command, soon), { code: "version_abandoned" }, command.kind)
+  );
+  await scheduler.until(Promise.all([...rejections, open("a", holder)]));
 });
 
 for (const shardCount of [1, 3]) {
