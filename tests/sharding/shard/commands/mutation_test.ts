@@ -23,7 +23,7 @@ function evaluate(
   buffers = new AppendBuffers(),
 ): MutationOutcome {
   const context = { version: 100, writer: "n/now", valueSizeBytesMax, buffers };
-  ok(!isEdit(mutation));
+  ok(!isEdit(mutation) && mutation.op !== "lease");
   return evaluateMutation(mutation, current, context);
 }
 
