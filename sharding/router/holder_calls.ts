@@ -4,7 +4,7 @@
  *
  * ```
  * question   MessagePack: the newest version that the asker knows to be given, and the question itself
- * answer     MessagePack: the holder's closed version, and the answer itself
+ * answer     MessagePack: the holder's closed version, the versions that a restore discarded, and the answer itself
  *            or, if that is large, its number and size: the asker fetches it in pieces (`rest`)
  * ```
  *
@@ -18,6 +18,7 @@
 import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
+import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { resharding, toCallError } from "../shard/model/failures.ts";
 import type { ShardCall } from "../shard/reads/dispatcher.ts";
@@ -38,6 +39,8 @@ export interface HolderCallOptions {
 /** An answer, and what its holder has closed. */
 export interface HolderAnswer<Answer> {
   readonly closedVersion: number;
+  /** Set only in a restored cluster. Releases before peer protocol 15 omit and ignore it. */
+  readonly abandoned?: AbandonedSpan;
   readonly answer: Answer;
 }
 
@@ -188,7 +191,8 @@ export class HolderCalls {
       const shard = shardOf(groupId);
       if (shard === undefined) throw resharding();
       const answer = await kind.answer(question, { shard, clock, deadlineMs, onStep });
-      return { closedVersion: shard.replica.closedVersion, answer };
+      const { closedVersion, abandoned } = shard.replica;
+      return { closedVersion, ...abandoned && { abandoned }, answer };
     } catch (error) {
       throw toCallError(error);
     } finally {

@@ -20,6 +20,7 @@
 import { buggify, type Clock, coverageMark } from "../../storage/env/mod.ts";
 import { largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/replica/given_versions.ts";
+import { checkKept, isAbandoned } from "../shard/model/abandoned_span.ts";
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
 import { answerMsMax, checkDeadline, unanswered } from "../shard/model/failures.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
@@ -28,6 +29,7 @@ import {
   type GateOptions,
   reached,
   type ReadGate,
+  staleReadSessionOf,
 } from "../shard/replica/read_gate.ts";
 import type { ReplicaView } from "../shard/replica/replica_view.ts";
 
@@ -40,7 +42,7 @@ export interface MergedGateConfig {
     "version" | "versionNow" | "reach" | "eventualVersionMin"
   >[];
   /** All shards on this node. */
-  readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons">;
+  readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons" | "abandoned">;
   /** Returns the oldest version that all still keep, if their horizons are only known from a while ago. */
   readonly keptVersion?: () => number;
   readonly oracle: VersionGiver;
@@ -87,6 +89,7 @@ export class MergedGate {
     const { closedVersion } = replica;
     // An idle shard closes versions late: the horizons of a busy one may have passed them.
     const isHere = freshness?.kind === "eventual" &&
+      !isAbandoned(replica.abandoned, staleReadSessionOf(options)) &&
       closedVersion >=
         Math.max(
           freshness.sessionVersion ?? 0,
@@ -146,6 +149,8 @@ export class MergedGate {
       checkDeadline(clock.monotonicMs(), deadlineMs);
       return this.#shared(options);
     }
+    // A node without shards may have learned of a restore only now.
+    checkKept(replica.abandoned, staleReadSessionOf(options));
     const { sessionVersion = 0 } = freshness ?? {};
     if (version >= sessionVersion) return version;
     await this.reach(sessionVersion, options);

@@ -5,6 +5,7 @@
  * they may be stale. Nothing here changes when a replica comes or goes, but whom it asks.
  *
  * Invariant: the closed version never falls. It is one that some holder has closed, so any holder can reach it.
+ * The versions that a restore has discarded are learned together with it.
  *
  * @module
  */
@@ -13,12 +14,12 @@ import { hasLinks, type Horizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { ReadScope } from "../shard/api/database.ts";
-import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
+import { type AbandonedSpan, checkKept } from "../shard/model/abandoned_span.ts";
 import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
 import { resharding } from "../shard/model/failures.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
 import { type Leader, type Offer, runElsewhere } from "../shard/replica/leader.ts";
-import type { GateOptions, ReadGate } from "../shard/replica/read_gate.ts";
+import { type GateOptions, type ReadGate, staleReadSessionOf } from "../shard/replica/read_gate.ts";
 import { reachHere } from "../shard/reads/calls.ts";
 import type { HolderCallOptions, HolderCalls, HolderKind } from "./holder_calls.ts";
 import type { Neighbours, ShardReport } from "./neighbours.ts";
@@ -71,6 +72,7 @@ export class PlacedShard implements KnownGroup {
   #record: ShardRecord;
   #local: RoutedShard | undefined;
   #closedVersion: number;
+  #abandoned: AbandonedSpan | undefined;
   /** The newest report of a leader, and that leader while it is one. */
   #told: { readonly report: ShardReport; readonly leaderId: NodeId | undefined } | undefined;
   readonly #observers = new Set<{ readonly roleChanged: () => void }>();
@@ -151,7 +153,12 @@ export class PlacedShard implements KnownGroup {
   }
 
   get abandoned(): AbandonedSpan | undefined {
-    return this.#local?.replica.abandoned ?? this.#told?.report.abandoned;
+    return this.#local?.replica.abandoned ?? this.#abandoned;
+  }
+
+  /** Takes the versions that a restore has discarded. They are the same in all shards. */
+  noteAbandoned(span: AbandonedSpan | undefined): void {
+    this.#abandoned ??= span;
   }
 
   get #newest(): Pick<KnownGroup, "membership" | "isChanging"> | undefined {
@@ -171,6 +178,7 @@ export class PlacedShard implements KnownGroup {
     if (local === this.#local) return;
     this.#stopObserving();
     this.#closedVersion = this.closedVersion;
+    this.noteAbandoned(this.abandoned);
     this.#local = local;
     let wasLeader = this.isLeader;
     this.#stopObserving = local?.group.observe({
@@ -194,6 +202,7 @@ export class PlacedShard implements KnownGroup {
     const told = this.#told;
     if (report !== undefined) {
       this.#closedVersion = Math.max(this.#closedVersion, report.closedVersion);
+      this.noteAbandoned(report.abandoned);
       this.#firstToldVersion ??= report.closedVersion;
       if (report.term < (told?.report.term ?? 0)) return;
       this.#told = { report, leaderId: nodeId };
@@ -276,6 +285,8 @@ export class PlacedShard implements KnownGroup {
     // Its answer is right, but who took its place knows nothing of it.
     if (this.#isGone && options.nodeId === undefined) throw resharding();
     this.#closedVersion = Math.max(this.#closedVersion, told.closedVersion);
+    this.noteAbandoned(told.abandoned);
+    checkKept(this.#abandoned, staleReadSessionOf(options));
     return told.answer;
   }
 

@@ -146,6 +146,7 @@ export class PlacedShards {
    */
   use(map: ShardMap, records: readonly ShardRecord[], before: readonly ClosedRange[] = []): void {
     const known = this.#shards;
+    const abandoned = known.find((shard) => shard.abandoned !== undefined)?.abandoned;
     const ranges = [
       ...before,
       ...known.map(({ record, closedVersion }) => ({ ...record, closedVersion })),
@@ -157,6 +158,7 @@ export class PlacedShards {
           .map(({ closedVersion }) => closedVersion);
       const shard = this.#shardsById.get(record.groupId) ??
         new PlacedShard(this.#shardConfig, record, Math.max(0, ...closed()));
+      shard.noteAbandoned(abandoned);
       this.#use(shard, record);
       return shard;
     });

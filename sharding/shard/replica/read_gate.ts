@@ -420,3 +420,8 @@ export async function checkGiven(
     `Cannot read at version ${version}: the current version is ${now}`,
   );
 }
+
+/** Returns the session version of a bounded or eventual read, else 0: a linearizable one has no client's session. */
+export function staleReadSessionOf({ freshness }: Pick<GateOptions, "freshness">): number {
+  return freshness?.kind === "linearizable" ? 0 : freshness?.sessionVersion ?? 0;
+}

@@ -7,6 +7,7 @@ import {
   restoreMarkName,
 } from "../../../sharding/cluster/directory/identity.ts";
 import { shardCountMax } from "../../../sharding/cluster/state/shards_state.ts";
+import { PlacedShard } from "../../../sharding/router/placed_shard.ts";
 import type { StoredEntry } from "../../../sharding/shard/api/database.ts";
 import { type Disk, SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import type { PieceWrite, RetentionRule } from "../../../storage/mod.ts";
@@ -382,9 +383,9 @@ Deno.test("Another restore may begin where one was broken off, and none where on
   equal(disk.list(`${dataDirectory}/groups`).length, 2);
 });
 
-Deno.test("A node without shards rejects range checks and reverts with a discarded version right after its start", async () => {
-  await using cluster = ArchivedCluster.closed(["a"]);
-  const { world, world: { scheduler } } = cluster;
+/** Restores two shards on node `a`, and adds two nodes without shards. Returns the restored version. */
+async function restorePlaced(cluster: ArchivedCluster): Promise<number> {
+  const { scheduler } = cluster.world;
   const [clock, disk, archive] = [new SimClock(scheduler), new SimDisk(), new HandArchive()];
   const to = clock.wallMicros();
   await archive.full([write("r/a", to - 1_000, "")], to);
@@ -392,16 +393,25 @@ Deno.test("A node without shards rejects range checks and reverts with a discard
   const given = { to, disk, clock, layout, dataDirectory: simDirectory, nodeName: "a" };
   await scheduler.until(restore(archive, given));
   await scheduler.run(1_000);
-  const open = async (name: string, image: DiskImage) =>
-    cluster.members.set(name, await SimMember.open(world, name, image));
-  await scheduler.until(open("a", disk.image));
+  await scheduler.until(reopen(cluster, "a", disk.image));
   await join(cluster, "b", "data");
   await join(cluster, "c", "data");
   await place(cluster, ["a", "a"]);
   await cluster.run(5_000);
+  return to;
+}
+
+async function reopen(cluster: ArchivedCluster, name: string, image: DiskImage): Promise<void> {
+  cluster.members.set(name, await SimMember.open(cluster.world, name, image));
+}
+
+Deno.test("A node without shards rejects range checks and reverts with a discarded version right after its start", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  const { scheduler } = cluster.world;
+  const to = await restorePlaced(cluster);
   // The commands arrive before any report of the shards' leader.
   const holder = cluster.kill("a");
-  await scheduler.until(open("b", cluster.kill("b")));
+  await scheduler.until(reopen(cluster, "b", cluster.kill("b")));
   const { node, soon } = cluster.member("b");
   equal(node.database.abandoned, undefined);
   const checks = [{ range: { start: "r/" }, since: to + 1 }];
@@ -409,7 +419,43 @@ Deno.test("A node without shards rejects range checks and reverts with a discard
   const rejections = [transaction({ checks }), revert].map((command) =>
     rejects(node.database.run(command, soon), { code: "version_abandoned" }, command.kind)
   );
-  await scheduler.until(Promise.all([...rejections, open("a", holder)]));
+  await scheduler.until(Promise.all([...rejections, reopen(cluster, "a", holder)]));
+});
+
+Deno.test("A node without shards rejects reads, sessions and watches at a discarded version before any report", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  const { scheduler } = cluster.world;
+  const to = await restorePlaced(cluster);
+  const { hear } = PlacedShard.prototype;
+  using patch = new DisposableStack();
+  patch.defer(() => void (PlacedShard.prototype.hear = hear));
+  PlacedShard.prototype.hear = () => {};
+  const inSession = (sessionVersion: number) =>
+    ({ freshness: { kind: "eventual", sessionVersion } }) as const;
+  const range = { start: "r/" };
+  const calls: Record<string, (member: SimMember, version: number) => Promise<unknown>> = {
+    async watch({ node: { database }, soon }, from) {
+      await database.reach(from, soon);
+      database.watch({ range, from, withPrevious: false, owner: "test" }).close();
+    },
+    "scan at": ({ node, soon }, at) => node.database.scan(range, { ...soon, at, limit: 1 }),
+    "get in a session": ({ node, soon }, version) =>
+      node.database.get("r/a", { ...soon, ...inSession(version) }),
+    "scan in a session": ({ node, soon }, version) =>
+      node.database.scan(range, { ...soon, ...inSession(version), limit: 1 }),
+  };
+  const outcomes: Record<string, string> = {};
+  for (const [name, call] of Object.entries(calls)) {
+    await scheduler.until(reopen(cluster, "b", cluster.kill("b")));
+    await cluster.run(2_000);
+    const member = cluster.member("b");
+    equal(member.node.database.abandoned, undefined);
+    outcomes[name] = await scheduler.until(call(member, to + 1).then(() => "", ({ code }) => code));
+    const { version } = await scheduler.until(member.node.database.count(range, member.soon));
+    await scheduler.until(call(member, version));
+  }
+  const expected = Object.keys(calls).map((name) => [name, "version_abandoned"]);
+  deepEqual(Object.entries(outcomes), expected);
 });
 
 for (const shardCount of [1, 3]) {

@@ -26,6 +26,7 @@ function open(shardCount: number = 3) {
   const replica = {
     watermark: 0,
     horizons: noHorizons,
+    abandoned: undefined,
     get closedVersion() {
       return Math.min(...closed);
     },
