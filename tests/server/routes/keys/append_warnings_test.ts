@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { application } from "../../../support/server/application.ts";
+import { application, servingCount } from "../../../support/server/application.ts";
 import { harness } from "../../../support/server/harness.ts";
 import { withNode } from "../../../support/server/real_node.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
@@ -45,7 +45,9 @@ Deno.test("Appends are examined at a bounded rate of keys and bytes", () =>
     };
     await client.put("large", JSON.stringify("x".repeat(300_000)));
     await client.put("small", "[]");
-    equal(await warnedCountOf("large", 5), 2);
-    equal(await warnedCountOf("small", 210), 200);
+    // Each thread has its own budget.
+    const threadCount = servingCount();
+    equal(await warnedCountOf("large", 5 * threadCount), 2 * threadCount);
+    equal(await warnedCountOf("small", 210 * threadCount), 200 * threadCount);
     equal(await warnedCountOf("large", 1), 1);
   }));

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { servingCount } from "../../../support/server/application.ts";
 import { ShardError } from "../../../../server/node/mod.ts";
 import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { harness, put } from "../../../support/server/harness.ts";
@@ -61,6 +62,8 @@ Deno.test("JSON written as text under an index gets a warning, and is stored as 
 Deno.test("only suspect writes read the catalog, at a bounded rate, and its failure fails none", async () => {
   const h = harness();
   const catalog = h.database.catalog.bind(h.database);
+  // Each thread has its own budget.
+  const threadCount = servingCount();
   let [readCount, isDown] = [0, false];
   h.database.catalog = () => {
     readCount++;
@@ -69,12 +72,12 @@ Deno.test("only suspect writes read the catalog, at a bounded rate, and its fail
   await put(h, "a", text, "application/json");
   await put(h, "a", "plain");
   equal(readCount, 0);
-  for (let count = 0; count < 50; count++) await put(h, "a", text);
-  ok(readCount > 0 && readCount <= 20, `${readCount}`);
+  for (let count = 0; count < 50 * threadCount; count++) await put(h, "a", text);
+  ok(readCount > 0 && readCount <= 20 * threadCount, `${readCount}`);
   [readCount, isDown] = [0, true];
   for (let count = 0; count < 3; count++) {
     h.clock.advance(2_000);
-    await put(h, "a", text);
+    for (let turn = 0; turn < threadCount; turn++) await put(h, "a", text);
   }
-  equal(readCount, 1);
+  equal(readCount, threadCount);
 });
