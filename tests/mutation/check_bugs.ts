@@ -55,8 +55,8 @@ export const checkBugs: readonly PlantedBug[] = [
     file: "sharding/router/transaction_plan.ts",
     find: "validUntil === 0 ? [home]",
     replace: "validUntil !== -1 ? [home]",
-    tests: overHttp,
-    filter: "concurrent inserts",
+    tests: changes.tests,
+    filter: "a put that races",
   },
   {
     ...changes,

@@ -98,6 +98,25 @@ Deno.test("A range check is exact whether the range or the activity outside it i
   deepEqual(results, [true, true, false, false]);
 });
 
+Deno.test("A range check never commits after a put that races it in any shard", async () => {
+  await using cluster = await unplacedCluster();
+  const member = cluster.member();
+  const outcomes = new Set<string>();
+  for (let delayMs = 0; delayMs < 24; delayMs++) {
+    const checks = [{ range: prefixRange("r/"), since: await now(cluster) }];
+    const mutations = [{ op: "set" as const, key: "out", value: text("") }];
+    const { node: { database }, clock, soon, scheduler } = member;
+    const [checked, put] = await scheduler.until(Promise.all([
+      database.run(transaction({ checks, mutations }), soon),
+      clock.sleep(delayMs).then(() => database.run(putJson(`r/${delayMs}`, 1), soon)),
+    ]));
+    ok(put.outcome === "committed");
+    if (checked.outcome === "committed") ok(checked.version < put.version, `${delayMs} ms`);
+    outcomes.add(checked.outcome);
+  }
+  deepEqual([...outcomes].sort(), ["check_failed", "committed"]);
+});
+
 Deno.test("A range check spans splits and merges", async () => {
   await using cluster = await loneCluster();
   const since = await putAll(cluster, ["r/a", "t/a"]);
