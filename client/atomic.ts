@@ -7,7 +7,7 @@ import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
 import { enqueueOf } from "./queue.ts";
 import { conditionsOf } from "./range.ts";
-import type { Atomic, Checked, Conditional, Key, Range, Requirement, Writes } from "./types.ts";
+import type { Atomic, Checked, Conditional, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { entryOf, jsonOf, nameOf, type Operation, refuseWhere, type Shown } from "./wire.ts";
 import { operationOf, writeOptions } from "./writes.ts";
@@ -116,7 +116,7 @@ export function atomicOver(connection: Connection): Atomic {
 export function writesTo<Builder>(
   owner: string,
   write: (operation: Operation) => Builder,
-): Record<keyof Writes, (key: Key, given?: unknown, options?: object) => Builder> {
+): Record<keyof typeof writeOptions, (key: Key, given?: unknown, options?: object) => Builder> {
   const method =
     (op: keyof typeof writeOptions) => (key: Key, given?: unknown, options?: object) => {
       // Ignoring a condition would write where the caller meant not to.

@@ -9,7 +9,7 @@ import type { Connection } from "./connection.ts";
 import { AnkyloError, asConflict, errorOf } from "./errors.ts";
 import { entryAt } from "./history.ts";
 import { exactJson, mutated } from "./mutations.ts";
-import type { Call, Conditional, Entry, Getting, Key, KeyCalls } from "./types.ts";
+import type { Call, Client, Conditional, Entry, Getting, Key } from "./types.ts";
 import { checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, type Operation, pathOf, type Shown } from "./wire.ts";
 import { operationOf, type Write, writeOptions } from "./writes.ts";
@@ -18,6 +18,8 @@ type WriteOptions = Call & Conditional & {
   readonly ifVersion?: string | null;
   readonly returning?: boolean;
 };
+
+type KeyCalls = Pick<Client, "get" | "getEntry" | Write["op"]>;
 
 type Outcome = Partial<Shown> & { readonly versionstamp: string; readonly entry?: Entry };
 

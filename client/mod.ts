@@ -87,7 +87,6 @@ export type {
   Input,
   Job,
   Key,
-  KeyCalls,
   KeyOf,
   Keys,
   Lease,
@@ -123,7 +122,6 @@ export type {
   Warning,
   Watching,
   WorkOptions,
-  Writes,
 } from "./types.ts";
 export { type Commit, commitsOf } from "./watch.ts";
 

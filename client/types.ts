@@ -87,16 +87,16 @@ export interface Conditional {
 }
 
 /** Options of `add`, `min` and `max` in a commit. */
-export interface ArithmeticOptions {
+export type ArithmeticOptions = Pick<AddOptions, "field" | "ttl" | "window">;
+
+/** Options of `add`, `min` and `max`. */
+export interface AddOptions extends Call, Conditional {
   /** A field of the document, such as `price.net`, instead of the whole value. */
   readonly field?: string;
   readonly ttl?: Duration;
   /** A TTL that applies only if the key is created. */
   readonly window?: Duration;
 }
-
-/** Options of `add`, `min` and `max`. */
-export interface AddOptions extends Call, Conditional, ArithmeticOptions {}
 
 interface Storing extends Lifetime {
   /** Keeps the current expiration, which a set otherwise removes. */
@@ -333,8 +333,8 @@ export type Requirement = string | null | Required<Conditional> | {
   readonly unchangedSince: string;
 };
 
-/** The mutations of a commit. They apply in order, as the client's methods of the same names do. */
-export interface Writes {
+/** Writes that happen together or not at all. They apply in order, after checks and reads. */
+export interface Atomic extends Enqueues {
   set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
   delete(key: Key): this;
   add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
@@ -344,10 +344,6 @@ export interface Writes {
   touch(key: Key, ttl: Duration): this;
   merge<K extends Key>(key: K, patch: MergePatch<Input<K>>): this;
   patch(key: Key, operations: readonly PatchOperation[]): this;
-}
-
-/** Writes that happen together or not at all. Checks and reads see the state before them. */
-export interface Atomic extends Writes, Enqueues {
   /** Requires a version of a key (null: no value), or a value that meets conditions. */
   check(key: Key, required: string | null | Required<Conditional>): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
@@ -371,7 +367,16 @@ export type TransactionEntry<Stored = unknown> = Omit<Entry<Stored>, "version"> 
 };
 
 /** One run of a transaction. It reads one version, and what it has written itself. */
-export interface Transaction extends Writes, Enqueues {
+export interface Transaction extends Enqueues {
+  set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
+  delete(key: Key): this;
+  add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
+  min(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
+  max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
+  append(key: Key, value: string | Uint8Array, options?: { readonly ttl?: Duration }): this;
+  touch(key: Key, ttl: Duration): this;
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>): this;
+  patch(key: Key, operations: readonly PatchOperation[]): this;
   get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
   getEntry<T = unknown>(key: string): Promise<TransactionEntry<Named<T>> | undefined>;
@@ -388,55 +393,6 @@ export interface Transaction extends Writes, Enqueues {
   count(range: Range, options?: Omit<Filtering, keyof Getting>): Promise<number>;
   /** Tests the stored value at commit, without reading it. A failure throws `conflict` instead of a rerun. */
   check(key: Key, required: string | null | Required<Conditional>): this;
-}
-
-/** The client's methods for one key. */
-export interface KeyCalls {
-  get<T = unknown>(key: string, options?: Getting): Promise<Named<T> | undefined>;
-  get<K extends Key>(key: K, options?: Getting): Promise<Value<K> | undefined>;
-  getEntry<T = unknown>(key: string, options?: Getting): Promise<Entry<Named<T>> | undefined>;
-  getEntry<K extends Key>(key: K, options?: Getting): Promise<Entry<Value<K>> | undefined>;
-  /** Returns the new version. `ifVersion: null` writes only where there is no value. */
-  set<K extends Key>(
-    key: K,
-    value: Input<K>,
-    options?: Call & Conditional & Storing & { readonly ifVersion?: string | null },
-  ): Promise<string>;
-  /** Tells whether there was a value. */
-  delete(key: Key, options?: Patching): Promise<boolean>;
-  /** Returns the new number. `window` is a ttl that counts from the first `add`. */
-  add(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
-  /** As above, for sums up to 2^53. */
-  add(key: Key, n?: number, options?: AddOptions): Promise<number>;
-  /** Lowers a number to at most `n`, and returns it. */
-  min(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
-  min(key: Key, n: number, options?: AddOptions): Promise<number>;
-  /** Raises a number to at least `n`, and returns it. */
-  max(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
-  max(key: Key, n: number, options?: AddOptions): Promise<number>;
-  /** Appends text or bytes. Returns the new version. */
-  append(
-    key: Key,
-    value: string | Uint8Array,
-    options?: Call & Conditional & { readonly ttl?: Duration },
-  ): Promise<string>;
-  /** Gives a value another time to live. Tells whether there was one. */
-  touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;
-  /** Changes fields of an existing document and keeps its TTL. No schema checks the patch. Returns the new entry. */
-  merge<K extends Key>(
-    key: K,
-    patch: MergePatch<Input<K>>,
-    options: Patching & { readonly returning: true },
-  ): Promise<Entry<Value<K>>>;
-  /** As above, but returns the new version. */
-  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Patching): Promise<string>;
-  /** As `merge`, with a JSON Patch. A failed `test` or a missing path throws `conflict`. */
-  patch<K extends Key>(
-    key: K,
-    operations: readonly PatchOperation[],
-    options: Patching & { readonly returning: true },
-  ): Promise<Entry<Value<K>>>;
-  patch(key: Key, operations: readonly PatchOperation[], options?: Patching): Promise<string>;
 }
 
 /** The fields for each aggregate function. */
@@ -512,7 +468,52 @@ export interface LockOptions extends LeaseOptions {
  * A connection to a node or a cluster. Disposing of it waits for the calls under way, but not for lists,
  * watches and locks.
  */
-export interface Client extends KeyCalls, AsyncDisposable {
+export interface Client extends AsyncDisposable {
+  get<T = unknown>(key: string, options?: Getting): Promise<Named<T> | undefined>;
+  get<K extends Key>(key: K, options?: Getting): Promise<Value<K> | undefined>;
+  getEntry<T = unknown>(key: string, options?: Getting): Promise<Entry<Named<T>> | undefined>;
+  getEntry<K extends Key>(key: K, options?: Getting): Promise<Entry<Value<K>> | undefined>;
+  /** Returns the new version. `ifVersion: null` writes only where there is no value. */
+  set<K extends Key>(
+    key: K,
+    value: Input<K>,
+    options?: Call & Conditional & Storing & { readonly ifVersion?: string | null },
+  ): Promise<string>;
+  /** Tells whether there was a value. */
+  delete(key: Key, options?: Patching): Promise<boolean>;
+  /** Returns the new number. `window` is a ttl that counts from the first `add`. */
+  add(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  /** As above, for sums up to 2^53. */
+  add(key: Key, n?: number, options?: AddOptions): Promise<number>;
+  /** Lowers a number to at most `n`, and returns it. */
+  min(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  min(key: Key, n: number, options?: AddOptions): Promise<number>;
+  /** Raises a number to at least `n`, and returns it. */
+  max(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  max(key: Key, n: number, options?: AddOptions): Promise<number>;
+  /** Appends text or bytes. Returns the new version. */
+  append(
+    key: Key,
+    value: string | Uint8Array,
+    options?: Call & Conditional & { readonly ttl?: Duration },
+  ): Promise<string>;
+  /** Gives a value another time to live. Tells whether there was one. */
+  touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;
+  /** Changes fields of an existing document and keeps its TTL. No schema checks the patch. Returns the new entry. */
+  merge<K extends Key>(
+    key: K,
+    patch: MergePatch<Input<K>>,
+    options: Patching & { readonly returning: true },
+  ): Promise<Entry<Value<K>>>;
+  /** As above, but returns the new version. */
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Patching): Promise<string>;
+  /** As `merge`, with a JSON Patch. A failed `test` or a missing path throws `conflict`. */
+  patch<K extends Key>(
+    key: K,
+    operations: readonly PatchOperation[],
+    options: Patching & { readonly returning: true },
+  ): Promise<Entry<Value<K>>>;
+  patch(key: Key, operations: readonly PatchOperation[], options?: Patching): Promise<string>;
   /** Lists the retained versions of a key, newest first. */
   history(
     key: Key,

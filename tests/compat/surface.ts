@@ -28,7 +28,6 @@ interface Definition {
   readonly kind?: string;
   readonly optional?: boolean;
   readonly string?: string;
-  readonly extends?: readonly { readonly repr: string }[];
   readonly params?: readonly Definition[];
   readonly methods?: readonly Definition[];
   readonly properties?: readonly Definition[];
@@ -71,28 +70,13 @@ async function* exportEntries(): AsyncGenerator<string> {
     .output();
   ok(success, new TextDecoder().decode(stderr));
   const { nodes } = JSON.parse(new TextDecoder().decode(stdout));
-  const definitions = new Map<string, Definition>();
-  for (const path of Object.values(manifest.exports)) {
-    for (const { name, declarations } of nodes[new URL(path, root).href].symbols) {
-      for (const { kind, def } of declarations) {
-        if (kind === "interface") definitions.set(name, def);
-      }
-    }
-  }
-  /** Returns a definition and the exported interfaces that it extends. */
-  const withBases = (definition: Definition = {}): Definition[] => [
-    definition,
-    ...[definition.extends ?? []].flat().flatMap((base) => withBases(definitions.get(base.repr))),
-  ];
   for (const [module, path] of Object.entries(manifest.exports)) {
     for (const { name, declarations } of nodes[new URL(path, root).href].symbols) {
       for (const { declarationKind, def = {} } of declarations) {
         if (declarationKind !== "export") continue;
         yield `export ${module} ${name}`;
         // Only one of the modules that export a symbol has its definition.
-        for (const one of withBases(def)) {
-          yield* memberEntries(one, `member ${name === "default" ? module : name}`);
-        }
+        yield* memberEntries(def, `member ${name === "default" ? module : name}`);
       }
     }
   }
