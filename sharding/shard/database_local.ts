@@ -64,8 +64,7 @@ import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 import { WriterTexts } from "./model/value.ts";
 import { featureOfChecks, hasRanges } from "./commands/check.ts";
-import { RangeTurns } from "./range_turns.ts";
-import { isFailedRange, validateRanges, withFailedRanges } from "./range_validation.ts";
+import { RangeTransactions } from "./range_transactions.ts";
 import { catalogRead } from "./reads/catalog.ts";
 import { prefetchKeys, waitForDisk } from "./reads/cold_reads.ts";
 import {
@@ -94,8 +93,6 @@ const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
 const ruleSettledMsMax = 1_000;
-/** Longest wait for a rival on this node, which may be stuck at another key. */
-const rangeTurnMsMax = 1_000;
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig {
@@ -144,7 +141,7 @@ export class LocalDatabase implements Database, ShardReader {
   readonly #clock: Clock;
   readonly #writers: WriterTexts;
   readonly #steps: StepQueue;
-  readonly #rangeTurns: RangeTurns;
+  readonly #ranges: RangeTransactions;
   /** Consecutive gets that had to wait for the disk. */
   #missCount = 0;
 
@@ -154,7 +151,12 @@ export class LocalDatabase implements Database, ShardReader {
     this.#clock = config.clock;
     this.#writers = new WriterTexts(config.nodeName);
     this.#steps = new StepQueue(config.clock);
-    this.#rangeTurns = new RangeTurns(config.clock);
+    this.#ranges = new RangeTransactions({
+      clock: config.clock,
+      reader: this,
+      read: (command, options) => this.#readTransaction(command, options),
+      write: (command, options) => this.#run(command, options),
+    });
   }
 
   get abandoned(): AbandonedSpan | undefined {
@@ -302,48 +304,8 @@ export class LocalDatabase implements Database, ShardReader {
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
     return command.kind === "transaction" && hasRanges(command.checks)
-      ? this.#runWithRanges(command, options)
+      ? this.#ranges.run(command, options)
       : this.#run(command, options);
-  }
-
-  async #runWithRanges(
-    given: Extract<Command, { kind: "transaction" }>,
-    options: WriteOptions,
-  ): Promise<CommandResult> {
-    const { deadlineMs } = options;
-    const isRead = given.mutations.length === 0 && options.request === undefined;
-    const keys = isRead ? footprint(given).reads : undefined;
-    const nowMs = this.#clock.monotonicMs();
-    const patientUntilMs = nowMs + Math.min(rangeTurnMsMax, (deadlineMs - nowMs) / 4);
-    for (;;) {
-      using validated = await validateRanges(given.checks, { reader: this, deadlineMs, keys });
-      const { checks, at } = validated;
-      const command = { ...given, checks };
-      if (isRead) {
-        return withFailedRanges(await this.#readTransaction(command, { deadlineMs, at }), checks);
-      }
-      if (checks.some(isFailedRange)) return await this.#failRanges(command, options);
-      const waiting = this.#rangeTurns.whenFree(command, patientUntilMs);
-      if (waiting === undefined) {
-        using _turn = this.#rangeTurns.take(command);
-        return await this.#run(command, options);
-      }
-      await waiting;
-    }
-  }
-
-  /** Returns the result of a transaction with a range that has changed, which no later write undoes. */
-  async #failRanges(
-    command: Extract<Command, { kind: "transaction" }>,
-    options: WriteOptions,
-  ): Promise<CommandResult> {
-    // The change may be that of an earlier attempt of this request, which only the log knows.
-    if (options.request !== undefined) return await this.#run(command, options);
-    const { checks } = command;
-    const others = checks.some((check) => "key" in check)
-      ? await this.#readTransaction({ ...command, mutations: [], reads: [] }, options)
-      : { outcome: "check_failed", failedChecks: [] } as const;
-    return withFailedRanges(others, checks);
   }
 
   #run(command: Command, options: WriteOptions): Promise<CommandResult> {
