@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { deepEqual } from "node:assert/strict";
 import type { Browser, Page } from "npm:playwright-core@1.64.1";
 
 const names = ["chromium", "chromium-browser", "google-chrome"];
@@ -20,6 +21,27 @@ export const hasChromium = executablePath !== undefined;
 export async function launchChromium(): Promise<Browser> {
   const { chromium } = await import("npm:playwright-core@1.64.1");
   return await chromium.launch({ executablePath, args: flags });
+}
+
+/**
+ * Checks accessibility and width on a narrow dark screen and on a wide light one.
+ *
+ * Set `ANKYLO_SCREENSHOTS` to a folder to save a screenshot of each.
+ */
+export async function inspect(page: Page, name: string): Promise<void> {
+  if (!await page.evaluate("'axe' in window")) {
+    const axe = await import("npm:axe-core@4.14.1/axe.min.js", { with: { type: "text" } });
+    await page.evaluate(axe.default);
+  }
+  const folder = Deno.env.get("ANKYLO_SCREENSHOTS");
+  const found: string[] = [];
+  for (const [width, colorScheme] of [[390, "dark"], [1_280, "light"]] as const) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.emulateMedia({ colorScheme });
+    if (folder) await page.screenshot({ path: `${folder}/${name}_${colorScheme}.png` });
+    found.push(...await barriers(page, `${name} at ${width}`));
+  }
+  deepEqual(found, []);
 }
 
 /** Returns the findings of axe-core, which the page must have loaded, and any horizontal overflow. */

@@ -1,13 +1,11 @@
 /**
  * The dashboard's data workflows in Chromium, against three nodes that are linked to a second cluster.
  *
- * Set `ANKYLO_SCREENSHOTS` to a folder to save a screenshot of each inspected state.
- *
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
-import { barriers, hasChromium, launchChromium } from "../../support/chromium.ts";
+import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
 import type { NodeProcess } from "../../cluster/node_process.ts";
@@ -52,8 +50,6 @@ Deno.test({
       await page.addInitScript(pageSetup);
       await page.setExtraHTTPHeaders(patience);
       await page.goto(east.url);
-      const axe = await import("npm:axe-core@4.14.1/axe.min.js", { with: { type: "text" } });
-      await page.evaluate(axe.default);
       const flows = {
         "a query shows its plan and creates the advised index": query,
         "an edit preserves digits, BOM, line endings, type and TTL": edit,
@@ -422,19 +418,6 @@ async function compareSizes({ page, east }: Visit): Promise<void> {
     await sees(page, `.headline + div tr:nth-child(${node}) td:nth-child(5)`, "KiB");
   }
   await inspect(page, "storage");
-}
-
-/** Checks accessibility on a narrow dark screen and on a wide light one. */
-async function inspect(page: Page, name: string): Promise<void> {
-  const folder = Deno.env.get("ANKYLO_SCREENSHOTS");
-  const found: string[] = [];
-  for (const [width, colorScheme] of [[390, "dark"], [1_280, "light"]] as const) {
-    await page.setViewportSize({ width, height: 900 });
-    await page.emulateMedia({ colorScheme });
-    if (folder) await page.screenshot({ path: `${folder}/${name}_${colorScheme}.png` });
-    found.push(...await barriers(page, `${name} at ${width}`));
-  }
-  deepEqual(found, []);
 }
 
 async function send(

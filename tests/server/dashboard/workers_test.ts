@@ -1,14 +1,12 @@
 /**
  * The dashboard's page of queues, leases and locks in Chromium.
  *
- * Set `ANKYLO_SCREENSHOTS` to a folder to save screenshots.
- *
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { connect } from "../../../client/mod.ts";
-import { barriers, hasChromium, launchChromium } from "../../support/chromium.ts";
+import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { untilPasses } from "../../support/installed_programs.ts";
 import { isLongRun } from "../../support/share.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
@@ -103,7 +101,7 @@ Deno.test({
       await test.step("names, values and reasons stay text, on every screen", async () => {
         await sees(page, "tr", /deploy\s*<img src=x>\s*zoe and ada/);
         await sees(page, "tr", new RegExp(`${lease.id}.*service/${markup}/3.*\\d+\\smin`, "s"));
-        await inspect(page);
+        await inspect(page, "workers");
         await page.getByRole("button", { name: "2 more keys" }).click();
         await sees(page, "a", `service/${markup}/5`);
         equal(await page.locator("main img").count(), 0);
@@ -147,20 +145,6 @@ Deno.test({
       deepEqual(errors, []);
     }),
 });
-
-/** Checks accessibility and width on a phone and on a wide screen. */
-async function inspect(page: Page): Promise<void> {
-  const folder = Deno.env.get("ANKYLO_SCREENSHOTS");
-  const axe = await import("npm:axe-core@4.14.1/axe.min.js", { with: { type: "text" } });
-  await page.evaluate(axe.default);
-  for (const [width, colorScheme] of [[390, "dark"], [1_280, "light"]] as const) {
-    await page.setViewportSize({ width, height: 1_200 });
-    await page.emulateMedia({ colorScheme });
-    if (folder) await page.screenshot({ path: `${folder}/workers_${colorScheme}.png` });
-    deepEqual(await barriers(page, `workers at ${width}`), []);
-    equal(await page.evaluate("document.documentElement.scrollWidth"), width);
-  }
-}
 
 function sees(page: Page, selector: string, hasText: string | RegExp): Promise<void> {
   return page.locator(selector, { hasText }).first().waitFor();
