@@ -88,3 +88,11 @@ Deno.test(".ci/run names the failed tests again at its end", () => {
   const { lines } = count(printed.join("\n"), 1);
   deepEqual(lines.slice(-3), [...failure, "0 passed, 1 failed"]);
 });
+
+Deno.test(".ci/run repeats the details of an error, and no planned crash of a worker", () => {
+  const error = ["error: AssertionError: Values differ", "[ 'no heading' ]"];
+  const report = [" ERRORS ", ...error, "", "    at inspect (a.ts:1:1)", " FAILURES ", "a page"];
+  const crash = 'error: Uncaught (in worker "reader") Error: planned';
+  const { lines } = count([...report, crash, "gate: FAILED tests (9 s)", ""].join("\n"), 1);
+  deepEqual(lines.slice(-4), ["gate: FAILED tests (9 s)", ...error, "0 passed, 1 failed"]);
+});
