@@ -3,11 +3,12 @@
  *
  * @module
  */
-import { htm, useEffect, useRef } from "../core/view.js";
+import { htm, useLayoutEffect, useRef } from "../core/view.js";
 
 export function Dialog({ close, label, children, ...rest }) {
   const place = useRef();
-  useEffect(() => {
+  // A deferred effect would leave the first keystrokes to the page's shortcuts.
+  useLayoutEffect(() => {
     const before = /** @type {HTMLElement} */ (document.activeElement);
     place.current.showModal();
     return () => before?.focus?.();

@@ -7,7 +7,7 @@ import { ask, queryOf } from "../core/ask.js";
 import { nameOf, showKey } from "../core/key_names.js";
 import { stampAt } from "../core/past.js";
 import { go, linkTo } from "../core/place.js";
-import { htm, useEffect, useRef, useState } from "../core/view.js";
+import { htm, useEffect, useLayoutEffect, useRef, useState } from "../core/view.js";
 import { count, many } from "../core/words.js";
 import { Section } from "./heading.js";
 import { submitting } from "../core/actions.js";
@@ -18,7 +18,7 @@ const scanCountMax = 100_000, matchCountMax = 100;
 
 export function SearchBox({ search = "", at }) {
   const [text, setText] = useState(search);
-  useEffect(() => setText(search), [search]);
+  useLayoutEffect(() => setText(search), [search]);
   const submit = submitting(() => go("keys", "", { search: text.trim(), at }));
   return htm`<form class="field" role="search" onSubmit=${submit}>
     <input type="search" aria-label="Search keys" placeholder="Search keys …" autocapitalize="off"

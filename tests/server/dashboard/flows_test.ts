@@ -55,6 +55,7 @@ Deno.test({
         "an edit preserves digits, BOM, line endings, type and TTL": edit,
         "results are sorted, totaled, grouped and downloaded": explore,
         "no shortcut acts while editing": typeAfterEdit,
+        "a dialog takes the first keystroke": typeIntoDialog,
         "unsaved input is dropped only after asking": keepInput,
         "a TTL is set and removed": editTtl,
         "a key is found by a part of its name, and revealed in the tree": search,
@@ -185,6 +186,22 @@ async function typeAfterEdit({ page, east }: Visit): Promise<void> {
   await sees(page, ".value", '"a"');
   deepEqual([await theme(), await page.locator("dialog").count()], [themeBefore, 0]);
   equal(await send(east, "GET /v1/kv/config"), '{"a":1}');
+}
+
+async function typeIntoDialog({ page }: Visit): Promise<void> {
+  for (const opener of ["Find a key", "New key"]) {
+    // An observer runs before the browser handles further input.
+    await page.evaluate(`void new MutationObserver((_, observer) => {
+      if (!document.querySelector("dialog")) return;
+      observer.disconnect();
+      window.hadFocus = document.activeElement.matches("dialog[open] input");
+    }).observe(document.body, { childList: true, subtree: true })`);
+    await click(page, opener);
+    await page.waitForSelector("dialog[open]");
+    equal(await page.evaluate("hadFocus"), true, opener);
+    await page.keyboard.press("Escape");
+    await page.waitForSelector("dialog", { state: "detached" });
+  }
 }
 
 async function keepInput({ page, east }: Visit): Promise<void> {
