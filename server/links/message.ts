@@ -93,6 +93,8 @@ export interface Ask extends Place {
   readonly doubted?: Seen;
   /** The size of the largest command that it can commit. */
   readonly sizeBytesMax: number;
+  /** Set if it can store derived writes. Otherwise they are sent as ordinary ones. */
+  readonly acceptsDerived?: boolean;
   /** In a copy or a check: the sums of its own next keys. */
   readonly buckets?: readonly Bucket[];
 }
@@ -219,6 +221,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     knowledge: is.knowledge,
     doubted: is.maybe(is.seen),
     sizeBytesMax: is.whole(1_024, is.versionEnd),
+    acceptsDerived: is.maybe(is.flag),
     buckets: is.maybe(bucketsShape),
   })),
   page: is.maybe(is.object<Page>({

@@ -36,6 +36,8 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   readonly startedMs: number;
   /** Returns why this cluster cannot use exact numbers yet; undefined if it can. */
   whyInexact(): string | undefined;
+  /** Tells whether all members can store derived writes. */
+  acceptsDerived(): boolean;
   /** Returns names for the recoveries of this cluster. */
   recoveries(): readonly string[];
   /** Writes an event for operators, if the meta group takes it. */

@@ -56,6 +56,7 @@ export function openLinks(
     readonly parts: NodeParts;
     readonly database: LocalDatabase;
     whyInexact(): string | undefined;
+    acceptsDerived(): boolean;
   },
   opened: AsyncDisposableStack,
 ): Links {
@@ -73,6 +74,7 @@ export function openLinks(
       parts.machine.state.members.length === 0
         ? "the members are not known yet"
         : config.whyInexact(),
+    acceptsDerived: config.acceptsDerived,
     clusterId: identity.clusterId,
     startedMs: parts.startedMs,
     // `recover-quorum` makes a new id.

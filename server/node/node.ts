@@ -16,6 +16,7 @@ import {
   archiveKeyIdOf,
   type CheckProgress,
   hasCompoundUnique,
+  hasLinks,
   isLeaseKey,
   StorageError,
   type VacuumReport,
@@ -139,6 +140,9 @@ export class Node {
       knownOlderMember: (feature) => knownOlderMember(parts, feature),
       whyInexact,
       enableUpdates: (deadlineMs) => updates.enable(deadlineMs),
+      tracksDerivedWrites: () =>
+        (router.placed.hasLinks || parts.shards.some(({ replica }) => hasLinks(replica.catalog))) &&
+        updates.isAvailable,
       // Once there is one, an unreachable member needs the feature anyway.
       whyNoCompoundUnique: () =>
         hasCompoundUnique(replica.horizons.catalog)
@@ -190,7 +194,8 @@ export class Node {
     }
     this.cluster = parts.control;
     this.archives = parts.archives;
-    this.links = openLinks({ ...config, ...this.linkData, parts, database, whyInexact }, opened);
+    const support = { whyInexact, acceptsDerived: () => updates.isAvailable };
+    this.links = openLinks({ ...config, ...this.linkData, parts, database, ...support }, opened);
     this.standby = parts.standby;
     this.peers = parts.channel;
   }

@@ -43,6 +43,12 @@ export class FeatureGate {
     if (older !== undefined) throw this.#upgrading(`${older} runs an older version`);
   }
 
+  /** True if the feature is in use, or all members are known to support it. */
+  get isAvailable(): boolean {
+    const { sources, feature } = this.#config;
+    return this.#isEnabled || whyUnconfirmed(sources, feature) === undefined;
+  }
+
   get #isEnabled(): boolean {
     const { sources, feature } = this.#config;
     return sources.machine.state.features?.includes(feature) === true;

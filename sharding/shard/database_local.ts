@@ -82,6 +82,7 @@ import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
+import { hasDerivable, hasDerivedWrites, withDerivedWrites } from "./derived_commands.ts";
 import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
 import { declaresCompoundUnique, isExactDeclaration } from "./model/declarations.ts";
 import { sortedDocument } from "./query/step.ts";
@@ -114,6 +115,8 @@ export interface LocalDatabaseConfig {
   checkServing?(): void;
   /** Allows edits, conditions and range checks in the log. Undefined if they are allowed already. */
   enableUpdates?(deadlineMs: number): Promise<void> | undefined;
+  /** Tells whether the cluster has had links, and all members support derived writes. */
+  tracksDerivedWrites?(): boolean;
   /** Names a reachable member that lacks a feature. */
   knownOlderMember?(feature: Feature): string | undefined;
   /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
@@ -486,8 +489,11 @@ export class LocalDatabase implements Database, ShardReader {
     return result;
   }
 
-  #propose(command: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
-    const enabling = isUpdate(command) && !this.#standby("write")
+  #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+    const command = hasDerivable(given) && this.#config.tracksDerivedWrites?.()
+      ? withDerivedWrites(given)
+      : given;
+    const enabling = (isUpdate(command) || hasDerivedWrites(command)) && !this.#standby("write")
       ? this.#config.enableUpdates?.(options.deadlineMs)
       : undefined;
     if (enabling === undefined) return this.#proposeEnabled(command, options, order);

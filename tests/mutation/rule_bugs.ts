@@ -193,4 +193,26 @@ export const ruleBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/sharding/shard/commands/link_test.ts"],
   },
+  {
+    name: "rule: equal updates are one",
+    file: "sharding/shard/conflicts/view.ts",
+    find: '(!isDerived || write.kind === "sum")',
+    replace: "true",
+    ...inModel,
+    filter: "increment of a field",
+  },
+  {
+    name: "rule: equal updates of a field are one",
+    file: "sharding/shard/conflicts/merge.ts",
+    find: "stamp.isDerived === true || other.isDerived === true",
+    replace: "false",
+    ...inTwin("derived"),
+  },
+  {
+    name: "rule: older clusters get derived writes",
+    file: "server/links/giver.ts",
+    find: "ask.acceptsDerived ? read",
+    replace: "true ? read",
+    tests: ["tests/server/links/derived_writes_test.ts"],
+  },
 ];

@@ -1,8 +1,8 @@
 /**
  * Warns of an `add` to a field of a linked key.
  *
- * Unlike an `add` to a key, it replicates as the resulting document. Concurrent increments are not summed, and if they
- * have the same result, no conflict is listed either.
+ * Unlike an `add` to a key, it replicates as the resulting document. Concurrent increments are not summed: one
+ * counts, and the others are listed as conflicts.
  *
  * @module
  */
@@ -43,6 +43,7 @@ async function warn(exchange: Exchange, writes: readonly Write[]): Promise<void>
   exchange.warn(
     "linked_field_add",
     `${excerpt(keyText(found.key) ?? found.key)} is linked, and concurrent additions to a field ` +
-      "in other clusters are not summed; give the prefix a home, or keep the counter in its own key",
+      "in other clusters conflict instead of being summed; give the prefix a home, or keep the " +
+      "counter in its own key",
   );
 }

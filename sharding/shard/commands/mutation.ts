@@ -5,7 +5,8 @@
  * u8 1 set, 2 delete, 3 append, 4 add, 5 min, 6 max, 7 touch, 8 kv_sum, 9 kv_min, 10 kv_max,
  *    11 set_stamped, 12 see edit.ts; of 4 to 6 bit 4: a time to live follows the operand, bit 5: a window does,
  *    bit 6: the arithmetic is exact;
- *    of 8 bits 4 and 5: a lowest and a highest sum follow, bit 6: other sums are clamped to them
+ *    of 8 bits 4 and 5: a lowest and a highest sum follow, bit 6: other sums are clamped to them;
+ *    of 3 and 8 bit 7: the result is marked as derived
  * varint length, tree key
  * set, append, set_stamped, kv_…: varint length, value envelope | [varint length, bound, each]
  * add, min, max: varint length, operand as JSON text | [varint time to live or window]
@@ -77,7 +78,7 @@ import { decodeLeaseMutation, encodeLeaseMutation, type LeaseMutation } from "./
  */
 export type Mutation<Value = NewValue> =
   | { readonly op: "set"; readonly key: string; readonly value: Value }
-  | { readonly op: "append"; readonly key: string; readonly value: Value }
+  | Derivable & { readonly op: "append"; readonly key: string; readonly value: Value }
   | { readonly op: "delete"; readonly key: string }
   /** Gives the value another time to live. A key without a value stays so. */
   | { readonly op: "touch"; readonly key: string; readonly ttlMicros: number }
@@ -88,8 +89,13 @@ export type Mutation<Value = NewValue> =
   /** Gives a value to the key that ends in the versionstamp of this very commit (`stampedKey`). */
   | { readonly op: "set_stamped"; readonly key: string; readonly value: Value };
 
+interface Derivable {
+  /** Makes `append` or `kv_sum` a derived write of a linked key. The proposer sets it (`derived_commands.ts`). */
+  readonly isDerived?: true;
+}
+
 /** Changes a number of Deno KV (`kv_number.ts`). Its time to live begins anew, as with `set`. */
-interface KvArithmetic<Value> {
+interface KvArithmetic<Value> extends Derivable {
   readonly op: "kv_sum" | "kv_min" | "kv_max";
   readonly key: string;
   readonly value: Value;
@@ -142,6 +148,7 @@ const flagExact = 0x40;
 const flagLowest = 0x10;
 const flagHighest = 0x20;
 const flagClamped = 0x40;
+const flagDerived = 0x80;
 const sumFlags = flagLowest | flagHighest | flagClamped;
 
 /** Returns the protocol feature that all members need for some mutations, if any. */
@@ -224,7 +231,8 @@ export function encodeMutation(
     ? flagWindow
     : (bounds.lowest === undefined ? 0 : flagLowest) |
       (bounds.highest === undefined ? 0 : flagHighest) | (bounds.isClamped ? flagClamped : 0);
-  out.u8(operationCodes[mutation.op] | flag | (isExact ? flagExact : 0));
+  const derived = "isDerived" in mutation ? flagDerived : 0;
+  out.u8(operationCodes[mutation.op] | flag | (isExact ? flagExact : 0) | derived);
   encodeUserKey(out, mutation.key);
   if ("value" in mutation) {
     const { bytes, contentType, ttlMicros: expiry, lease } = mutation.value;
@@ -245,7 +253,9 @@ export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
   if (first === editCode) return decodeEdit(reader);
   const code = first & operationMask;
   const isExact = (first & flagExact) !== 0 && code in operationNames;
-  const flag = first & ~operationMask & ~(isExact ? flagExact : 0);
+  const isDerived = (first & flagDerived) !== 0 &&
+    (code === operationCodes.append || code === operationCodes.kv_sum);
+  const flag = first & ~operationMask & ~(isExact ? flagExact : 0) & ~(isDerived ? flagDerived : 0);
   // The time to live of a value is in its envelope.
   const mayHaveFlag = code in operationNames
     ? flag === flagTtl || flag === flagWindow
@@ -272,7 +282,8 @@ export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
       const value = reader.bytesPrefixed();
       // Throws unless it is an envelope.
       valueBodyStart(value, 0, value.length);
-      const mutation = { op: valueOperationNames[code], key, value };
+      const plain = { op: valueOperationNames[code], key, value };
+      const mutation = isDerived ? { ...plain, isDerived } : plain;
       return flag === 0
         ? mutation
         : { ...mutation, op: "kv_sum", bounds: decodeBounds(reader, flag) };

@@ -187,6 +187,7 @@ export const transaction:
   };
 
 const noWrites: Effects["writes"] = new Map();
+const derived: Intent = { kind: "derived", delta: undefined };
 
 /**
  * Evaluates checks and reads on the state as seen at `version`.
@@ -222,7 +223,7 @@ function evaluateRanges({ checks }: LoggedTransaction, commit: Commit): Steps<Se
   return failedRangeChecks(rangeChecksOf(checks), commit);
 }
 
-/** Returns for each key how its mutations have come to a number; undefined if one has set or deleted it. */
+/** Returns for each key how its mutations have come to its value; undefined if one has set or deleted it. */
 function intentsOf(
   mutations: LoggedTransaction["mutations"],
   isExact?: boolean,
@@ -233,6 +234,7 @@ function intentsOf(
     const before = intents.has(key) ? intents.get(key) : { kind: "sum", delta: undefined } as const;
     const step = stepOf(mutation);
     if (before === undefined || step === undefined) intents.set(key, undefined);
+    else if (before.kind === "derived" || step.kind === "derived") intents.set(key, derived);
     else if (step.kind !== "sum") intents.set(key, { ...before, kind: step.kind });
     else if (step.delta === undefined) intents.set(key, before);
     else intents.set(key, { ...before, delta: accumulate(before.delta ?? 0, step.delta, isExact) });
@@ -240,9 +242,11 @@ function intentsOf(
   return intents;
 }
 
-/** Returns the intent of one mutation; undefined if it merges with no other. */
+/** Returns the intent of one mutation; undefined if it replaces the value. */
 function stepOf(mutation: Mutation<Uint8Array>): Intent | undefined {
   const { op } = mutation;
+  if (isEdit(mutation)) return op === "overwrite" ? undefined : derived;
+  if ("isDerived" in mutation) return derived;
   if (op === "touch") return { kind: "sum", delta: undefined };
   if (op === "add") return { kind: "sum", delta: mutation.digits ?? mutation.operand };
   if (op === "max" || op === "kv_max") return { kind: "max", delta: undefined };

@@ -4,7 +4,7 @@
  * ```
  * join:   u8 0, or 1 if it is told | seen | varint count, names | varint count, writes
  * tidy:   u8 2 | seen | varint time after which nobody is waited for
- * intent: u8 0 sum, 1 max, 2 min, + 4 with a total | [number]
+ * intent: u8 0 sum, 1 max, 2 min, 3 derived, + 4 with a total | [number]
  * ```
  *
  * On disk: never renumber.
@@ -79,7 +79,7 @@ export interface ChangeContext extends RecordReading {
 }
 
 const tidyCode = 2;
-const intentKinds = ["sum", "max", "min"] as const;
+const intentKinds = ["sum", "max", "min", "derived"] as const;
 const flagDelta = 4;
 /** A delete is first looked at after this time, and then each time its age has doubled. */
 const deadMicros = 60_000_000;
@@ -255,7 +255,7 @@ export function treeWrites(
   const dueAt = wanted === Infinity ? 0 : isKept ? before.dueAt : wanted;
   const toldAt = isTold ? version : before.toldAt;
   const isPlain = isLocal && dueAt === 0 && writes.length === 1 && writes[0].kind === "value" &&
-    writes[0].rank === version && writes[0].past === undefined;
+    writes[0].rank === version && writes[0].past === undefined && !writes[0].isDerived;
   const record = isPlain
     ? undefined
     : { writes, toldAt, dueAt, deadSince, droppedCount, lostSince };

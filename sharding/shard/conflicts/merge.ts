@@ -6,6 +6,7 @@
  *  1. A field is **replaced** if another write knew all its stamps, and has something else there, or nothing.
  *  2. Of the others the one that was changed last is shown. Objects and sets are merged with those of their kind.
  *  3. A write has **lost** if a field of it is not shown, and was not replaced.
+ *  4. It has also lost if a later, concurrent change of that field **collides** with its own (`collide`).
  *
  * A past also covers what had lost, though its writer never saw that. So a write names these leaves, as **open**. A
  * write that has one of them has lost too, also if it has come later.
@@ -76,8 +77,22 @@ function mergeOfSides(sides: readonly Side[]): Merge | undefined {
   const openBefore = new Set(parts.flatMap(({ fields }) => fields?.open ?? []));
   const open = new Set(openBefore);
   const beaten = new Set<Write>();
+  const listCollisions = (alike: readonly Side[], path: string): void => {
+    for (const { write, field } of alike) {
+      const { stamp } = field;
+      const others = alike.filter((other) => byRank(other.field.stamp, stamp) !== 0);
+      const later = others.filter((other) => byRank(other.field.stamp, stamp) < 0);
+      if (!later.some((other) => collide(field, other.field))) continue;
+      const leaves = leavesOf(field, path);
+      const isReplaced = others.some((other) => knew(other.write, stamp));
+      if (isReplaced && !leaves.some((leaf) => openBefore.has(leaf))) continue;
+      for (const leaf of leaves) open.add(leaf);
+      beaten.add(write);
+    }
+  };
   const merged = (all: readonly Side[], path: string): Field => {
     if (all.length === 1) return all[0].field;
+    listCollisions(all, path);
     // The members of a set stand in the order of its last change.
     const fields = all.map(({ field }) => field).sort((one, other) =>
       byRank(one.stamp, other.stamp)
@@ -98,6 +113,9 @@ function mergeOfSides(sides: readonly Side[]): Merge | undefined {
         .sort((one, other) => byRank(one.stamp, other.stamp)).at(0)?.field;
       const alike = holders.filter(({ field }) => isAlike(field, last));
       if (last) children.set(name, last.kind === "leaf" ? last : merged(alike, pathOf(path, name)));
+      if (last?.kind === "leaf" && alike.some(({ field }) => field.stamp.isDerived)) {
+        listCollisions(alike, pathOf(path, name));
+      }
       for (const side of holders.filter((one) => !alike.includes(one))) {
         const lost = leavesOf(side.field, pathOf(path, name))
           .filter((leaf) => standing.includes(side) || openBefore.has(leaf));
@@ -135,7 +153,8 @@ export function fieldsOf(
   const stamps: Stamp[] = [];
   const addStamps = (field: Field, old: Field | undefined) => {
     const isKept = old?.kind === field.kind && (old.kind === "object" || old.text === field.text);
-    stamps.push(isKept ? old.stamp : own);
+    const isDerived = write.isDerived && !isKept && dependsOn(field, old);
+    stamps.push(isKept ? old.stamp : isDerived ? { ...own, isDerived } : own);
     for (const [name, child] of field.children) {
       addStamps(child, old?.kind === field.kind ? old.children.get(name) : undefined);
     }
@@ -176,8 +195,8 @@ function isPartly(lost: Write, merge: Merge | undefined): merge is Merge {
 /** Returns the document of a write. One without stamps has changed all its fields. */
 function documentOf(write: Write): Field | undefined {
   if (!documents.has(write)) {
-    const { identity, version, rank, envelope, fields, isExact } = write;
-    const own = { identity, version, rank };
+    const { identity, version, rank, envelope, fields, isExact, isDerived } = write;
+    const own = { identity, version, rank, ...isDerived && { isDerived } };
     documents.set(write, readDocument(envelope, (place) => fields?.stamps[place] ?? own, isExact));
   }
   return documents.get(write);
@@ -185,6 +204,21 @@ function documentOf(write: Write): Field | undefined {
 
 function isAlike(field: Field, other: Field | undefined): boolean {
   return field.kind === other?.kind && (field.kind !== "leaf" || field.text === other.text);
+}
+
+/**
+ * Tells whether concurrent changes of two alike fields conflict although the fields can be merged. Equal leaves may be
+ * two increments. Updates that have each taken members out of a set may have meant positions in an array.
+ */
+function collide({ kind, stamp }: Field, { stamp: other }: Field): boolean {
+  if (kind === "leaf") return stamp.isDerived === true || other.isDerived === true;
+  return kind === "set" && stamp.isDerived === true && other.isDerived === true;
+}
+
+/** Tells whether a field that a derived write has changed can {@linkcode collide}. */
+function dependsOn({ kind, children }: Field, old: Field | undefined): boolean {
+  if (kind !== "set") return kind === "leaf";
+  return old?.kind === "set" && old.children.keys().some((member) => !children.has(member));
 }
 
 function lastStampOf(field: Field): Stamp {

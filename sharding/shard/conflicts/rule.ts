@@ -27,10 +27,10 @@ import { covers, isSameName, nameText, type Seen, type Write, type WriteName } f
 /** Most lost writes that a local write leaves. */
 export const lostCountMax = 16;
 
-/** The way in which the mutations of a commit have come to a number. */
+/** The way in which the mutations of a commit have come to a value. */
 export interface Intent {
-  /** `sum` if they have only added, or changed the expiry. */
-  readonly kind: "sum" | "max" | "min";
+  /** `sum` if they have only added, or changed the expiry; `derived` for any other update of the previous value. */
+  readonly kind: "sum" | "max" | "min" | "derived";
   /** The total of the additions; undefined if there was none. */
   readonly delta: Count | undefined;
 }
@@ -133,7 +133,14 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
     : undefined;
   const past = pastOf(before, local.identity);
   const merging: Write = fields
-    ? { ...top, past, kind: "fields", fields, ...exactIf(isExtendedJson(top.envelope)) }
+    ? {
+      ...top,
+      past,
+      kind: "fields",
+      fields,
+      ...exactIf(isExtendedJson(top.envelope)),
+      ...derivedIf(fields.stamps.some(({ isDerived }) => isDerived)),
+    }
     : { ...top, past };
   return { writes: [...left, merging], droppedCount };
 }
@@ -185,18 +192,20 @@ function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Writ
   // Whoever has seen a value can replace it.
   const above = (top?.rank ?? 0) + 1;
   const rank = Math.max(version + local.correctionMicros, above);
-  const count = local.isExact && intent && envelope ? countOf(envelope) : undefined;
+  const isArithmetic = intent !== undefined && intent.kind !== "derived";
+  const count = local.isExact && isArithmetic && envelope ? countOf(envelope) : undefined;
   // An older release would round the notes of exact amounts.
   const isExact = (count !== undefined && typeof count !== "bigint") ||
     amounts.some((one) => one.isExact);
   const write = { identity, version, isAmount: false, rank, noted, ...exactIf(isExact) };
   if (envelope === undefined) return { ...write, kind: "none", envelope: deleteBy(local.writer) };
   if (intent === undefined) return { ...write, kind: "value", envelope };
+  if (intent.kind === "derived") return { ...write, kind: "value", envelope, isDerived: true };
   if (intent.kind !== "sum") return { ...write, kind: intent.kind, envelope };
   const base = hasValue(top, version) ? top : undefined;
   if (base?.kind === "max" || base?.kind === "min") return { ...write, kind: base.kind, envelope };
   if (noted === undefined || countOf(envelope) === undefined) {
-    return { ...write, kind: "value", envelope };
+    return { ...write, kind: "value", envelope, ...derivedIf(base?.isDerived) };
   }
   // It sets nothing, so it must not beat what was set elsewhere meanwhile, but should beat an earlier renewal. So
   // its rank goes by a time that runs a thousand times slower.
@@ -214,6 +223,10 @@ export function deleteBy(writer: string, expiry?: number): Uint8Array {
 
 function exactIf(isExact: boolean | undefined): Pick<Write, "isExact"> | undefined {
   return isExact ? { isExact } : undefined;
+}
+
+function derivedIf(isDerived: boolean | undefined): Pick<Write, "isDerived"> | undefined {
+  return isDerived ? { isDerived } : undefined;
 }
 
 function has(names: readonly WriteName[], name: WriteName): boolean {

@@ -10,6 +10,7 @@
  * | documents | if one is on top: all that have not lost before, field by field (`merge.ts`) |
  *
  * Deletes beside a delete on top, and sets of the value on top, are not listed. So their notes count as its own.
+ * Equal values do conflict if one of them is derived (`Write.isDerived`).
  *
  * Only counts of one type go together: that of the value on top, or else that of the last amount.
  *
@@ -96,7 +97,7 @@ export function viewOf(writes: readonly Write[], now: number): View {
   for (const write of standing) {
     const isShown = merge?.parts.includes(write)
       ? !merge.beaten.has(write)
-      : run.includes(write) || isOver(write, now) || isSame(write, whole) ||
+      : run.includes(write) || isOver(write, now) || isRedundant(write, whole) ||
         nameText(write) === top?.root;
     (isShown ? shown : lost).push(write);
   }
@@ -192,6 +193,12 @@ function isSame(write: Write, value: Write | undefined): boolean {
   if (write.kind === "sum") return true;
   if (value === undefined) return write.kind === "none";
   return write.kind !== "none" && isSameValue(write.envelope, value.envelope);
+}
+
+/** As {@linkcode isSame}, but two updates with one result remain two updates. */
+function isRedundant(write: Write, value: Write | undefined): boolean {
+  const isDerived = value !== undefined && (write.isDerived || value.isDerived);
+  return isSame(write, value) && (!isDerived || write.kind === "sum");
 }
 
 /** Tells whether a write has set the value on top, or has left none as the top has. */

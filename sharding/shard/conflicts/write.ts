@@ -3,11 +3,12 @@
  *
  * ```
  * name:  varint identity | varint version × 2, + 1 for an amount
- * write: name | u8 kind, + 8 if exact, 0x10 with a rank, 0x20 with notes, 0x40 with a past, 0x80 with a root
+ * write: name | [u8 7 if derived] | u8 kind, + 8 if exact, 0x10 with a rank, 0x20 with notes, 0x40 with a past, 0x80 with a root
  *        | [varint rank] | [varint count: note] | [seen] | fields: stamps | open | add: note, its floor (version 0: none)
  *        | [root] | varint length, envelope
  * note:  birth | number | varint version
- * stamps: varint count: varint identity | varint version | varint rank | varint count: varint place among these
+ * stamps: varint count: varint identity | varint version | varint rank | [in a derived write: u8 1 if derived]
+ *        | varint count: varint place among these
  * open:  varint count: u32 hash
  * seen:  varint count: varint identity | varint version
  * ```
@@ -36,7 +37,7 @@ export interface WriteName {
 }
 
 /** A write with its time. */
-export type Stamp = Pick<Write, "identity" | "version" | "rank">;
+export type Stamp = Pick<Write, "identity" | "version" | "rank" | "isDerived">;
 
 /** The history of a document (`merge.ts`). */
 export interface Fields {
@@ -87,12 +88,21 @@ export interface Write extends WriteName {
    * or a `+json` type. Older releases reject it, so all clusters that hold a write interpret it identically.
    */
   readonly isExact?: true;
+  /**
+   * Set if its value, or one of its fields, was computed from the previous value, as by a patch. An equal concurrent
+   * write is then a conflict, since only one of the two updates has taken effect.
+   *
+   * It affects which writes are listed, never the visible value. So a cluster that lacks peer protocol 15 gets the
+   * write without it, and still converges.
+   */
+  readonly isDerived?: true;
 }
 
 /** For each identity, the version up to which its writes are known. One that is known and not held was replaced. */
 export type Seen = ReadonlyMap<number, number>;
 
 const kindMask = 0x07;
+const derivedPrefix = 0x07;
 const flagExact = 0x08;
 const flagRank = 0x10;
 const flagNoted = 0x20;
@@ -148,6 +158,7 @@ export function decodeName(reader: ByteReader): WriteName {
 export function encodeWrite(out: ByteWriter, write: Write): void {
   const { kind, rank, version, noted, past, root } = write;
   encodeName(out, write);
+  if (write.isDerived) out.u8(derivedPrefix);
   const flags = (rank === version ? 0 : flagRank) | (noted ? flagNoted : 0) | (past ? flagPast : 0);
   out.u8(
     writeKinds.indexOf(kind) | flags | (root ? flagRoot : 0) | (write.isExact ? flagExact : 0),
@@ -156,7 +167,7 @@ export function encodeWrite(out: ByteWriter, write: Write): void {
   if (noted !== undefined) out.varint(noted.size);
   for (const [birth, note] of noted ?? []) encodeNote(out, birth, note);
   if (past !== undefined) encodeSeen(out, past);
-  if (kind === "fields") encodeFields(out, write.fields ?? { stamps: [], open: [] });
+  if (kind === "fields") encodeFields(out, write);
   if (kind === "add") encodeNote(out, write.birth ?? "", write.floor ?? noFloor);
   if (root) out.latin1Prefixed(root);
   out.bytesPrefixed(write.envelope);
@@ -165,7 +176,9 @@ export function encodeWrite(out: ByteWriter, write: Write): void {
 /** Reads a write. Its envelope is a view, and is not checked. @throws {MalformedBytesError} */
 export function decodeWrite(reader: ByteReader): Write {
   const { identity, version, isAmount } = decodeName(reader);
-  const head = reader.u8();
+  const first = reader.u8();
+  const isDerived = first === derivedPrefix;
+  const head = isDerived ? reader.u8() : first;
   const kind = writeKinds.at(head & kindMask);
   if (kind === undefined) {
     throw new UnknownFormatError(`A write begins with ${head}, which requires a newer release`);
@@ -174,7 +187,7 @@ export function decodeWrite(reader: ByteReader): Write {
   const rank = (head & flagRank) === 0 ? version : reader.varint();
   const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeNote));
   const past = (head & flagPast) === 0 ? undefined : decodeSeen(reader);
-  const fields = kind === "fields" ? decodeFields(reader) : undefined;
+  const fields = kind === "fields" ? decodeFields(reader, isDerived) : undefined;
   const [birth, floor] = kind === "add" ? decodeNote(reader) : [];
   const root = (head & flagRoot) === 0 ? undefined : reader.latin1Prefixed();
   const envelope = reader.bytesPrefixed();
@@ -192,6 +205,7 @@ export function decodeWrite(reader: ByteReader): Write {
     past,
     fields,
     ...(head & flagExact) !== 0 && { isExact: true },
+    ...isDerived && { isDerived },
   };
 }
 
@@ -230,10 +244,11 @@ export function decodeNumber(reader: ByteReader): Count {
   return exactNumberOf(text);
 }
 
-function encodeFields(out: ByteWriter, { stamps, open }: Fields): void {
+function encodeFields(out: ByteWriter, { fields, isDerived }: Write): void {
+  const { stamps = [], open = [] } = fields ?? {};
   const known = new Map<string, { readonly place: number; readonly stamp: Stamp }>();
   const places = stamps.map((stamp) => {
-    const name = `${stamp.identity} ${stamp.version} ${stamp.rank}`;
+    const name = `${stamp.identity} ${stamp.version} ${stamp.rank} ${stamp.isDerived}`;
     const found = known.get(name) ?? { place: known.size, stamp };
     known.set(name, found);
     return found.place;
@@ -241,6 +256,7 @@ function encodeFields(out: ByteWriter, { stamps, open }: Fields): void {
   out.varint(known.size);
   for (const { stamp } of known.values()) {
     for (const number of [stamp.identity, stamp.version, stamp.rank]) out.varint(number);
+    if (isDerived) out.u8(stamp.isDerived ? 1 : 0);
   }
   out.varint(places.length);
   for (const place of places) out.varint(place);
@@ -248,11 +264,12 @@ function encodeFields(out: ByteWriter, { stamps, open }: Fields): void {
   for (const hash of open) out.u32(hash);
 }
 
-function decodeFields(reader: ByteReader): Fields {
-  const known = decodeList(reader, () => ({
+function decodeFields(reader: ByteReader, isDerived: boolean): Fields {
+  const known = decodeList(reader, (): Stamp => ({
     identity: reader.varint(),
     version: reader.varint(),
     rank: reader.varint(),
+    ...isDerived && reader.u8() === 1 && { isDerived },
   }));
   const stamps = decodeList(reader, () => {
     const stamp = known.at(reader.varint());

@@ -34,7 +34,10 @@ export const tastes = {
   all: ["word", "number", "delete", "add", "add", "max", "touch", "document", "decide"],
 } as const;
 
-type Wish = typeof tastes[keyof typeof tastes][number];
+/** The writes of a history whose documents have a counter. Increments of 1 often have equal results. */
+export const countedDocuments = ["field add", "field add", "document"] as const;
+
+type Wish = typeof tastes[keyof typeof tastes][number] | typeof countedDocuments[number];
 
 /** Returns a key as it is now. */
 export function look(cluster: Cluster, key: string, version = cluster.next().version) {
@@ -128,8 +131,12 @@ export class Clients {
     if (wish === "touch") {
       return text ? { text, intent: { kind: "sum", delta: undefined } } : undefined;
     }
-    if (wish === "document") {
+    if (wish === "document" || wish === "field add") {
       const document = text?.startsWith("{") ? JSON.parse(text) : { inner: {}, set: [] };
+      if (wish === "field add") {
+        const sum = JSON.stringify({ ...document, count: (document.count ?? 0) + 1 });
+        return { text: sum, intent: { kind: "derived", delta: undefined } };
+      }
       const parent = draw(3) === 0 ? document.inner : document;
       if (draw(4) > 0) parent[`f${draw(3)}`] = word();
       else document.set.push(word());

@@ -14,6 +14,7 @@
  *   it.
  * - Each addition counts once, unless the winning write, or an equivalent set or delete, observed
  *   it.
+ * - Each increment of a field counts, or its key lists a conflict.
  * - The later of two writes wins, and expiry uncovers no loser.
  * - A delete is forgotten only when all clusters have seen it or one is unreachable.
  *
@@ -28,7 +29,7 @@ import { deepStrictEqual as same, ok } from "node:assert/strict";
 import { nameText } from "../../../sharding/shard/conflicts/write.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { settingsOf, textOf } from "../../sharding/shard/conflicts/fixture.ts";
-import { Clients, look, tastes } from "./clients.ts";
+import { Clients, countedDocuments, look, tastes } from "./clients.ts";
 import { allKeys, Cluster, type Mistake, type Page } from "./cluster.ts";
 
 type Way = readonly [taker: number, giver: number];
@@ -45,8 +46,15 @@ const shapes = {
 
 /** Runs the history of a seed, and returns its number of steps. Throws at the first thing that is wrong. */
 export function runHistory(seed: number, mistake?: Mistake): number {
-  const history = new History(seed, mistake);
-  const stepCount = [40, 120, 400][seed % 3];
+  return run(new History(seed, { mistake }), [40, 120, 400][seed % 3]);
+}
+
+/** Runs a history of documents with a counter. It is short, because one listed conflict excuses its key. */
+export function runCountedHistory(seed: number): number {
+  return run(new History(seed, { hasFieldAdds: true }), [10, 20, 60][seed % 3]);
+}
+
+function run(history: History, stepCount: number): number {
   for (let step = 0; step < stepCount; step++) history.step();
   history.end();
   return stepCount;
@@ -65,16 +73,20 @@ class History {
   #removed: Way[] = [];
   #identityCount = 10;
 
-  constructor(seed: number, mistake?: Mistake) {
+  constructor(
+    seed: number,
+    { mistake, hasFieldAdds = false }: { mistake?: Mistake; hasFieldAdds?: boolean },
+  ) {
     const random = new SeededRandom(seed);
     const draw = this.#draw = (below) => random.below(below);
     const nameIn = <Table extends object>(table: Table) =>
       this.#one(Object.keys(table)) as keyof Table;
-    const [shape, taste] = [nameIn(shapes), nameIn(tastes)];
+    const [shape, taste] = [nameIn(shapes), hasFieldAdds ? "documents" : nameIn(tastes)];
     const isPure = taste === "additions" || taste === "documents";
     this.#plan = {
       shape,
       taste,
+      wishes: hasFieldAdds ? countedDocuments : tastes[taste],
       arithmetic: (["exact", "doubles", "exact", "changing"] as const)[seed % 4],
       keys: allKeys.slice(draw(3)),
       hasExpiry: draw(2) === 0 && taste !== "documents",
@@ -90,7 +102,9 @@ class History {
     const keepMicros = draw(3) === 0 && !isPure ? 50 * second : 1e14;
     this.#clusters = Array.from({ length: count }, (_, place) => {
       const cluster = new Cluster(place, this.#world);
-      const isMerging = taste === "documents" || draw(8) < (taste === "records" ? 7 : 4);
+      const isMerging = hasFieldAdds
+        ? [true, true, true, false, place % 2 === 0][seed % 5]
+        : taste === "documents" || draw(8) < (taste === "records" ? 7 : 4);
       cluster.clockError = draw(4) === 0 ? this.#one([hour, -hour, 10 * second]) : 0;
       cluster.links = {
         ...settingsOf(place + 1, { kind: isMerging ? "merge" : "last", keepMicros }),
@@ -152,11 +166,14 @@ class History {
     this.#drain();
     const isWhole = !hasExpiry && !hasRemovals && !hasRestores && awayMicros > hour;
     const only = taste === "additions" || taste === "documents" ? taste : undefined;
+    const isMerging = this.#clusters.every(({ links }) => links.policies[0].kind === "merge");
     const calm = {
       isWhole,
       isExact: this.#plan.arithmetic === "exact",
       isFair: !hasJumps && !hasRestores && !hasRemovals,
-      only: hasRemovals ? undefined : only,
+      // Under `last`, a winner brings back the words that a loser has removed.
+      only: hasRemovals || (only === "documents" && !isMerging) ? undefined : only,
+      hasFieldAdds: this.#plan.wishes === countedDocuments && !hasRemovals,
     };
     for (const [key, oracle] of this.#clients.oracles) {
       const sights = this.#clusters.map((cluster) => {
@@ -175,8 +192,8 @@ class History {
   }
 
   #write(cluster: Cluster): void {
-    const { taste, keys, hasExpiry } = this.#plan;
-    const wish = this.#one(tastes[taste]);
+    const { taste, wishes, keys, hasExpiry } = this.#plan;
+    const wish = this.#one(wishes);
     const isTimed = hasExpiry && this.#draw(4) === 0;
     const ttlMicros = (taste === "additions" ? 100 * hour : 1) + this.#draw(120 * second);
     this.#clients.write(cluster, this.#one(keys), {

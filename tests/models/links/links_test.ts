@@ -1,7 +1,7 @@
 import { ok, throws } from "node:assert/strict";
 import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { mistakes } from "./cluster.ts";
-import { runHistory } from "./history.ts";
+import { runCountedHistory, runHistory } from "./history.ts";
 import { stories } from "./stories.ts";
 
 for (const mistake of mistakes) {
@@ -28,6 +28,14 @@ Deno.test(
     for (const round of share.of(numbersTo(100_000))) {
       for (const seed of [0, 1, 2]) runHistory(round * 3 + seed);
     }
+  }),
+);
+
+// Guarantee: REP-3
+Deno.test(
+  "links: each increment of a field counts, or a conflict is listed",
+  withShare({ few: 100, ci: 500 }, (share) => {
+    for (const seed of share.of(numbersTo(10_000))) runCountedHistory(seed);
   }),
 );
 

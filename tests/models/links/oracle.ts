@@ -9,7 +9,7 @@ import { nameText, type Write } from "../../../sharding/shard/conflicts/write.ts
 
 /** A write of a client, a decision, or a tidy. */
 export interface Deed {
-  readonly kind: "set" | "delete" | "add" | "max" | "min" | "dismiss" | "forget";
+  readonly kind: "set" | "delete" | "add" | "max" | "min" | "derived" | "dismiss" | "forget";
   readonly time: number;
   /** The deeds that its cluster had met. */
   readonly knew: bigint;
@@ -43,6 +43,8 @@ export interface Calm {
   readonly isFair: boolean;
   /** There are only additions, which do not expire; or only documents, and no decisions. */
   readonly only?: "additions" | "documents";
+  /** All values are documents that keep their counter, and there are no decisions. */
+  readonly hasFieldAdds?: boolean;
 }
 
 /** Returns the words in some texts. */
@@ -93,6 +95,10 @@ export class Oracle {
     );
     same(sight.held.filter((name) => replaced.has(name)), [], "A write is held that was replaced");
     this.#judgeWords(deeds, sight, calm);
+    if (calm.hasFieldAdds && sight.listed.length === 0) {
+      const { length } = deeds.filter(({ kind }) => kind === "derived");
+      equal(JSON.parse(sight.text ?? "{}").count ?? 0, length, "An increment is lost silently");
+    }
     // Operands are tenths, so any further digit is a rounding error.
     ok(!calm.isExact || !/\.\d\d|e-/.test(sight.text ?? ""), `${sight.text} was rounded`);
     const standing = deeds.flatMap((deed) =>

@@ -290,7 +290,7 @@ Deno.test("Concurrent edits in linked clusters follow the conflict policy of the
   }
   ok((await east.get("both")).headers.has("ankylo-conflicts"));
   const add = { op: "add", key: "counter", value: 1 };
-  // Equal results are no conflict, so the warning is all that tells of the lost increment.
+  // Equal results conflict too.
   all.cut("east", "west");
   for (const client of [east, west]) {
     equal(warningOf(await client.mutate({ ...add, key: "merge", field: "n" })), "linked_field_add");
@@ -298,7 +298,7 @@ Deno.test("Concurrent edits in linked clusters follow the conflict policy of the
   all.heal();
   await all.settled();
   const { json, headers } = await east.get("merge");
-  deepEqual([json.n, headers.has("ankylo-conflicts")], [3, false]);
+  deepEqual([json.n, headers.has("ankylo-conflicts")], [3, true]);
   equal(warningOf(await west.post("batch", { operations: [add] })), undefined);
   const operations = [{ ...add, key: "last", field: "n" }];
   equal(warningOf(await west.post("batch", { operations })), "linked_field_add");

@@ -8,6 +8,7 @@
  * | `homed/N` | puts and deletes, which only the home takes |
  * | `merged/N` | each cluster counts up a field of its own |
  * | `sum/N`     | additions; one cluster sets it to 0, or deletes it           |
+ * | `tally/N`, `merged/tally/N` | increments of one field, in all clusters at once |
  * | `max/N`     | maxima                                                       |
  * | `whole/ID/` | three keys that one transaction writes, and nobody else      |
  *
@@ -71,6 +72,7 @@ export class Clients {
       () => this.#underPolicy(() => this.#field(site)),
       () => this.#whole(site),
       () => this.look(site),
+      ...this.#stage.plan.hasFieldAdds ? [() => this.#addToField()] : [],
     ];
     for (; count > 0; count--) await oneOf(random, requests)();
   }
@@ -168,6 +170,20 @@ export class Clients {
       checks: [{ key, version: read.value?.version ?? null }],
       mutations: [{ op: "set", key, value }],
       reads: [],
+    }));
+  }
+
+  async #addToField(): Promise<void> {
+    const { sites, random, isLinked } = this.#stage;
+    if (!isLinked) return;
+    const key = `${oneOf(random, [prefixes[0], mergedPrefix])}tally/${this.#keyCount++}`;
+    const mutations = [{ op: "field_add", key, field: ["n"], digits: "1" }] as const;
+    await Promise.all(sites.map(async (site) => {
+      for (let count = 1 + random.below(2); count > 0; count--) {
+        await this.#write(site, [{ key, op: "field add", saw: null }], () => {
+          return { kind: "transaction", checks: [], mutations, reads: [] };
+        });
+      }
     }));
   }
 

@@ -41,7 +41,7 @@ export interface Deed {
 export interface Written extends Deed {
   readonly id: string;
   /** A `reset` sets a sum to 0, or deletes it. A `field` sets that of its cluster in an object. */
-  readonly op: "set" | "delete" | "add" | "reset" | "max" | "field";
+  readonly op: "set" | "delete" | "add" | "reset" | "max" | "field" | "field add";
   /** The value that it has replaced; null for none, undefined if that is not known. */
   readonly saw?: string | null;
   readonly operand?: number;
@@ -126,6 +126,7 @@ const judges: Record<Written["op"], (held: Held, evidence: Evidence) => string |
   reset: whyNotSum,
   max: whyNotLargest,
   field: whyNotMerged,
+  "field add": whyNotCounted,
 };
 
 function whyNotRegister(held: Held, evidence: Evidence): string | undefined {
@@ -203,6 +204,13 @@ function whyNotLargest({ shown, lost }: Held, { writes, sure }: Evidence): strin
   }
   const larger = [...sure].find(({ operand = 0 }) => operand > Number(shown ?? 0));
   return larger && `${larger.id} is larger`;
+}
+
+/** Each write adds 1 to the field `n`, so concurrent results are often equal. */
+function whyNotCounted({ shown, lost }: Held, { writes, sure }: Evidence): string | undefined {
+  const { n = 0 } = JSON.parse(shown ?? "{}");
+  if (n > writes.length) return "an increment counts twice";
+  return n < sure.size && lost.length === 0 ? "an increment is lost without a conflict" : undefined;
 }
 
 /** Each cluster counts up a field of its own. */

@@ -19,6 +19,7 @@ const adds = [write("a1", { op: "add", operand: 1 }), write("b1", { op: "add", o
 const reset = [...adds, write("a2", { op: "reset", saw: "1" })];
 const maxima = [write("a1", { op: "max", operand: 7 }), write("b3", { op: "max", operand: 5 })];
 const fields = [write("a1", { op: "field", operand: 1 }), write("b3", { op: "field", operand: 2 })];
+const increments = ["a1", "b1"].map((id) => write(id, { op: "field add" }));
 const cases: [string, Written[], string | null, string[], RegExp?][] = [
   ["the later of two, and the other listed", two, "b3", ["a1"]],
   ["the earlier of two", two, "a1", ["b3"], /b3 is more than a second later/],
@@ -37,6 +38,9 @@ const cases: [string, Written[], string | null, string[], RegExp?][] = [
   ["the later and smaller maximum", maxima, "5", [], /larger/],
   ["both fields", fields, '{"a":1,"b":2}', []],
   ["one field", fields, '{"b":2}', [], /field of a1/],
+  ["both increments of a field", increments, '{"n":2}', []],
+  ["a listed increment of a field", increments, '{"n":1}', ["a1"]],
+  ["an unlisted increment of a field", increments, '{"n":1}', [], /without a conflict/],
 ];
 
 for (const [name, writes, shown, lost, wrong] of cases) {

@@ -36,6 +36,8 @@ export interface Plan {
   readonly awayMs: number;
   /** Time for which faults begin, at least. */
   readonly durationMs: number;
+  /** Set if clients also increment fields, often in several clusters at once. */
+  readonly hasFieldAdds?: boolean;
 }
 
 /** Clients write under these. Some links have only the first. */

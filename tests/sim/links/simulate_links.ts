@@ -66,6 +66,7 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     stage.isBusy = false;
     await settle(stage);
     await setPolicies(stage);
+    if (plan.hasFieldAdds) await Promise.all(sites.map(enableUpdates));
     await judgeEchoes(stage, clients);
     stage.isBusy = true;
     await strike(stage);
@@ -83,6 +84,13 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     await decide(stage);
     await Promise.all(sites.map((site) => judgeTrees(stage, site)));
   });
+}
+
+/** The first update needs all members. Until then, a cluster with a member down may get writes without their marks. */
+async function enableUpdates(site: Site): Promise<void> {
+  const mutations = [{ op: "field_max", key: site.name, field: ["n"], digits: "1" }] as const;
+  const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
+  await site.insist(({ database }, options) => database.run(command, options));
 }
 
 /** Starts the clusters of a plan, and plays something on them. */

@@ -29,3 +29,14 @@ Deno.test(
     for (const seed of share.of(numbersTo(200))) await simulateLinks(seed);
   }),
 );
+
+// Guarantee: REP-3
+Deno.test(
+  "concurrent increments of a field count or conflict, under faults",
+  { ignore: !isLongRun },
+  withShare(1, async (share) => {
+    for (const seed of share.of(numbersTo(8))) {
+      await simulateLinks(seed, { plan: { upsets: [], durationMs: 4_000, hasFieldAdds: true } });
+    }
+  }),
+);

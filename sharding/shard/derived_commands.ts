@@ -1,0 +1,39 @@
+/**
+ * Decides before a command is proposed whether it leaves derived writes of linked keys (`Write.isDerived`).
+ *
+ * Edits always do. `append` and the sums of Deno KV that do not merge are older than peer protocol 15, so the choice
+ * is recorded in the log, and every replica and every replay computes the same records.
+ *
+ * @module
+ */
+import type { Command } from "./api/database.ts";
+import type { Mutation } from "./commands/mutation.ts";
+import type { Transaction } from "./commands/transaction.ts";
+import { contentTypeU64 } from "./model/kv_number.ts";
+
+/** Returns whether a command has one of those older mutations. */
+export function hasDerivable(command: Command): command is Transaction {
+  return command.kind === "transaction" && command.mutations.some(isDerivable);
+}
+
+/** Returns the transaction with those mutations marked. */
+export function withDerivedWrites(command: Transaction): Transaction {
+  const mutations = command.mutations.map((one) =>
+    isDerivable(one) ? { ...one, isDerived: true as const } : one
+  );
+  return { ...command, mutations };
+}
+
+/** Returns whether a command has a marked mutation, or brings a derived write from another cluster. */
+export function hasDerivedWrites(command: Command): boolean {
+  if (command.kind === "transaction") return command.mutations.some((one) => "isDerived" in one);
+  return command.kind === "link" &&
+    command.changes.some(([, change]) =>
+      "fresh" in change && change.fresh.some(({ isDerived }) => isDerived)
+    );
+}
+
+function isDerivable(mutation: Mutation): boolean {
+  return mutation.op === "append" ||
+    (mutation.op === "kv_sum" && mutation.value.contentType !== contentTypeU64);
+}

@@ -1,0 +1,113 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { serialize } from "node:v8";
+import { decodeMessage } from "../../../server/links/message.ts";
+import type { Mutation } from "../../../server/node/mod.ts";
+import { contentTypeV8 } from "../../../sharding/shard/model/kv_number.ts";
+import { isLongRun } from "../../support/share.ts";
+import { LinkedClusters, type Site } from "./linked_clusters.ts";
+
+const encode = (text: string) => new TextEncoder().encode(text);
+const json = (text: string) => ({ bytes: encode(text), contentType: "application/json" });
+const increment = (key: string): Mutation => ({ op: "field_add", key, field: ["n"], digits: "1" });
+const append = (key: string): Mutation => ({ op: "append", key, value: json(" ") });
+
+/** Each changes the key of its name. */
+const updates: readonly Mutation[] = [
+  increment("add"),
+  { op: "field_min", key: "min", field: ["n"], digits: "0" },
+  { op: "field_max", key: "max", field: ["n"], digits: "5" },
+  { op: "merge", key: "merge", patch: encode('{"n":2}') },
+  { op: "patch", key: "patch", patch: encode('[{"op":"remove","path":"/n"}]') },
+  append("append"),
+  { op: "kv_sum", key: "sum", value: { bytes: serialize(1), contentType: contentTypeV8 } },
+];
+
+function run(site: Site, mutations: readonly Mutation[]): Promise<number> {
+  return site.run({ kind: "transaction", checks: [], reads: [], mutations });
+}
+
+async function conflictsOf(site: Site) {
+  const question = { range: {}, limit: 100, sizeBytesMax: 2 ** 20 };
+  return (await site.database.read("conflicts", question, site.soon)).conflicts;
+}
+
+async function listedKeys(site: Site): Promise<string[]> {
+  return (await conflictsOf(site)).map(({ key }) => key);
+}
+
+// Guarantee: REP-3
+Deno.test("Concurrent updates with equal results conflict, but equal sets do not", async () => {
+  await using all = await LinkedClusters.open({ a: { shardCount: 2 }, b: {}, c: {} });
+  const [a, b, c] = all.sites.values();
+  await all.link("a", "b");
+  await all.link("b", "c");
+  const documents = updates.filter(({ op }) => op !== "kv_sum");
+  await run(a, documents.map(({ key }) => ({ op: "set", key, value: json('{"n":1}') })));
+  await all.settled();
+  all.cut("a", "b");
+  all.cut("b", "c");
+  const sets: Mutation[] = [
+    { op: "set", key: "set", value: json("{}") },
+    { op: "overwrite", key: "overwrite", value: json("{}") },
+    { op: "set", key: "set first", value: json("{}") },
+    increment("set first"),
+  ];
+  // One commit spans shards, and the others do not.
+  await run(a, [...updates, ...sets]);
+  for (const mutation of updates) await run(c, [mutation]);
+  await run(c, sets);
+  all.heal();
+  await all.settled();
+  const keys = updates.map(({ key }) => key).sort();
+  for (const site of [a, b, c]) deepEqual(await listedKeys(site), keys);
+  for (const [place, { key, name }] of (await conflictsOf(b)).entries()) {
+    await b.run({ kind: "resolve", key, name, take: place % 2 === 0 ? "lost" : "shown" });
+  }
+  await run(b, [increment("add")]);
+  await all.settled();
+  for (const site of [a, b, c]) {
+    deepEqual([await listedKeys(site), (await site.texts()).add], [[], '{"n":3}']);
+  }
+});
+
+Deno.test("An append is a derived write through a node that lacks its shard", {
+  ignore: !isLongRun,
+}, async () => {
+  const placed = { nodeCount: 3, shardCount: 2, replicaCount: 1 };
+  await using all = await LinkedClusters.open({ a: placed, b: {} });
+  const [a, b] = all.sites.values();
+  await all.link("a", "b");
+  await all.settled();
+  all.cut("a", "b");
+  for (const [key, { database }] of a.nodes) {
+    const mutations = [append(key)];
+    await database.run({ kind: "transaction", checks: [], reads: [], mutations }, a.soon);
+    await run(b, [{ op: "set", key, value: json(" ") }]);
+  }
+  all.heal();
+  await all.settled();
+  for (const site of [a, b]) deepEqual(await listedKeys(site), [...a.nodes.keys()].sort());
+});
+
+Deno.test("A cluster with older members gets derived writes as ordinary ones", async () => {
+  await using all = await LinkedClusters.open({ a: {}, old: { nodeCount: 2, protocol: 14 } });
+  const [a, old] = all.sites.values();
+  await all.link("a", "old");
+  await all.settled();
+  const sent: (boolean | undefined)[] = [];
+  all.onTheWay = ({ bytes }) => {
+    const writes = decodeMessage(bytes).keys?.flatMap(({ fresh }) => fresh) ?? [];
+    sent.push(...writes.map(({ isDerived }) => isDerived));
+    return bytes;
+  };
+  all.cut("a", "old");
+  await run(a, [increment("n"), append("log")]);
+  await run(old, [append("log")]);
+  all.heal();
+  await all.settled();
+  ok(sent.length >= 3);
+  equal(sent.includes(true), false);
+  for (const site of [a, old]) deepEqual(await site.texts(), { log: " ", n: '{"n":1}' });
+  deepEqual([await listedKeys(a), await listedKeys(old)], [["log"], []]);
+  deepEqual((await a.links.check("old", a.soon)).differing, []);
+});
