@@ -23,6 +23,7 @@ import {
 } from "../../storage/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../../consensus/mod.ts";
+import { recoveredVersion } from "../../sharding/cluster/recovered_version.ts";
 import { FeatureGate } from "../../sharding/cluster/feature_gate.ts";
 import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
@@ -143,6 +144,7 @@ export class Node {
       tracksDerivedWrites: () =>
         (router.placed.hasLinks || parts.shards.some(({ replica }) => hasLinks(replica.catalog))) &&
         updates.isAvailable,
+      recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
       // Once there is one, an unreachable member needs the feature anyway.
       whyNoCompoundUnique: () =>
         hasCompoundUnique(replica.horizons.catalog)

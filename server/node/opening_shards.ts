@@ -14,6 +14,7 @@ import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
 import { ReadIndexBatcher } from "../../sharding/shard/replica/read_index_batcher.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import { keeps } from "../../sharding/cluster/state/placement_state.ts";
+import { knownRecoveredVersion } from "../../sharding/cluster/recovered_version.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { mapOf, type ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
 import { knownMembers } from "../../sharding/cluster/parts.ts";
@@ -237,6 +238,8 @@ function openControl(
       const mayBegin = !shards.all.some(({ repair }) => repair.isScrubbing);
       return shards.get(groupId)?.repair.isScrubbed(occasion, { mayBegin }) === true;
     },
+    drawVersion: (options) => stores.oracle.draw(1, options),
+    reach: (version, options) => router.gate.reach(version, options),
     replicaData: (groupId) => {
       const shard = holdsData ? shards.get(groupId) : undefined;
       return shard &&
@@ -304,6 +307,7 @@ function workOpener(
       oracle: replica.isShared ? stores.oracle : undefined,
       across: replica.isShared ? router.transactions : undefined,
       fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
+      recoveredVersion: () => knownRecoveredVersion({ machine, time: given.time }),
       database,
       leases: { counts: leases.counts, enable: (deadlineMs) => leases.gate.enable(deadlineMs) },
       watches: router.watchesOf(replica),

@@ -85,6 +85,8 @@ export interface ShardConfig {
   readonly across: AcrossShards | undefined;
   /** Returns the restrictions on the shard after a forced recovery. */
   fence?(): FenceState | undefined;
+  /** Returns the version of the last forced recovery, or 0. */
+  recoveredVersion?(): number;
   /** All shards, for the work on unique indexes. */
   readonly database: Pick<Database, "catalog" | "getMany" | "run">;
   readonly leases: Pick<ReaperConfig, "counts" | "enable">;
@@ -117,6 +119,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     across,
     met,
     fence: config.fence,
+    recoveredVersion: config.recoveredVersion,
     successor: () => config.successor()?.leader,
   });
   const gate = new ReadGate({

@@ -162,7 +162,7 @@ export interface StatisticsSources {
   readonly leases: { readonly counts: LeaseCounts };
   readonly identity: NodeIdentity;
   readonly clock: Clock;
-  readonly time: Pick<ClusterTime, "view" | "agreedMicros">;
+  readonly time: Pick<ClusterTime, "view" | "agreedMicros" | "wallMicros">;
   readonly startedMs: number;
   /** In order. At least one, unless shards are placed. */
   readonly shards: readonly ShardParts[];

@@ -76,6 +76,12 @@ export interface ClusterParts {
   freeBytes(): number | undefined;
   /** Returns size and load of the replica of a data group. */
   replicaFigures(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
+  /** Returns a version of the oracle. @throws {ShardError} */
+  drawVersion?(
+    options: { readonly above: number; readonly deadlineMs: number },
+  ): number | Promise<number>;
+  /** Has all shards close a version. @throws {ShardError} */
+  reach?(version: number, options: { readonly deadlineMs: number }): Promise<void>;
   /** Returns how far the data of a replica is; undefined on a node without data. */
   replicaData?(groupId: number): Survivor["data"];
   /** Asks a member if its replica of a data group is sound, and serves. @returns `false` without an answer. */

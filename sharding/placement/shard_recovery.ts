@@ -104,10 +104,10 @@ export async function giveUp(
     recoveries.push({ shard, from, lastVersion: data?.lastVersion ?? 0 });
     stale.push({ groupId: record.groupId, lastVersion: data?.lastVersion ?? 0 });
   }
-  const older = state.members.find(({ nodeId, isExpected }) =>
-    !isExpected && !nodeIds.includes(nodeId) &&
-    !isConfirmed(parts, nodeId, "reconciliation")
+  const remaining = state.members.filter(({ nodeId, isExpected }) =>
+    !isExpected && !nodeIds.includes(nodeId)
   );
+  const older = remaining.find(({ nodeId }) => !isConfirmed(parts, nodeId, "reconciliation"));
   const mayDiffer = stale.length > 0 && state.shards.current.length > 1;
   const reconciles = mayDiffer && older === undefined;
   const done = (): AdminOutcome => {
@@ -125,6 +125,10 @@ export async function giveUp(
     ...reports.flatMap(({ replicas }) => replicas.map(({ term }) => term)),
     ...stopped.map(({ placement }) => placement?.recovery?.term ?? 0),
   ];
+  const hasVersion = stopped.length > 0 &&
+    remaining.every(({ nodeId }) => isConfirmed(parts, nodeId, "rangeChecks"));
+  const above = Math.max(0, ...stale.map(({ lastVersion }) => lastVersion));
+  const version = hasVersion ? await parts.drawVersion?.({ ...options, above }) : undefined;
   const outcome = await proposeMeta(parts, {
     kind: "give_up",
     nodeIds,
@@ -132,6 +136,7 @@ export async function giveUp(
     groupIds: stopped.map(({ groupId }) => groupId),
     term: Math.max(0, ...terms) + termLeap,
     ...reconciles && { stale },
+    version,
   }, options);
   return outcome.isDone ? done() : outcome;
 }

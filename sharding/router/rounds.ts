@@ -194,7 +194,8 @@ export class Round {
       if (member.state !== "preparing") return;
       member.state = "deciding";
       try {
-        this.#decided(index, await leader.decide(offer, options));
+        const whole = member.plan.touched;
+        this.#decided(index, await leader.decide(offer, { ...options, whole }));
       } catch (error) {
         this.#isInDoubt ||= isUncertain(error);
         member.reject(error);

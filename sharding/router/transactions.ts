@@ -465,7 +465,7 @@ export class Transactions implements AcrossShards {
     };
     const offer = offerOf(command, plan);
     const probing = offer.probe(replica, this.#config.clock);
-    const decide = () => leader.decide(offer, { term, deadlineMs });
+    const decide = () => leader.decide(offer, { term, deadlineMs, whole: plan.touched });
     return probing instanceof Promise ? probing.then(decide) : decide();
   }
 

@@ -117,6 +117,8 @@ export interface LocalDatabaseConfig {
   enableUpdates?(deadlineMs: number): Promise<void> | undefined;
   /** Tells whether the cluster has had links, and all members support derived writes. */
   tracksDerivedWrites?(): boolean;
+  /** Returns the version of the last forced recovery, or 0. @throws {ShardError} */
+  recoveredVersion?(deadlineMs: number): Promise<number>;
   /** Names a reachable member that lacks a feature. */
   knownOlderMember?(feature: Feature): string | undefined;
   /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
@@ -157,6 +159,8 @@ export class LocalDatabase implements Database, ShardReader {
     this.#ranges = new RangeTransactions({
       clock: config.clock,
       reader: this,
+      recoveredVersion: config.recoveredVersion,
+      identify: config.identify,
       read: (command, options) => this.#readTransaction(command, options),
       write: (command, options) => this.#run(command, options),
     });

@@ -4,12 +4,19 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import type { ReadOptions, WriteOptions } from "./api/database.ts";
+import type { ReadOptions, RequestIdentity, WriteOptions } from "./api/database.ts";
 import { footprint } from "./commands/command.ts";
+import type { Footprint } from "./commands/footprint.ts";
 import type { Transaction } from "./commands/transaction.ts";
 import type { CommandResult } from "./model/command_result.ts";
+import { ShardError } from "./model/errors.ts";
 import { RangeTurns } from "./range_turns.ts";
-import { isFailedRange, validateRanges, withFailedRanges } from "./range_validation.ts";
+import {
+  failedBelow,
+  isFailedRange,
+  validateRanges,
+  withFailedRanges,
+} from "./range_validation.ts";
 
 /** Longest wait for a rival on this node, which may be stuck at another key. */
 const turnMsMax = 1_000;
@@ -18,6 +25,9 @@ const turnMsMax = 1_000;
 export interface RangeTransactionsConfig {
   readonly clock: Clock;
   readonly reader: Parameters<typeof validateRanges>[1]["reader"];
+  readonly recoveredVersion?: Parameters<typeof validateRanges>[1]["recoveredVersion"];
+  /** Returns an identity for a command that needs one. */
+  identify?(touched: Footprint): RequestIdentity | undefined;
   /** Evaluates the checks of keys and the reads, without the log. */
   read(
     command: Transaction,
@@ -50,6 +60,7 @@ export class RangeTransactions {
     for (;;) {
       using validated = await validateRanges(given.checks, {
         reader: this.#config.reader,
+        recoveredVersion: this.#config.recoveredVersion,
         deadlineMs,
         keys,
       });
@@ -62,9 +73,25 @@ export class RangeTransactions {
       const waiting = this.#turns.whenFree(command, patientUntilMs);
       if (waiting === undefined) {
         using _turn = this.#turns.take(command);
-        return await this.#config.write(command, options);
+        return await this.#commit(command, options);
       }
       await waiting;
+    }
+  }
+
+  /** Runs a validated transaction. Its ranges fail if a forced recovery overtakes it. */
+  async #commit(command: Transaction, given: WriteOptions): Promise<CommandResult> {
+    // An attempt may have committed before the recovery, so the failure needs the same identity.
+    const request = given.request ?? this.#config.identify?.(footprint(command));
+    const options = { ...given, request };
+    try {
+      return await this.#config.write(command, options);
+    } catch (error) {
+      if (!(error instanceof ShardError) || error.code !== "version_abandoned") throw error;
+      return await this.#failRanges(
+        { ...command, checks: failedBelow(command.checks, Infinity) },
+        options,
+      );
     }
   }
 

@@ -6,6 +6,7 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import type { Check, CommandResult, KeyRange } from "./api/database.ts";
 import { rangeChecksOf } from "./commands/check.ts";
+import { ShardError } from "./model/errors.ts";
 import { type DatabaseContext, dispatch, type ShardReader } from "./reads/dispatcher.ts";
 import { rangeChangesRead } from "./reads/range_changes.ts";
 import { readHolder } from "./reads/range_read.ts";
@@ -22,8 +23,10 @@ const marginMicros = 5_000_000;
 /** Validates the ranges among some checks. @throws {ShardError} also `version_to_come`, `version_abandoned`. */
 export function validateRanges(
   checks: readonly Check[],
-  { reader, deadlineMs, keys }: {
+  { reader, recoveredVersion, deadlineMs, keys }: {
     readonly reader: Pick<ShardReader, "atVersion">;
+    /** Returns the version of the last forced recovery, or 0. */
+    readonly recoveredVersion?: (deadlineMs: number) => Promise<number>;
     readonly deadlineMs: number;
     /** Keys that the caller will read at the same version. */
     readonly keys?: readonly string[];
@@ -47,14 +50,26 @@ export function validateRanges(
     const validated = await Promise.all(
       checks.map((check) => validate(check, { at, through }, context)),
     );
+    // Not earlier: the reads may have waited for the recovery.
+    const recovered = await recoveredVersion?.(deadlineMs) ?? 0;
+    if (at < recovered) await advance(recovered, { range, deadlineMs }, context);
+    const results = failedBelow(checks, recovered)
+      .map((check, index) => isFailedRange(check) ? check : validated[index]);
     const kept = holds.move();
-    return { checks: validated, at, [Symbol.dispose]: () => kept.dispose() };
+    return { checks: results, at, [Symbol.dispose]: () => kept.dispose() };
   });
 }
 
 /** Returns whether a check is of a range that has failed its validation. */
 export function isFailedRange(check: Check): boolean {
   return "range" in check && check.validUntil === 0;
+}
+
+/** Marks the range checks with a version below a given one as failed. */
+export function failedBelow(checks: readonly Check[], version: number): Check[] {
+  return checks.map((check) =>
+    "range" in check && check.since < version ? { ...check, validUntil: 0 } : check
+  );
 }
 
 /** Adds the range checks that have failed their validation to the result of the other checks. */
@@ -75,6 +90,19 @@ async function validate(
   const { range, since } = check;
   const validUntil = await dispatch(rangeChangesRead, { range, since, at, through }, context);
   return { range, since: at, validUntil };
+}
+
+/** Closes a version, so that the client's next attempt reads above it. That of an idle shard may stand still. */
+async function advance(
+  sessionVersion: number,
+  options: { readonly range: KeyRange; readonly deadlineMs: number },
+  { gate }: DatabaseContext,
+): Promise<void> {
+  try {
+    await gate.version({ ...options, freshness: { kind: "linearizable", sessionVersion } });
+  } catch (error) {
+    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
+  }
 }
 
 function leftMicros(clock: Clock, deadlineMs: number): number {

@@ -12,6 +12,7 @@ const changes = {
   file: "sharding/shard/reads/range_changes.ts",
   tests: ["tests/sharding/router/checks_test.ts"],
 };
+const afterRecovery = ["tests/sharding/cluster/recovered_version_test.ts"];
 
 /** Every one of them. */
 export const checkBugs: readonly PlantedBug[] = [
@@ -95,5 +96,26 @@ export const checkBugs: readonly PlantedBug[] = [
     replace: "if (filter.needsValue) return true;",
     tests: overHttp,
     filter: "breaks their condition",
+  },
+  {
+    name: "checks: a version from before a forced recovery passes the validation",
+    file: "sharding/shard/range_validation.ts",
+    find: "failedBelow(checks, recovered)",
+    replace: "failedBelow(checks, 0)",
+    tests: afterRecovery,
+  },
+  {
+    name: "checks: a command in flight outlasts a forced recovery",
+    file: "sharding/shard/replica/leader.ts",
+    find: "offer.isStep !== true && this.#predatesRecovery(offer.touched)",
+    replace: "false",
+    tests: afterRecovery,
+  },
+  {
+    name: "checks: a cross-shard transaction in flight outlasts a forced recovery",
+    file: "sharding/shard/replica/leader.ts",
+    find: "this.#predatesRecovery(whole)",
+    replace: "false",
+    tests: afterRecovery,
   },
 ];

@@ -6,6 +6,7 @@
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { isConfirmed } from "../../../sharding/cluster/features.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../../../sharding/cluster/parts.ts";
+import type { StaleShard } from "../../../sharding/cluster/state/reconciliation_state.ts";
 import { recoveredShards } from "../../../sharding/cluster/state/shards_state.ts";
 import { isStandby } from "../../../sharding/cluster/state/standby_state.ts";
 
@@ -33,7 +34,13 @@ export async function writeMembersTable(
       parts.logger.log("error", "reconciliation_skipped", { reason });
     }
     const stale = mayDiffer && isSupported ? copies : undefined;
-    await proposeMeta(parts, { kind: "recover", clusterId, nodeId, shards, stale }, options);
+    const version = isConfirmed(parts, nodeId, "rangeChecks")
+      ? firstVersion(parts, copies)
+      : undefined;
+    const command = { kind: "recover", clusterId, nodeId, shards, stale, version } as const;
+    await proposeMeta(parts, command, options);
+    // An idle shard without an oracle would go on serving reads at a version from before the recovery.
+    if (version !== undefined && copies.length === 1) await parts.reach?.(version, options);
     return;
   }
   const members = identity.founders.map((member) =>
@@ -53,4 +60,15 @@ export async function writeMembersTable(
 export function checkMembersTable({ machine, identity }: ClusterParts): void {
   if (machine.state.clusterId === identity.clusterId) return;
   throw new ConsensusError("not_leader", "Not ready: the cluster membership is not initialized");
+}
+
+/** Returns the lowest version that a recovered cluster can draw. Only the time bounds those of the lost members. */
+function firstVersion(
+  { machine: { state }, time }: ClusterParts,
+  copies: readonly StaleShard[],
+): number {
+  // A standby imports again what it has lost.
+  if (isStandby(state.standby)) return 0;
+  const drawn = Math.max(state.windowEnd, ...copies.map(({ lastVersion }) => lastVersion));
+  return Math.max(time.wallMicros(), drawn + 1);
 }

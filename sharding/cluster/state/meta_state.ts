@@ -79,6 +79,8 @@ export interface MetaState {
   readonly shards?: ShardsState;
   /** Absent until the first forced recovery of a cluster with several shards. */
   readonly reconciliation?: Reconciliation;
+  /** See `recovered_version.ts`. Absent unless the last forced recovery has given one. */
+  readonly recoveredVersion?: number;
   /** Protocol features that have left data behind: see `feature_gate.ts`. Absent until the first. */
   readonly features?: readonly string[];
   readonly nextSequence: number;
@@ -177,6 +179,8 @@ export type MetaCommand =
     readonly groupIds: readonly number[];
     readonly stale?: readonly StaleShard[];
     readonly term: number;
+    /** Above the versions of all lost writes. Known since version 15. */
+    readonly version?: number;
   }
   | Required<Recovery> & {
     readonly kind: "inherit";
@@ -191,6 +195,8 @@ export type MetaCommand =
     readonly nodeId: NodeId;
     /** Those that serve on that member; absent if it has heard of no split or merge. */
     readonly shards?: ShardsState;
+    /** As in `give_up`. */
+    readonly version?: number;
   };
 
 const eventCountMax = 1_000;
@@ -556,13 +562,13 @@ function replace(
 
 function recover(
   state: MetaState,
-  { clusterId, nodeId, shards, stale }: Extract<MetaCommand, { kind: "recover" }>,
+  { clusterId, nodeId, shards, stale, version }: Extract<MetaCommand, { kind: "recover" }>,
   atMicros: number,
 ): MetaApplied {
   if (state.clusterId === clusterId) return done(state);
   const lost = state.members.filter((member) => member.nodeId !== nodeId);
   const recovered: MetaState = {
-    ...state,
+    ...withRecoveredVersion(state, version),
     clusterId,
     members: state.members.filter((member) => member.nodeId === nodeId),
     removedIds: [...state.removedIds, ...lost.map((member) => member.nodeId)]
@@ -582,7 +588,7 @@ function recover(
 
 function giveUp(
   before: MetaState,
-  { nodeIds, after, groupIds, term, stale }: Extract<MetaCommand, { kind: "give_up" }>,
+  { nodeIds, after, groupIds, term, stale, version }: Extract<MetaCommand, { kind: "give_up" }>,
   atMicros: number,
 ): MetaApplied {
   let { shards } = before;
@@ -608,9 +614,18 @@ function giveUp(
     ...stale && { reconciliation: startedReconciliation(state.reconciliation, stale) },
   };
   if (groupIds.length === 0) return done(state);
+  state = withRecoveredVersion(state, version);
   const archives = state.archives.map((one) => ({ ...one, epoch: one.epoch + 1, isAhead: true }));
   const reason = `shards without a majority are recovered: ${groupIds.map(shardIdOf).join(", ")}`;
   return done(withEvent({ ...state, archives }, text("recovered", "", reason), atMicros));
+}
+
+function withRecoveredVersion(
+  { recoveredVersion = 0, ...state }: MetaState,
+  version: number | undefined,
+): MetaState {
+  if (version === undefined) return state;
+  return { ...state, recoveredVersion: Math.max(recoveredVersion, version) };
 }
 
 function inherit(

@@ -108,6 +108,8 @@ export interface LeaderConfig {
   successor?(): Pick<Leader, "run"> | undefined;
   /** Returns the restrictions after a forced recovery; undefined if there are none. */
   fence?(): FenceState | undefined;
+  /** Returns the version of the last forced recovery, or 0. */
+  recoveredVersion?(): number;
   /** Is told what reading failed with. @returns Whether other members can mend it. */
   met(error: unknown): boolean;
 }
@@ -346,6 +348,9 @@ export class Leader {
       if (offer.isStep === true) return Promise.resolve(blocked);
       return this.#whenUnfenced(offer, deadlineMs).then(() => this.#propose(offer, deadlineMs));
     }
+    if (offer.isStep !== true && this.#predatesRecovery(offer.touched)) {
+      return Promise.reject(lostValidation());
+    }
     const foreseen = offer.isStep === true ? undefined : known ?? this.#foresee(offer);
     if (foreseen instanceof Promise) {
       return this.#afterReading(foreseen, offer).then((found) =>
@@ -361,6 +366,13 @@ export class Leader {
       return this.#offerUnlocked(offer, deadlineMs);
     }
     return across.run(bytesOf(offer), { deadlineMs, notes });
+  }
+
+  /** Tells whether a transaction has been in flight since before a forced recovery, and has range checks. */
+  #predatesRecovery({ checkedRanges }: Footprint): boolean {
+    if (checkedRanges === undefined) return false;
+    const version = this.#config.recoveredVersion?.() ?? 0;
+    return checkedRanges.some(({ since }) => since < version);
   }
 
   #whyFenced(offer: Proposal): string | undefined {
@@ -455,14 +467,20 @@ export class Leader {
   /**
    * Proposes the decision of a transaction, if this node still leads in a term.
    *
-   * @throws {ConsensusError} `not_leader`.
+   * @param options.whole The footprint of all its parts.
+   * @throws {ConsensusError} `not_leader`. @throws {ShardError} `version_abandoned`.
    */
   decide(
     offer: Proposal,
-    { term, deadlineMs }: { readonly term: number; readonly deadlineMs: number },
+    { term, deadlineMs, whole = offer.touched }: {
+      readonly term: number;
+      readonly deadlineMs: number;
+      readonly whole?: Footprint;
+    },
   ): Promise<AppliedResult> {
     const { group } = this.#config;
     if (this.#whyFenced(offer) !== undefined) return Promise.resolve(blocked);
+    if (this.#predatesRecovery(whole)) return Promise.reject(lostValidation());
     if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);
     return Promise.reject(
       new ConsensusError(
@@ -528,6 +546,12 @@ function send(
   const effect = offer.isStep === true ? "idempotent" : options.effect;
   const call = { kind: runKind, group, question, body, isUrgent: offer.isStep };
   return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
+}
+
+/** The node that has validated the ranges turns this into failed checks (`range_transactions.ts`). */
+function lostValidation(): ShardError {
+  const message = "Cannot commit: a forced recovery may have lost writes in a checked range";
+  return new ShardError("version_abandoned", message);
 }
 
 function bytesOf({ encode }: Proposal): Uint8Array {
