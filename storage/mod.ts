@@ -53,6 +53,7 @@ export { PieceMerge } from "./archive/piece_merge.ts";
 export { type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
 export * from "./archive/configuration_objects.ts";
 export * from "./archive/pending_log.ts";
+export { inParallel } from "./archive/in_parallel.ts";
 export { reachOf, type Span } from "./archive/reach.ts";
 export { openScratch, type Scratch } from "./archive/scratch.ts";
 export { keyIdOf as archiveKeyIdOf, SealedStore } from "./archive/sealed_store.ts";

@@ -11,6 +11,7 @@ import {
   type DeclaredIndex,
   endOfPrefix,
   horizonOf,
+  inParallel,
   ReadTask,
 } from "../../../storage/mod.ts";
 import { indexOfVersion } from "../model/declarations.ts";
@@ -39,6 +40,8 @@ type SpannedReplica = Pick<Replica, "store" | "catalog" | "horizons" | "closedVe
 
 /** Keys that are compared at a time. */
 const stepKeyCount = 64;
+/** Claims that are read at a time. A key with an array may have a thousand. */
+const readCountMax = 64;
 const pauseAfterCount = 2_048;
 
 /** Returns the span of a tree key that ends at the closed version. @throws {StorageError} */
@@ -71,7 +74,7 @@ export async function* claimFaults(
     let start = index.prefix;
     while (start < end && indexOfVersion(replica.catalog, index.version) !== undefined) {
       const through = replica.closedVersion;
-      const found: Promise<ClaimFault[]>[] = [];
+      const claims: { key: string; name: string; held: StoredSpan }[] = [];
       const task = new ReadTask();
       const cursor = replica.store.cursor({ start, end, version: through, pauseAfterCount, task });
       try {
@@ -86,16 +89,18 @@ export async function* claimFaults(
           const held = { since: Math.max(cursor.version, index.wholeVersion), through };
           const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
           for (const name of claimsOf([index], key, envelope).keys()) {
-            found.push(faultOf(key, name, held));
+            claims.push({ key, name, held });
           }
         }
         if (!cursor.isValid && !cursor.isPaused) start = end;
       } finally {
         cursor.close();
-        // Also after a failure, so that no rejection is lost.
-        await Promise.allSettled(found);
       }
-      yield (await Promise.all(found)).flat();
+      const found: ClaimFault[][] = claims.map(() => []);
+      await inParallel(claims.entries(), readCountMax, async ([place, { key, name, held }]) => {
+        found[place] = await faultOf(key, name, held);
+      });
+      yield found.flat();
     }
   }
 }

@@ -1,12 +1,12 @@
-import { deepEqual } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
 import { checkIndexes } from "../../../../sharding/shard/maintenance/check.ts";
 import { spanOf, type SpanReader } from "../../../../sharding/shard/maintenance/claim_check.ts";
 import { createUnique, putUser, UniqueShard } from "../../../support/sharding/unique_users.ts";
 
 /** Returns a replica whose index was declared whole, though only `u/a` has taken its claim. */
-function spoiled(): UniqueShard {
+function spoiled(values: object = { a: 1, b: 1, c: 2, d: null }): UniqueShard {
   const shard = new UniqueShard();
-  for (const [name, v] of Object.entries({ a: 1, b: 1, c: 2, d: null })) {
+  for (const [name, v] of Object.entries(values)) {
     shard.run(putUser(name, v));
   }
   shard.run(createUnique);
@@ -40,4 +40,19 @@ Deno.test("checkIndexes() blames no key for a shard that is behind, ahead or not
     undefined,
   ];
   for (const span of spans) deepEqual(await faultsOf(shard, () => Promise.resolve(span)), []);
+});
+
+Deno.test("checkIndexes() reads a bounded number of claims at once, and all of them", async () => {
+  const many = (first: number) => Array.from({ length: 100 }, (_, at) => first + at);
+  const shard = spoiled({ a: 0, b: many(100), c: many(200) });
+  let [readCount, runningCount, peakCount] = [0, 0, 0];
+  const faults = await faultsOf(shard, async (key) => {
+    readCount++;
+    peakCount = Math.max(peakCount, ++runningCount);
+    await Promise.resolve();
+    runningCount--;
+    return spanOf(shard.replica, key);
+  });
+  deepEqual([peakCount, readCount], [64, 201]);
+  equal(faults[0], "unclaimed u/b");
 });
