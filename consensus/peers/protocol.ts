@@ -101,6 +101,8 @@ export const protocolSince = {
   lastAttempts: 15,
   /** A transaction can check and lock a range (`sharding/shard/commands/range_check.ts`). */
   rangeChecks: 15,
+  /** The answer of a replica names the versions that a restore has discarded. */
+  abandonedInAnswers: 15,
 } as const;
 
 /** The name of a protocol feature. */

@@ -16,7 +16,7 @@
  * @module
  */
 import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
-import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { type NodeId, PeerCallError, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { ShardError } from "../shard/model/errors.ts";
@@ -39,7 +39,7 @@ export interface HolderCallOptions {
 /** An answer, and what its holder has closed. */
 export interface HolderAnswer<Answer> {
   readonly closedVersion: number;
-  /** Set only in a restored cluster. Releases before peer protocol 15 omit and ignore it. */
+  /** Set only in a restored cluster. Known since peer protocol 15. */
   readonly abandoned?: AbandonedSpan;
   readonly answer: Answer;
 }
@@ -48,6 +48,7 @@ export interface HolderAnswer<Answer> {
 export interface HolderCallsConfig {
   readonly nodeId: NodeId;
   readonly calls: Pick<GroupCalls, "handle" | "atNode">;
+  readonly channel: Pick<PeerChannel, "protocolOf">;
   /** The calls are about this group on the wire: every node has it. */
   readonly metaGroup: GroupView;
   readonly oracle: { readonly known: number; heard(version: number): void };
@@ -103,12 +104,17 @@ export class HolderCalls {
 
   /** Answers a kind of call from now on. */
   serve<Question, Answer>(kind: HolderKind<Question, Answer>): void {
-    const { calls, metaGroup, oracle } = this.#config;
-    calls.handle(kindOf<Asked, Told>(kind.name), metaGroup, async (asked, options) => {
+    const { calls, channel, metaGroup, oracle } = this.#config;
+    calls.handle(kindOf<Asked, Told>(kind.name), metaGroup, async (asked, options, source) => {
       const [groupId, given, question, id] = asked;
       oracle.heard(given);
       const call = { kind, groupId, question: question as Question };
-      const bytes = packed().encode(await this.#answer(call, options, id));
+      const told = await this.#answer(call, options, id);
+      const isOlder = told.abandoned !== undefined && source !== undefined &&
+        !peerSupports(channel, source, "abandonedInAnswers");
+      const bytes = packed().encode(
+        isOlder ? { closedVersion: told.closedVersion, answer: told.answer } : told,
+      );
       if (bytes.length <= pieceSizeBytes) return bytes;
       this.#keep(++this.#lastNumber, bytes);
       return [this.#lastNumber, bytes.length] as const;

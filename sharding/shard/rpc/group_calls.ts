@@ -104,6 +104,8 @@ export interface LeaderCallOptions {
 export type GroupCallHandler<Question, Answer> = (
   question: Question,
   options: { readonly deadlineMs: number },
+  /** The caller, unless it is this node. */
+  source?: NodeId,
 ) => Promise<Answer>;
 
 /** Dependencies of {@linkcode GroupCalls}. */
@@ -140,7 +142,7 @@ export class GroupCalls {
       this.#handlers.set(kind.name, handlers = new Map());
       this.#config.channel.handle(
         kind.name,
-        (_source, body, options) => this.#answer(kind, body, options),
+        (source, body, options) => this.#answer(kind, body, options, source),
       );
     }
     handlers.set(group.groupId, { group, handler: handler as Registered["handler"] });
@@ -221,12 +223,13 @@ export class GroupCalls {
     kind: CallKind<Question, Answer>,
     body: Uint8Array,
     options: { readonly deadlineMs: number },
+    source: NodeId,
   ): Promise<Uint8Array> {
     try {
       const reader = new ByteReader(body);
       const handler = this.#handlerOf(kind, reader.varint());
       const question = kind.question.decode(reader.bytes(reader.remaining));
-      return kind.answer.encode(await handler(question, options));
+      return kind.answer.encode(await handler(question, options, source));
     } catch (error) {
       throw toCallError(error);
     }

@@ -5,6 +5,7 @@ import {
   type HolderKind,
 } from "../../../sharding/router/holder_calls.ts";
 import type { RoutedShard } from "../../../sharding/router/routed_shard.ts";
+import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
@@ -16,7 +17,7 @@ const bytesOf = (sizeBytes: number) => new Uint8Array(sizeBytes).map((_, at) => 
 const bytesKind: HolderKind<number, Uint8Array> = { name: "bytes", answer: bytesOf };
 
 /** Node 1, which asks, and node 2, which holds group 2 and has closed version 7. */
-function pair() {
+function pair({ abandoned, protocol = 15 }: { abandoned?: AbandonedSpan; protocol?: number } = {}) {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const handlers = new Map<string, (body: Uint8Array) => Promise<Uint8Array>>();
@@ -26,7 +27,7 @@ function pair() {
     const calls: HolderCallsConfig["calls"] = {
       handle: (kind, _, handler) =>
         void handlers.set(`${nodeId} ${kind.name}`, async (body) => {
-          return kind.answer.encode(await handler(kind.question.decode(body), options));
+          return kind.answer.encode(await handler(kind.question.decode(body), options, 3 - nodeId));
         }),
       async atNode(to, { kind, question }) {
         await clock.sleep(wire.delayMs);
@@ -36,9 +37,10 @@ function pair() {
         return kind.answer.decode(bytes);
       },
     };
-    const shard = { replica: { closedVersion: 7 } } as RoutedShard;
+    const shard = { replica: { closedVersion: 7, abandoned } } as RoutedShard;
     const holders = new HolderCalls({
       ...{ nodeId, calls, clock, metaGroup: new SetView(1) },
+      channel: { protocolOf: () => protocol },
       oracle: { known: 100 * nodeId, heard: (version) => wire.heard.push(version) },
       shardOf: (groupId) => nodeId === 2 && groupId === 2 ? shard : undefined,
     });
@@ -50,6 +52,14 @@ function pair() {
     nodes[from - 1].ask(2, { kind: bytesKind, groupId, question }, options);
   return { scheduler, wire, ask };
 }
+
+Deno.test("HolderCalls tells discarded versions only to nodes with peer protocol 15", async () => {
+  const abandoned = { after: 1, before: 5 };
+  for (const [protocol, more] of [[14, {}], [15, { abandoned }]] as const) {
+    const { scheduler, ask } = pair({ abandoned, protocol });
+    deepEqual(await scheduler.until(ask(5)), { closedVersion: 7, ...more, answer: bytesOf(5) });
+  }
+});
 
 Deno.test("HolderCalls.ask() tells the newest given version, and brings back the closed one", async () => {
   const { scheduler, wire, ask } = pair();
