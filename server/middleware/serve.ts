@@ -39,6 +39,7 @@ import { PageGuard } from "./page_guard.ts";
 import { ReadTurns } from "./read_turns.ts";
 import { Shares } from "./shares.ts";
 import { type Connection, Exchange, type ExchangeHost } from "./exchange.ts";
+import { whenRestoreKnown } from "./restore_wait.ts";
 import type { Route } from "./route.ts";
 import type { LatencySeries } from "./route_traits.ts";
 import { Timeouts } from "./timeouts.ts";
@@ -433,6 +434,12 @@ async function forwardOrAnswer(
 }
 
 function answerHere(route: Route, exchange: Exchange): Response | Promise<Response> {
+  return route.traits.servedBy !== "receiver" && exchange.context.database.isRestoreUnknown === true
+    ? whenRestoreKnown(exchange).then(() => handle(route, exchange))
+    : handle(route, exchange);
+}
+
+function handle(route: Route, exchange: Exchange): Response | Promise<Response> {
   const { forms, query } = route;
   if (forms.length > 1) {
     exchange.response.isNegotiated = route.method === "GET";

@@ -114,6 +114,7 @@ export class Node {
         parts.shards.some(({ replica }) => replica.usesExactJson);
       return isInUse ? undefined : reason;
     };
+    let knowsRestore = !parts.holdsData;
     // These came with one protocol version, so they share a gate.
     const updates = new FeatureGate({
       feature: "patches",
@@ -144,6 +145,7 @@ export class Node {
       tracksDerivedWrites: () =>
         (router.placed.hasLinks || parts.shards.some(({ replica }) => hasLinks(replica.catalog))) &&
         updates.isAvailable,
+      isRestoreUnknown: () => !(knowsRestore ||= hasHeardOfRestore(parts)),
       recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
       // Once there is one, an unreachable member needs the feature anyway.
       whyNoCompoundUnique: () =>
@@ -396,4 +398,12 @@ export class Node {
   close(): Promise<void> {
     return this.#opened.disposeAsync();
   }
+}
+
+/** Tells whether a node with data knows the versions that a restore has discarded, if there are any. */
+function hasHeardOfRestore({ router, shards, machine: { state } }: NodeParts): boolean {
+  if (router.isPlaced) return router.placed.shards.some(({ isHeard }) => isHeard);
+  if (shards.some(({ replica }) => replica.appliedIndex > 0)) return true;
+  // A new member forwards writes while it receives its data, which may take long.
+  return state.clusterId !== "" && !state.events.some(({ kind }) => kind === "restored");
 }

@@ -125,6 +125,10 @@ export class FrontDatabase implements AppDatabase {
     return this.#time.abandoned;
   }
 
+  get isRestoreUnknown(): boolean {
+    return this.#time.isRestoreUnknown === true;
+  }
+
   /** Runs on from what the first thread has told. It is behind by the time that the note took, and falls only with it. */
   get versionNow(): number {
     const { versionNow, isStill } = this.#time;

@@ -74,6 +74,7 @@ export interface DatabaseTime {
   readonly versionNow: number;
   readonly isStill: boolean | undefined;
   readonly abandoned: AbandonedSpan | undefined;
+  readonly isRestoreUnknown?: boolean;
 }
 
 /** The same, with all that costs more to tell. */
@@ -110,8 +111,8 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   serveWatches(port, database);
   const queries = new Set<number>();
   const time = (): DatabaseTime => {
-    const { versionNow, isStill, abandoned } = database;
-    return { versionNow, isStill, abandoned };
+    const { versionNow, isStill, abandoned, isRestoreUnknown } = database;
+    return { versionNow, isStill, abandoned, isRestoreUnknown };
   };
   const tell = () => {
     const state = { ...time(), retention: database.retention(), standings: config.standings?.() };

@@ -156,6 +156,11 @@ export class PlacedShard implements KnownGroup {
     return this.#local?.replica.abandoned ?? this.#abandoned;
   }
 
+  /** True once this node has heard from a replica, and so knows `abandoned`. */
+  get isHeard(): boolean {
+    return this.#told !== undefined || this.closedVersion > 0;
+  }
+
   /** Takes the versions that a restore has discarded. They are the same in all shards. */
   noteAbandoned(span: AbandonedSpan | undefined): void {
     this.#abandoned ??= span;

@@ -117,6 +117,8 @@ export interface LocalDatabaseConfig {
   enableUpdates?(deadlineMs: number): Promise<void> | undefined;
   /** Tells whether the cluster has had links, and all members support derived writes. */
   tracksDerivedWrites?(): boolean;
+  /** See `Database.isRestoreUnknown`. */
+  isRestoreUnknown?(): boolean;
   /** Returns the version of the last forced recovery, or 0. @throws {ShardError} */
   recoveredVersion?(deadlineMs: number): Promise<number>;
   /** Names a reachable member that lacks a feature. */
@@ -168,6 +170,10 @@ export class LocalDatabase implements Database, ShardReader {
 
   get abandoned(): AbandonedSpan | undefined {
     return this.#replica.abandoned;
+  }
+
+  get isRestoreUnknown(): boolean {
+    return this.#config.isRestoreUnknown?.() === true;
   }
 
   get versionNow(): number {

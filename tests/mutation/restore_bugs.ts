@@ -52,4 +52,11 @@ export const restoreBugs: readonly PlantedBug[] = [
     replace: "versionstamp: null }));",
     tests: ["tests/server/cli/backup/restore_prefix_test.ts"],
   },
+  {
+    name: "a node that has not heard of the restore accepts a discarded session",
+    file: "server/middleware/restore_wait.ts",
+    find: "while (database.isRestoreUnknown === true) {",
+    replace: "while (false) {",
+    tests: ["tests/server/backup/restored_folder_test.ts"],
+  },
 ];

@@ -44,6 +44,8 @@ export type { Check } from "../commands/check.ts";
 export interface Database {
   /** The versions that a restore has given up, if there was one. All calls refuse them. */
   readonly abandoned: AbandonedSpan | undefined;
+  /** True while this node has heard of no shard, so that `abandoned` may be missing. */
+  readonly isRestoreUnknown?: boolean;
   /**
    * The time as versions have it, by this node; on a standby, that of its data. The version of a read is no clock: it
    * may stand still while nobody writes.

@@ -24,6 +24,9 @@ import { putText, transaction } from "../../support/sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 import { folder, HandArchive, write } from "./hand_archive.ts";
+import { application } from "../../support/server/application.ts";
+import { harness } from "../../support/server/harness.ts";
+import { versionstampText } from "../../../server/wire/times.ts";
 import { fewOf, isLongRun } from "../../support/share.ts";
 
 const second = 1_000_000;
@@ -383,8 +386,8 @@ Deno.test("Another restore may begin where one was broken off, and none where on
   equal(disk.list(`${dataDirectory}/groups`).length, 2);
 });
 
-/** Restores two shards on node `a`, and adds two nodes without shards. Returns the restored version. */
-async function restorePlaced(cluster: ArchivedCluster): Promise<number> {
+/** Restores two shards on node `a`. Returns the restored version. */
+async function restoreOnFirst(cluster: ArchivedCluster): Promise<number> {
   const { scheduler } = cluster.world;
   const [clock, disk, archive] = [new SimClock(scheduler), new SimDisk(), new HandArchive()];
   const to = clock.wallMicros();
@@ -394,6 +397,12 @@ async function restorePlaced(cluster: ArchivedCluster): Promise<number> {
   await scheduler.until(restore(archive, given));
   await scheduler.run(1_000);
   await scheduler.until(reopen(cluster, "a", disk.image));
+  return to;
+}
+
+/** Also adds two nodes without shards. */
+async function restorePlaced(cluster: ArchivedCluster): Promise<number> {
+  const to = await restoreOnFirst(cluster);
   await join(cluster, "b", "data");
   await join(cluster, "c", "data");
   await place(cluster, ["a", "a"]);
@@ -456,6 +465,50 @@ Deno.test("A node without shards rejects reads, sessions and watches at a discar
   }
   const expected = Object.keys(calls).map((name) => [name, "version_abandoned"]);
   deepEqual(Object.entries(outcomes), expected);
+});
+
+/** Returns the statuses of a write and a read in a session, sent to `b` before `then` runs. */
+async function statusesInSession(
+  cluster: ArchivedCluster,
+  version: number,
+  then: () => Promise<unknown>,
+): Promise<number[]> {
+  const { node: { database }, clock } = cluster.member("b");
+  const { app } = application({ ...harness().server.context, database, clock });
+  const headers = { "ankylo-session": versionstampText(version) };
+  const sent = [{ method: "PUT", body: "new" }, { method: "GET" }].map(async (init) => {
+    const response = await app.fetch(
+      new Request("http://127.0.0.1/v1/kv/r/a", { ...init, headers }),
+    );
+    await response.body?.cancel();
+    return response.status;
+  });
+  const [statuses] = await cluster.world.scheduler.until(Promise.all([Promise.all(sent), then()]));
+  return statuses;
+}
+
+Deno.test("A restarted node without shards rejects writes and linearizable reads in a discarded session", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  const { scheduler } = cluster.world;
+  const to = await restorePlaced(cluster);
+  for (const [version, status] of [[to + 1, 410], [to, 200]]) {
+    const holder = cluster.kill("a");
+    await scheduler.until(reopen(cluster, "b", cluster.kill("b")));
+    equal(cluster.member("b").node.database.abandoned, undefined);
+    const statuses = await statusesInSession(cluster, version, () => reopen(cluster, "a", holder));
+    deepEqual(statuses, [status, status]);
+  }
+});
+
+Deno.test("A new member rejects a discarded session before it has received the data", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  const to = await restoreOnFirst(cluster);
+  const added = { kind: "add", name: "b", peerAddress: "b", role: "data", zone: "" } as const;
+  ok((await cluster.member().run(added)).isDone);
+  const joining = SimMember.open(cluster.world, "b", undefined, { join: "a" });
+  cluster.members.set("b", await cluster.world.scheduler.until(joining));
+  equal(cluster.member("b").node.database.abandoned, undefined);
+  deepEqual(await statusesInSession(cluster, to + 1, () => Promise.resolve()), [410, 410]);
 });
 
 for (const shardCount of [1, 3]) {

@@ -147,8 +147,12 @@ Deno.test("FrontDatabase knows time, abandoned versions and retention without a 
   const { database, data, until, within, scheduler } = front;
   await scheduler.run(100);
   equal(database.versionNow, data.versionNow);
-  data.abandoned = { after: 1, before: 5 };
+  Object.assign(data, { isRestoreUnknown: true });
   await until(database.scan({}, { ...within(5), limit: 1 }));
+  equal(database.isRestoreUnknown, true);
+  Object.assign(data, { abandoned: { after: 1, before: 5 }, isRestoreUnknown: false });
+  await until(database.scan({}, { ...within(5), limit: 1 }));
+  equal(database.isRestoreUnknown, false);
   deepStrictEqual(database.abandoned, data.abandoned);
   data.watermark = data.lastVersion;
   await until(database.reach(data.lastVersion, within(5)));
