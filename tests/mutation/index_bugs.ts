@@ -105,8 +105,8 @@ export const indexBugs: readonly PlantedBug[] = [
   {
     name: "a transaction may write any number of entries",
     file: "sharding/shard/commands/transaction.ts",
-    find: "overloadOf(overlay, commit))?.key",
-    replace: "overloadOf(noWrites, commit))?.key",
+    find: "overloadOf(overlay, commit,",
+    replace: "overloadOf(noWrites, commit,",
     tests: ["tests/sharding/shard/commands/load_test.ts"],
   },
   {

@@ -12,6 +12,7 @@ const folder = "tests/sim/cluster/leases";
 const routes = (filter: string) => ({ tests: [`${folder}/routes_test.ts`], filter });
 const expiry = (filter: string) => ({ tests: [`${folder}/expiry_test.ts`], filter });
 const limits = (filter: string) => ({ tests: [`${folder}/limits_test.ts`], filter });
+const removal = (filter: string) => ({ tests: [`${folder}/removal_test.ts`], filter });
 const simulation = { tests: [`${folder}/simulate_leases_test.ts`], filter: "fixed seed" };
 
 /** Every one of them. */
@@ -34,8 +35,9 @@ export const leaseBugs: readonly PlantedBug[] = [
     ...simulation,
     name: "the keys of a lease go in several commits",
     file: "sharding/shard/leases/members.ts",
-    find: "  await remove(ends, releases);",
-    replace: "  for (const one of releases) await remove([], [one]);\n  await remove(ends, []);",
+    find: "  const removal = {",
+    replace:
+      "  for (const one of releases) await commit({ mutations: [one] }, next());\n  const removal = {",
   },
   {
     ...simulation,
@@ -99,6 +101,34 @@ export const leaseBugs: readonly PlantedBug[] = [
     file: mutation,
     find: "valueSizeKib > leaseLimits.valueSizeKibMax",
     replace: "false",
+  },
+  {
+    ...removal("one commit"),
+    name: "collapsed index entries count against the removal of a lease",
+    file: "sharding/shard/commands/load.ts",
+    find: "released?.has(key)",
+    replace: "false",
+  },
+  {
+    ...removal("stay collapsed"),
+    name: "an edit expands the index entries of a lease that is ending",
+    file: "sharding/shard/indexes/maintenance.ts",
+    find: "collapsed && staysAttached",
+    replace: "false",
+  },
+  {
+    ...removal("stay collapsed"),
+    name: "a build adds entries to a collapsed key",
+    file: "sharding/shard/indexes/maintenance.ts",
+    find: "if (isCollapsed(store, index, { key, envelope, version })) return 0;",
+    replace: "",
+  },
+  {
+    ...removal("more time"),
+    name: "a slow removal of a lease never gets more time",
+    file: reaper,
+    find: "const retryMsPerKey = 10;",
+    replace: "const retryMsPerKey = 0;",
   },
   {
     ...limits("before authentication"),

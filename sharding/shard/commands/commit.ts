@@ -33,6 +33,7 @@ import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import { type Change, ChangeKind, ChangeRecordBuilder } from "../model/change_record.ts";
 import { type CommandResult, noReads } from "../model/command_result.ts";
 import type { Declaration } from "../model/declarations.ts";
+import { collapseEntries } from "../indexes/collapse.ts";
 import { indexWrite } from "../indexes/maintenance.ts";
 import { withJournaled } from "../model/catalog_journal.ts";
 import type { Following } from "./following.ts";
@@ -76,6 +77,8 @@ export interface Effects {
   readonly entries?: readonly EntryWrite[];
   /** Writes of records and members of leases, by the key under which they are locked. */
   readonly leases?: ReadonlyMap<string, readonly LeaseWrite[]>;
+  /** Attached keys whose index entries are to be collapsed. A prepared part leaves them as they are. */
+  readonly collapsed?: ReadonlySet<string>;
 }
 
 /** A change of the entry that is being applied, for watches. */
@@ -241,8 +244,9 @@ export class Commit {
   }
 
   /** Writes the effects of a command. */
-  *take({ writes, intents, changes, entries, leases }: Effects): Steps {
+  *take({ writes, intents, changes, entries, leases, collapsed }: Effects): Steps {
     const { links, store, version, writer } = this;
+    if (collapsed !== undefined) yield* this.#collapse(collapsed);
     const ofLeases = leases?.size ? [...leases.values()].flat() : undefined;
     if (links === undefined) {
       if (ofLeases === undefined) return yield* this.write(writes);
@@ -397,6 +401,14 @@ export class Commit {
       this.#tombstones.set(writer, tombstone);
     }
     return tombstone;
+  }
+
+  *#collapse(keys: Iterable<string>): Steps {
+    const { store, version, catalog: { indexes } } = this;
+    for (const key of keys) {
+      const envelope = this.get(key)?.bytes;
+      if (envelope) yield* collapseEntries(store, indexes, { key, envelope, version });
+    }
   }
 
   /** Changes the entries of a key that is about to be written. */

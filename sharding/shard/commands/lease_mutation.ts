@@ -2,15 +2,16 @@
  * The mutation `lease`: every change of a client lease is a part of a transaction. Clients never send it; the
  * proposer (`leases/attachment.ts`) and the shard's leader (`leases/keeper.ts`) do.
  *
- * | action    | key             | effect                                                    |
- * | --------- | --------------- | --------------------------------------------------------- |
- * | `grant`   | that of a lease | creates the record                                        |
- * | `attach`  | that of a lease | adds members, if the lease is open and the token may      |
- * | `detach`  | that of a lease | removes members; checks prove that they are not attached  |
- * | `close`   | that of a lease | ends the lease for clients, and so fixes its members      |
- * | `end`     | that of a lease | removes a closed lease with its members                   |
- * | `release` | a user key      | deletes the key if it is attached to the lease            |
- * | `require` | a user key      | the condition of a put that became a transaction          |
+ * | action     | key             | effect                                                    |
+ * | ---------- | --------------- | --------------------------------------------------------- |
+ * | `grant`    | that of a lease | creates the record                                        |
+ * | `attach`   | that of a lease | adds members, if the lease is open and the token may      |
+ * | `detach`   | that of a lease | removes members; checks prove that they are not attached  |
+ * | `close`    | that of a lease | ends the lease for clients, and so fixes its members      |
+ * | `end`      | that of a lease | removes a closed lease with its members                   |
+ * | `release`  | a user key      | deletes the key if it is attached to the lease            |
+ * | `require`  | a user key      | the condition of a put that became a transaction          |
+ * | `collapse` | a user key      | collapses its index entries if the lease has it           |
  *
  * The **key of a lease** (`leaseKeyOf`) has no value. It only routes and locks.
  *
@@ -54,7 +55,16 @@ import { liveTreeKeys, noKeys, skippedPerStep } from "./footprint.ts";
 import { type Condition, decodeCondition, encodeCondition, unmetCondition } from "./kind.ts";
 
 // On disk: the place in the list is the code; never renumber.
-const actions = ["grant", "attach", "detach", "close", "end", "release", "require"] as const;
+const actions = [
+  "grant",
+  "attach",
+  "detach",
+  "close",
+  "end",
+  "release",
+  "require",
+  "collapse",
+] as const;
 
 /** One change of a lease. A transaction changes the record of a lease at most once. */
 export interface LeaseMutation {
@@ -82,6 +92,10 @@ export interface LeaseEffects {
   readonly overlay: Map<string, Uint8Array | undefined>;
   /** By the key of the lease. */
   readonly leases: Map<string, LeaseWrite[]>;
+  /** The keys that `release` has deleted. */
+  released?: Set<string>;
+  /** The attached keys that `collapse` has named. */
+  collapsed?: Set<string>;
 }
 
 const noBytes = new Uint8Array(0);
@@ -126,26 +140,36 @@ export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutat
 
 /** Tells whether a mutation only helps to delete keys. A full disk lets it pass. */
 export function endsLease({ action }: LeaseMutation): boolean {
-  return action === "close" || action === "end" || action === "release";
+  return action === "close" || action === "end" || action === "release" || action === "collapse";
 }
 
 /** Returns the tree keys of records and members that a mutation looks up. */
 export function entriesReadBy({ action, lease, keys = noKeys }: LeaseMutation): readonly string[] {
-  if (action === "grant" || action === "release" || action === "require") return noKeys;
+  if (action === "grant" || action === "release" || action === "require" || action === "collapse") {
+    return noKeys;
+  }
   return [recordEntryOf(lease), ...keys.map((key) => memberEntryOf(lease, key))];
 }
 
 /** Adds the effects of a mutation. Returns the answer if the transaction fails. */
 export function* evaluateLeaseMutation(
   mutation: LeaseMutation,
-  { overlay, leases }: LeaseEffects,
+  effects: LeaseEffects,
   commit: Commit,
 ): Steps<CommandResult | undefined> {
   const { key, action, lease } = mutation;
+  const { overlay, leases } = effects;
   if (action === "require") return unmetCondition(mutation, commit);
-  if (action === "release") {
+  if (action === "release" || action === "collapse") {
     const current = commit.get(key)?.bytes;
-    if (current !== undefined && leaseOf(current) === lease) overlay.set(key, undefined);
+    if (current !== undefined && leaseOf(current) === lease) {
+      if (action === "collapse") {
+        (effects.collapsed ??= new Set()).add(key);
+      } else {
+        overlay.set(key, undefined);
+        (effects.released ??= new Set()).add(key);
+      }
+    }
     if (commit.meter.isDue()) yield;
     return undefined;
   }

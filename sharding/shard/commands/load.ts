@@ -6,7 +6,7 @@
  *
  *  1. The leader puts only so many pairs and claims into one entry of the log. A command with more goes alone.
  *  2. Such a command may still be too much. So one with many pairs is weighed before it writes, and may be refused.
- *     The write of one key never is.
+ *     The write of one key never is, nor the removal of a lease whose keys are collapsed (`indexes/collapse.ts`).
  *
  * The same holds for documents under the policy `merge` of links, which are read field by field.
  *
@@ -20,10 +20,11 @@ import type { Footprint } from "./footprint.ts";
 import { treeKeyOf, treeRange } from "../model/key_codec.ts";
 import { documentSizeBytesMax } from "../conflicts/document.ts";
 import { linksOf, policyOf } from "../conflicts/settings.ts";
+import { expandedIndexes } from "../indexes/collapse.ts";
 import { documentIn, entriesOf } from "../indexes/entries.ts";
 
 /** Most bytes of the old and new values of one command under indexes, with their entries. Replicas must agree on it. */
-export const loadBytesMax = 67_108_864;
+export const loadLimits = { sizeBytesMax: 67_108_864 } as const;
 
 /** Most bytes of the old and new documents of one command under `merge`. Replicas must agree on it. */
 export const mergedBytesMax = 16_777_216;
@@ -77,18 +78,25 @@ export function* mergeOverloadOf(
  * Returns the first key that a command has no room for, and the number of those before it; undefined if all fit.
  *
  * @param writes The new envelopes; undefined for a key that is removed.
+ * @param released The keys that go with their lease. Their collapsed entries do not count.
  */
 export function* overloadOf(
   writes: ReadonlyMap<string, Uint8Array | undefined>,
-  commit: Pick<Commit, "catalog" | "get">,
+  commit: Pick<Commit, "catalog" | "get" | "store" | "version">,
+  released?: ReadonlySet<string>,
 ): Steps<{ readonly key: string; readonly count: number } | undefined> {
-  const { indexes } = commit.catalog;
+  const { store, version, catalog: { indexes } } = commit;
   if (writes.size * indexes.length <= declaredCountMax) return undefined;
   let loadBytes = 0;
   let count = 0;
   for (const [key, written] of writes) {
-    const own = indexes.filter(({ prefix }) => treeKeyOf(key).startsWith(prefix));
-    for (const envelope of own.length === 0 ? [] : [commit.get(key)?.bytes, written]) {
+    let own = indexes.filter(({ prefix }) => treeKeyOf(key).startsWith(prefix));
+    const stored = own.length === 0 ? undefined : commit.get(key)?.bytes;
+    if (stored !== undefined && released?.has(key)) {
+      own = expandedIndexes(store, own, { key, envelope: stored, version });
+      if (own.length === 0) yield;
+    }
+    for (const envelope of own.length === 0 ? [] : [stored, written]) {
       if (envelope === undefined) continue;
       loadBytes += envelope.length;
       yield;
@@ -99,7 +107,7 @@ export function* overloadOf(
         }
       }
     }
-    if (loadBytes > loadBytesMax && count > 0) return { key, count };
+    if (loadBytes > loadLimits.sizeBytesMax && count > 0) return { key, count };
     count++;
   }
   return undefined;

@@ -30,7 +30,7 @@ import {
   unmetChecks,
 } from "./check.ts";
 import type { Commit } from "./commit.ts";
-import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "./load.ts";
+import { loadLimits, mergedBytesMax, mergeOverloadOf, overloadOf } from "./load.ts";
 import { decodeUserKey, encodeUserKey, stampedKey, treeKeyOf } from "../model/key_codec.ts";
 import { accumulate, countOf } from "../conflicts/count.ts";
 import type { Intent } from "../conflicts/rule.ts";
@@ -144,7 +144,7 @@ export const transaction:
       const numbers: ExactNumber[] = [];
       const returned: StoredValue[] = [];
       const leases: LeaseEffects["leases"] = new Map();
-      const effects = { overlay, numbers, returned, leases };
+      const effects: MutationEffects = { overlay, numbers, returned, leases };
       const refusal = yield* evaluateMutations(command, effects, commit);
       if (refusal !== undefined) return { result: refusal, writes: noWrites };
       // A delete of a key without a value would only be a tombstone to carry along.
@@ -152,10 +152,10 @@ export const transaction:
         if (envelope === undefined && commit.get(key) === undefined) overlay.delete(key);
         if (envelope === undefined && commit.meter.isDue()) yield;
       }
-      const key = (yield* overloadOf(overlay, commit))?.key;
+      const key = (yield* overloadOf(overlay, commit, effects.released))?.key;
       if (key !== undefined) {
         const reason =
-          `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
+          `the old and new values under indexes, with their entries, come to more than ${loadLimits.sizeBytesMax} bytes`;
         return { result: { outcome: "invalid", key, reason }, writes: noWrites };
       }
       const merged = yield* mergeOverloadOf(overlay, commit);
@@ -168,11 +168,12 @@ export const transaction:
         ? answer
         : { ...answer, reads: [...returned, ...answer.reads] };
       const result = numbers.length === 0 ? shown : { ...shown, numbers };
-      if (commit.links === undefined) return { result, writes: overlay, leases };
+      const { collapsed } = effects;
+      if (commit.links === undefined) return { result, writes: overlay, leases, collapsed };
       const intents = intentsOf(command.mutations, commit.links.isExact);
       // Under a formerly linked prefix, the record of a counter would rebuild the value without its lease.
       for (const [key, envelope] of overlay) if (envelope && leaseOf(envelope)) intents.delete(key);
-      return { result, writes: overlay, leases, intents };
+      return { result, writes: overlay, leases, collapsed, intents };
     },
 
     *apply(command, commit) {
@@ -258,15 +259,19 @@ function stepOf(mutation: Mutation<Uint8Array>): Intent | undefined {
 /** Envelopes that mutations leave behind, by key; undefined for a deleted key. */
 type Overlay = Map<string, Uint8Array | undefined>;
 
+/** What the mutations of a transaction have done so far. */
+interface MutationEffects extends LeaseEffects {
+  readonly numbers: ExactNumber[];
+  readonly returned: StoredValue[];
+}
+
 /** Fills the overlay, the numbers and the values that patches return. Returns the answer if a mutation fails. */
 function* evaluateMutations(
   { mutations, valueSizeBytesMax }: LoggedTransaction,
-  { overlay, numbers, returned, leases }: LeaseEffects & {
-    readonly numbers: ExactNumber[];
-    readonly returned: StoredValue[];
-  },
+  effects: MutationEffects,
   commit: Commit,
 ): Steps<CommandResult | undefined> {
+  const { overlay, numbers, returned } = effects;
   const { version, writer, links } = commit;
   const context = {
     version,
@@ -280,7 +285,7 @@ function* evaluateMutations(
   let sizeBytes = 0;
   for (const mutation of mutations) {
     if (mutation.op === "lease") {
-      const refusal = yield* evaluateLeaseMutation(mutation, { overlay, leases }, commit);
+      const refusal = yield* evaluateLeaseMutation(mutation, effects, commit);
       if (refusal !== undefined) return refusal;
       continue;
     }

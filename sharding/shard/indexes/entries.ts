@@ -3,7 +3,7 @@
  *
  * ```
  * tree key: "i" | version of the index, 8 bytes big-endian | a value for each field | 0 | user key
- * value:    u8 bit 0 the key has other entries too, bit 6 an expiry follows | [u64 expiry of the key's value]
+ * value:    u8 bit 0 the key has other entries too, bit 1 collapsed, bit 6 an expiry follows | [u64 expiry of the key's value]
  *
  * a value:  "1" false | "2" true | "3" number, 10 bytes of 7 bits | "4" text, 1 | "5" none
  *           in text, the bytes 0, 1 and 2 stand as 2 and a byte from 1 to 3
@@ -17,7 +17,8 @@
  * key with a long text, long arrays, or many or large combinations is **odd**: it has one entry with "0" in place of
  * all values. Every use of the index reads those too.
  *
- * Invariant: the entries depend on the index, the key and its value only. On disk: never change them.
+ * Invariant: the entries depend on the index, the key and its value only, unless they are collapsed (`collapse.ts`).
+ * On disk: never change them.
  *
  * @module
  */
@@ -47,6 +48,8 @@ const elementCountMax = 1_024;
 export const oddValues = "0";
 /** The bit of an entry whose key has others too. */
 export const severalFlag = 0x01;
+/** The bit of an odd entry that stands for the regular entries of its key. */
+export const collapsedFlag = 0x02;
 
 /** The entries of one key in one index. */
 export interface KeyEntries {
@@ -54,6 +57,7 @@ export interface KeyEntries {
   readonly keys: readonly string[];
   /** Bit n is set if they differ in field n. */
   readonly arrayFields: number;
+  readonly isCollapsed?: true;
 }
 
 /** An index as its entries are made. */
@@ -69,7 +73,7 @@ const offsetTag = "6";
 const layoutCountMax = 1_024;
 const layouts = new Map<number, Layout>();
 const bits = new DataView(new ArrayBuffer(8));
-const lasting = [Uint8Array.of(0), Uint8Array.of(severalFlag)];
+const lasting = [Uint8Array.of(0), Uint8Array.of(severalFlag), Uint8Array.of(collapsedFlag)];
 
 /** Returns the fields of an index. */
 export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
@@ -144,6 +148,11 @@ export function entriesOf(
   if (sizeBytes > entriesSizeBytesMax) return oddEntries(start, key);
   // A join gives a flat string. The memtable compares it often.
   return { keys: heads.map((head) => [head, key].join("\0")), arrayFields };
+}
+
+/** Returns the one entry of a collapsed key. */
+export function collapsedEntriesOf(index: DeclaredIndex, key: string): KeyEntries {
+  return { ...oddEntries(headOf(index), key), isCollapsed: true };
 }
 
 function oddEntries(start: string, key: string): KeyEntries {
@@ -274,8 +283,8 @@ export function decodeFieldValue(part: string): FieldValue {
 }
 
 /** Returns the value of each entry of a key. @param due The expiry of the key's value; `Infinity` if it stays. */
-export function entryValue({ keys }: KeyEntries, due: number): Uint8Array {
-  const flags = keys.length > 1 ? severalFlag : 0;
+export function entryValue({ keys, isCollapsed }: KeyEntries, due: number): Uint8Array {
+  const flags = keys.length > 1 ? severalFlag : isCollapsed ? collapsedFlag : 0;
   if (due === Infinity) return lasting[flags];
   const value = new Uint8Array(9);
   value[0] = flags | expiryFlag;

@@ -1,5 +1,5 @@
 /**
- * The one place at which entries of indexes are written: in the commit of their key, or by a step of a build.
+ * Writes entries of indexes: in the commit of their key, or by a step of a build. Only `collapse.ts` writes others.
  *
  * An entry expires with its value and is dropped with its key. So a value that nobody can read any more has left
  * nothing to remove.
@@ -13,8 +13,15 @@ import { type Catalog, type DeclaredIndex, EntryKind } from "../../../storage/mo
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { Document } from "../documents/fields.ts";
 import type { ReplicaStore } from "../model/replica_store.ts";
-import { valueExpiry } from "../model/value.ts";
-import { documentIn, entriesOf, entryValue, type KeyEntries } from "./entries.ts";
+import { leaseOf, valueExpiry } from "../model/value.ts";
+import { expandedIndexes, isCollapsed } from "./collapse.ts";
+import {
+  collapsedEntriesOf,
+  documentIn,
+  entriesOf,
+  entryValue,
+  type KeyEntries,
+} from "./entries.ts";
 
 /** A write of a key. */
 export interface KeyWrite {
@@ -47,20 +54,29 @@ export function indexWrite(store: ReplicaStore, catalog: Catalog, write: KeyWrit
   const { key, envelope, version } = write;
   const treeKey = treeKeyOf(key);
   if (!isIndexed(catalog, treeKey)) return catalog;
-  const before = indexed(store.get(treeKey, version)?.bytes);
+  const stored = store.get(treeKey, version)?.bytes;
+  const lease = stored && leaseOf(stored);
+  const expanded = stored && lease !== undefined
+    ? expandedIndexes(store, catalog.indexes, { key, envelope: stored, version })
+    : undefined;
+  const staysAttached = lease !== undefined && envelope !== undefined &&
+    leaseOf(envelope) === lease;
+  const before = expanded?.length === 0 ? undefined : indexed(stored);
   const after = indexed(envelope);
   let changed = catalog;
   for (const index of catalog.indexes) {
     if (!treeKey.startsWith(index.prefix)) continue;
-    const old = before === undefined ? noEntries : entriesOf(index, key, before.document);
-    const entries = after === undefined ? noEntries : entriesOf(index, key, after.document);
+    const collapsed = expanded?.includes(index) === false && collapsedEntriesOf(index, key);
+    const old = collapsed || entriesIn(index, key, before);
+    const entries = collapsed && staysAttached ? collapsed : entriesIn(index, key, after);
     for (const gone of old.keys) {
       if (entries.keys.includes(gone)) continue;
       store.writeLate(gone, version, EntryKind.tombstone, noBytes, 0, 0);
     }
     if (after === undefined) continue;
     const value = entryValue(entries, after.due);
-    const isValueSame = before?.due === after.due && old.keys.length === entries.keys.length;
+    const isValueSame = before?.due === after.due && old.keys.length === entries.keys.length &&
+      !collapsed;
     for (const entry of entries.keys) {
       if (isValueSame && old.keys.includes(entry)) continue;
       store.writeLate(entry, version, EntryKind.value, value, 0, value.length);
@@ -76,6 +92,7 @@ export function indexValue(
   index: DeclaredIndex,
   { key, envelope, version }: KeyWrite & { readonly envelope: Uint8Array },
 ): number {
+  if (isCollapsed(store, index, { key, envelope, version })) return 0;
   const entries = entriesOf(index, key, documentIn(envelope));
   const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
   for (const entry of entries.keys) {
@@ -95,6 +112,10 @@ function withArrays(catalog: Catalog, index: DeclaredIndex, found: number): Cata
   return arrayFields === index.arrayFields
     ? catalog
     : withIndex(catalog, { ...index, arrayFields });
+}
+
+function entriesIn(index: DeclaredIndex, key: string, value: Indexed | undefined): KeyEntries {
+  return value === undefined ? noEntries : entriesOf(index, key, value.document);
 }
 
 function indexed(envelope: Uint8Array | undefined): Indexed | undefined {

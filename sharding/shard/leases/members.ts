@@ -7,7 +7,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { Check, CommandResult, Database, Mutation } from "../api/database.ts";
-import { onLease } from "../commands/lease_mutation.ts";
+import { type LeaseMutation, onLease } from "../commands/lease_mutation.ts";
 import { keyOfMember, memberRangeOf } from "../model/lease.ts";
 import type { TreeRange } from "../model/key_codec.ts";
 import { type WalkOptions, walkRange } from "../model/range_walk.ts";
@@ -22,6 +22,15 @@ export interface MemberContext {
   readonly deadlineMs: number;
 }
 
+/** The same for a removal, which may take many steps. */
+export interface RemovalContext extends Omit<MemberContext, "deadlineMs"> {
+  /** Time limit of each step. */
+  readonly limitMs: number;
+  isStopped(): boolean;
+}
+
+/** Keys that are collapsed at once, each by a command in its own shard. */
+const collapseCountMax = 16;
 /** Values that are read at once, to see which lease they name. */
 const readCountMax = 64;
 
@@ -63,28 +72,34 @@ export async function sweepMembers(lease: string, context: MemberContext): Promi
 /** Deletes closed leases and their keys in one commit. @throws {ShardError} */
 export async function removeLeases(
   leases: readonly string[],
-  context: MemberContext,
+  context: RemovalContext,
 ): Promise<void> {
-  const releases: Mutation[] = [];
+  const next = () => ({ ...context, deadlineMs: context.clock.monotonicMs() + context.limitMs });
+  const reading = next();
+  const releases: LeaseMutation[] = [];
   for (const lease of leases) {
-    for (const key of await membersOf(lease, context)) {
+    for (const key of await membersOf(lease, reading)) {
       releases.push({ op: "lease", action: "release", key, lease });
     }
   }
   const ends = leases.map((lease) => onLease({ action: "end", lease }));
-  const remove = async (ends: readonly Mutation[], releases: readonly Mutation[]) => {
-    const label = leases.length === 1 ? `lease ${leases[0]} ended` : "leases ended";
-    const { outcome } = await commit({ mutations: [...ends, ...releases], label }, context);
-    if (outcome === "committed") return;
-    // Edits and indexes can outgrow the limits of a lease, and so one commit. The keys must not stay for ever.
-    const half = releases.length >> 1;
-    if (outcome !== "invalid" || leases.length > 1 || half === 0) {
-      throw new Error(`Cannot delete the keys of a lease: the result is ${outcome}`);
+  const label = leases.length === 1 ? `lease ${leases[0]} ended` : "leases ended";
+  const removal = { mutations: [...ends, ...releases], label };
+  let { outcome } = await commit(removal, next());
+  if (outcome === "invalid" && leases.length === 1) {
+    // The index entries of its keys are too many for one commit.
+    for (let start = 0; start < releases.length; start += collapseCountMax) {
+      if (context.isStopped()) return;
+      await Promise.all(
+        releases.slice(start, start + collapseCountMax)
+          .map((one) => commit({ mutations: [{ ...one, action: "collapse" }] }, next())),
+      );
     }
-    await remove([], releases.slice(0, half));
-    await remove(ends, releases.slice(half));
-  };
-  await remove(ends, releases);
+    ({ outcome } = await commit(removal, next()));
+  }
+  if (outcome !== "committed") {
+    throw new Error(`Cannot delete the keys of a lease: the result is ${outcome}`);
+  }
 }
 
 async function membersOf(lease: string, context: MemberContext): Promise<string[]> {

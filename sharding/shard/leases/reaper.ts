@@ -84,6 +84,9 @@ const quorumCheckMs = 1_000;
 const jobMsMax = 10_000;
 /** A shared commit gives up early: it may wait for a shard that only one of its leases needs. */
 const sharedJobMsMax = 2_000;
+/** Each failure adds this much time for each key: a removal reads the values, which edits may have made large. */
+const retryMsPerKey = 10;
+const longerRetryCountMax = 64;
 const jobCountMax = 32;
 const batchLeaseCountMax = 500;
 const batchKeyCountMax = 1_000;
@@ -337,14 +340,15 @@ export class Reaper {
 
   async #end(leases: readonly LedLease[]): Promise<void> {
     const { clock, enable } = this.#config;
-    const deadlineMs = clock.monotonicMs() + (leases.length > 1 ? sharedJobMsMax : jobMsMax);
+    const limitMs = leases.length > 1 ? sharedJobMsMax : limitMsOf(leases[0]);
+    const deadlineMs = clock.monotonicMs() + limitMs;
     await enable(deadlineMs);
     const open = leases.filter(({ record }) => !record.isClosed);
     await Promise.all(open.map(({ id }) => this.#close(id, deadlineMs)));
     // A lock may have blocked a close.
     const closed = leases.filter(({ record }) => record.isClosed).map(({ id }) => id);
     if (closed.length === 0 || this.#task.isStopped) return;
-    await removeLeases(closed, { ...this.#config, deadlineMs });
+    await removeLeases(closed, { ...this.#config, limitMs, isStopped: () => this.#task.isStopped });
   }
 
   async #close(lease: string, deadlineMs: number): Promise<void> {
@@ -365,4 +369,10 @@ export class Reaper {
     this.#loggedAtMs = nowMs;
     this.#config.logger.log("warn", "lease_upkeep_failed", { error: String(error) });
   }
+}
+
+/** Returns the time limit for the next attempt to end a lease by itself. */
+function limitMsOf({ end, record }: LedLease): number {
+  return jobMsMax +
+    Math.min(end?.failureCount ?? 0, longerRetryCountMax) * record.memberCount * retryMsPerKey;
 }

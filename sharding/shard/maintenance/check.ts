@@ -29,7 +29,14 @@ import { walkRange } from "../model/range_walk.ts";
 import type { Replica } from "../replica/replica.ts";
 import { valueExpiry } from "../model/value.ts";
 import { claimFaults, type SpanReader } from "./claim_check.ts";
-import { documentIn, entriesOf, entryValue } from "../indexes/entries.ts";
+import { isCollapsed } from "../indexes/collapse.ts";
+import {
+  collapsedEntriesOf,
+  documentIn,
+  entriesOf,
+  entryValue,
+  type KeyEntries,
+} from "../indexes/entries.ts";
 
 /** A difference between an index and a key. */
 export interface IndexFault {
@@ -188,7 +195,7 @@ class ShardCheck implements Disposable {
     const treeKey = treeKeyOf(key);
     if (index !== undefined && treeKey.startsWith(index.prefix)) {
       const envelope = this.#get(treeKey);
-      const entries = envelope && entriesOf(index, key, documentIn(envelope));
+      const entries = envelope && this.#entriesOf(index, key, envelope);
       if (entries?.keys.includes(entry)) return undefined;
     }
     // Its index may have come or gone since the check began.
@@ -208,7 +215,7 @@ class ShardCheck implements Disposable {
     key: string,
     envelope: Uint8Array,
   ): IndexFault["kind"] | undefined {
-    const entries = entriesOf(index, key, documentIn(envelope));
+    const entries = this.#entriesOf(index, key, envelope);
     const wanted = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
     const isBuilt = isBuiltFor(index, key);
     const expiry = (value: Uint8Array) => valueExpiry(value, 0, value.length);
@@ -221,6 +228,12 @@ class ShardCheck implements Disposable {
       if (entries.arrayFields & ~(this.#now(index)?.arrayFields ?? 0)) return "arrays";
     }
     return undefined;
+  }
+
+  #entriesOf(index: DeclaredIndex, key: string, envelope: Uint8Array): KeyEntries {
+    return isCollapsed(this.#replica.store, index, { key, envelope, version: this.#held.version })
+      ? collapsedEntriesOf(index, key)
+      : entriesOf(index, key, documentIn(envelope));
   }
 
   /** Returns an index as the catalog has it by now; undefined if it was dropped. */

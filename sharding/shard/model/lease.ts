@@ -44,7 +44,7 @@ export const leaseLimits = {
   ttlMsMax: 86_400_000,
   keyCountMax: 10_000,
   keySizeBytesMax: 4_194_304,
-  /** The rest of `loadBytesMax` is for their index entries. */
+  /** As they were attached. Edits do not count. */
   valueSizeKibMax: 49_152,
   /** In one shard. */
   leaseCountMax: 100_000,

@@ -26,6 +26,7 @@ const mistakes: [string, Mistake, string][] = [
   ["a closed lease takes a key", "attach_unchecked", "a key outlives its lease"],
   ["the keys are read before the close", "keys_read_before_close", "a key outlives its lease"],
   ["a new leader ignores a closed lease", "closed_forgotten", "everybody waits"],
+  ["index entries are never collapsed", "never_collapsed", "everybody waits"],
 ];
 
 for (const [about, mistake, expected] of mistakes) {

@@ -24,7 +24,8 @@ export type Mistake =
   | "wall_clock"
   | "attach_unchecked"
   | "keys_read_before_close"
-  | "closed_forgotten";
+  | "closed_forgotten"
+  | "never_collapsed";
 
 interface Leader {
   deadline: number;
@@ -42,10 +43,12 @@ interface State {
   leaders: Leader[];
   record: "open" | "closed" | "gone";
   hasKey: boolean;
+  /** Set while the key has more index entries than one commit may delete. */
+  isOversized: boolean;
   renewal: { sentAt: number; extendedBy: number | null } | null;
   /** The holder relies on the lease until then. */
   safeUntil: number;
-  left: { renewals: number; elections: number; jumps: number; attaches: number };
+  left: { renewals: number; elections: number; jumps: number; attaches: number; growths: number };
 }
 
 const ttl = 2;
@@ -61,9 +64,10 @@ export function protocol(scenario: Scenario, mistake?: Mistake): Model<State> {
       leaders: [{ deadline: ttl, isExpired: false, hasSeenKey: null, isIdle: false, isSet: false }],
       record: "open",
       hasKey: false,
+      isOversized: false,
       renewal: null,
       safeUntil: ttl,
-      left: { ...scenario, jumps: 1, attaches: 1 },
+      left: { ...scenario, jumps: 1, attaches: 1, growths: 1 },
     },
     nameOf: (state) => JSON.stringify(state),
     steps: (state) => state.record === "gone" ? [] : stepsOf(state, mistake),
@@ -112,6 +116,13 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
       next.hasKey = true;
     }, true);
   }
+  // Only the removal depends on the size, so growth before the close is the same as growth right after it.
+  if (left.growths > 0 && state.hasKey && record === "closed") {
+    add("an edit or a new index adds entries", (next) => {
+      next.left.growths--;
+      next.isOversized = true;
+    }, true);
+  }
   if (renewal === null && left.renewals > 0) {
     add("the holder sends a renewal", (next) => {
       next.left.renewals--;
@@ -155,7 +166,15 @@ function stepsOf(state: State, mistake: Mistake | undefined): Step<State>[] {
     if (mayRead && leader.hasSeenKey === null) {
       add(`leader ${term} reads the keys`, (next) => next.leaders[term].hasSeenKey = state.hasKey);
     }
-    if (record === "closed" && leader.hasSeenKey !== null) {
+    const isRefused = leader.hasSeenKey === true && state.isOversized;
+    if (isRefused && mistake !== "never_collapsed") {
+      add(
+        `leader ${term} collapses the entries`,
+        (next) => next.isOversized = false,
+        term !== current,
+      );
+    }
+    if (record === "closed" && leader.hasSeenKey !== null && !isRefused) {
       // A deposed leader may get it through, but may also have crashed.
       add(`leader ${term} removes the keys and the lease`, (next) => {
         next.record = "gone";

@@ -1,0 +1,127 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Mutation } from "../../../../sharding/shard/api/database.ts";
+import { loadLimits } from "../../../../sharding/shard/commands/load.ts";
+import { LocalDatabase } from "../../../../sharding/shard/database_local.ts";
+import { keysOf, LeaseCluster } from "./lease_cluster.ts";
+
+/** Enough for each of two shards to weigh its part. */
+const keys = keysOf("k/", 160);
+const tags = Array.from({ length: 12 }, (_, at) => at);
+const json = { headers: { "content-type": "application/merge-patch+json" } };
+
+/** Lowers the limit of a commit until the end of a scope. */
+function withLoadLimit(sizeBytesMax: number): Disposable {
+  const before = { ...loadLimits };
+  Object.assign(loadLimits, { sizeBytesMax });
+  return { [Symbol.dispose]: () => void Object.assign(loadLimits, before) };
+}
+
+async function addIndex(cluster: LeaseCluster, field: string): Promise<void> {
+  await cluster.ok(`PUT admin/indexes?prefix=k/&fields=${field}`, {});
+  await cluster.scheduler.run(2_000);
+}
+
+async function attach(cluster: LeaseCluster, names: string[], value: unknown): Promise<string> {
+  const lease = await cluster.grant("1h");
+  await cluster.ok("POST txn", {
+    mutations: names.map((key) => ({ op: "set", key, value, lease })),
+  });
+  return lease;
+}
+
+/** Checks the indexes, and returns the number of their entries. */
+async function checkedEntryCount(
+  { scheduler, members: [{ node }] }: LeaseCluster,
+): Promise<number> {
+  ok(node !== undefined);
+  const { faults, entryCount } = await scheduler.until(node.checkIndexes());
+  deepEqual(faults, []);
+  return entryCount;
+}
+
+async function matches(cluster: LeaseCluster, where: string): Promise<string[]> {
+  const { entries } = await cluster.ok(`GET kv?prefix=k/&where=${where}`);
+  return entries.map(({ key }: { key: string }) => key);
+}
+
+for (const [shardCount, cause] of [[1, "edits"], [2, "a later index"]] as const) {
+  // Guarantee: LEA-1
+  Deno.test(`a lease ends in one commit after ${cause} made its keys too large for one`, async () => {
+    // Even one entry for each key is more.
+    using _ = withLoadLimit(4_096);
+    using cluster = await LeaseCluster.open({ roles: ["data"], shardCount });
+    const lease = await attach(cluster, keys, cause === "edits" ? {} : { tags });
+    await addIndex(cluster, "tags");
+    if (cause === "edits") {
+      await cluster.scheduler.until(Promise.all(
+        keys.map((key) => cluster.send(`PATCH kv/${key}`, { ...json, body: { tags } })),
+      ));
+    }
+    await cluster.ok("PUT kv/k/stays", { tags: 1 });
+    equal(await checkedEntryCount(cluster), keys.length * tags.length + 1);
+    const deletes = keys.map((key) => ({ op: "delete", key }));
+    equal((await cluster.call("POST txn", { body: { mutations: deletes } })).status, 400);
+    await cluster.ok(`DELETE leases/${lease}`);
+    deepEqual(await cluster.keys(), ["k/stays"]);
+    deepEqual(await matches(cluster, "tags=1"), ["k/stays"]);
+    equal(await checkedEntryCount(cluster), 1);
+    const [member] = cluster.members;
+    const histories = await cluster.scheduler.until(Promise.all(
+      keys.map((key) =>
+        member.node?.database.history(key, { ...member.deadline(5_000), limit: 1 })
+      ),
+    ));
+    equal(new Set(histories.map((one) => one?.versions[0].version)).size, 1);
+  });
+}
+
+Deno.test("index entries stay collapsed while their key is attached, and queries find it", async () => {
+  using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 1 });
+  const [member] = cluster.members;
+  const names = ["k/a", "k/b", "k/c", "k/d"];
+  const lease = await attach(cluster, names, { tags });
+  await addIndex(cluster, "tags");
+  const run = (mutations: Mutation[]) => {
+    const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
+    return member.node?.database.run(command, member.deadline(1_000));
+  };
+  // The second index is declared, but not built yet.
+  await cluster.ok("PUT admin/indexes?prefix=k/&fields=name", {});
+  await cluster.scheduler.until(Promise.resolve(
+    run(names.map((key) => ({ op: "lease", action: "collapse", key, lease }))),
+  ));
+  await cluster.scheduler.run(2_000);
+  equal(await checkedEntryCount(cluster), 2 * names.length);
+  deepEqual([await matches(cluster, "tags=1"), await matches(cluster, "tags=99")], [names, []]);
+
+  await cluster.ok("PATCH kv/k/a", { tags: [98, 99] }, json);
+  equal(await checkedEntryCount(cluster), 2 * names.length);
+  await cluster.ok("PUT kv/k/b", { tags: [1, 99] });
+  await cluster.ok(`PUT kv/k/c?lease=${await cluster.grant("1h")}`, { tags: [2, 99] });
+  await cluster.ok("DELETE kv/k/d");
+  equal(await checkedEntryCount(cluster), 2 + 3 + 3);
+  deepEqual(await matches(cluster, "tags=99"), ["k/a", "k/b", "k/c"]);
+  await cluster.ok(`DELETE leases/${lease}`);
+  equal(await checkedEntryCount(cluster), 3 + 3);
+  deepEqual(await matches(cluster, "tags=99"), ["k/b", "k/c"]);
+});
+
+Deno.test("a removal that takes longer than its time limit gets more time", async () => {
+  using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 1 });
+  const lease = await cluster.grant("1h", keys);
+  const { scheduler, members: [{ clock }] } = cluster;
+  const { run } = LocalDatabase.prototype;
+  using _ = { [Symbol.dispose]: () => void (LocalDatabase.prototype.run = run) };
+  let attemptCount = 0;
+  LocalDatabase.prototype.run = async function (command, options) {
+    if (options.label === `lease ${lease} ended`) {
+      attemptCount++;
+      // As if it were reading gigabytes of values.
+      await clock?.sleep(11_000);
+    }
+    return await run.call(this, command, options);
+  };
+  await cluster.call(`DELETE leases/${lease}`);
+  await scheduler.run(25_000);
+  deepEqual([await cluster.keys(), attemptCount], [[], 2]);
+});
