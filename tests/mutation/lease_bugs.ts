@@ -131,6 +131,13 @@ export const leaseBugs: readonly PlantedBug[] = [
     replace: "const retryMsPerKey = 0;",
   },
   {
+    ...removal("share one close"),
+    name: "a locked lease breaks up the leases that expire with it",
+    file: reaper,
+    find: 'outcome !== "blocked" || leases.length === 1',
+    replace: "true",
+  },
+  {
     ...limits("before authentication"),
     name: "any token revokes a lease without an owner",
     file: keeper,

@@ -35,6 +35,7 @@ import type { CommandResult, LeaseRefusal } from "../model/command_result.ts";
 import { entriesOf } from "../model/cursor_entries.ts";
 import type { Declaration } from "../model/declarations.ts";
 import {
+  closedLeaseRecord,
   decodeLeaseRecord,
   encodeLeaseRecord,
   encodeMember,
@@ -210,7 +211,19 @@ function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] 
     const record = { ttlMs, owner: token, tenant, isClosed: false, ...empty };
     return [recordWrite(leaseIdOf(lease, version), record)];
   }
-  const found = store.get(recordEntryOf(lease), version);
+  const entry = recordEntryOf(lease);
+  const found = store.get(entry, version);
+  // Thousands of leases may end at once, so these two do not decode the record.
+  if (action === "close") {
+    const bytes = found && closedLeaseRecord(found.bytes);
+    return bytes === undefined ? [] : [{ entry, bytes }];
+  }
+  if (action === "end") {
+    if (found === undefined) return [];
+    const range = { ...memberRangeOf(lease), version };
+    const members = yield* liveTreeKeys(store, range, { keyCountMax: Infinity });
+    return [entry, ...members].map((one) => ({ entry: one, bytes: undefined }));
+  }
   const record = found && decodeLeaseRecord(new ByteReader(found.bytes));
   if (action === "attach") {
     if (record === undefined || record.isClosed) return refused("lease_not_found", lease);
@@ -219,14 +232,7 @@ function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] 
     const linked = links && mutation.keys?.find((key) => isLinked(links, key));
     if (linked !== undefined) return refused("lease_linked", lease, linked);
   }
-  if (record === undefined) return [];
-  if (action === "close") {
-    return record.isClosed ? [] : [recordWrite(lease, { ...record, isClosed: true })];
-  }
-  if (action !== "end") return yield* memberWrites(mutation, record, commit);
-  const range = { ...memberRangeOf(lease), version };
-  const members = yield* liveTreeKeys(store, range, { keyCountMax: Infinity });
-  return [recordEntryOf(lease), ...members].map((entry) => ({ entry, bytes: undefined }));
+  return record === undefined ? [] : yield* memberWrites(mutation, record, commit);
 }
 
 function* memberWrites(

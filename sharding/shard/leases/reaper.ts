@@ -344,20 +344,23 @@ export class Reaper {
     const deadlineMs = clock.monotonicMs() + limitMs;
     await enable(deadlineMs);
     const open = leases.filter(({ record }) => !record.isClosed);
-    await Promise.all(open.map(({ id }) => this.#close(id, deadlineMs)));
+    await this.#close(open, deadlineMs);
     // A lock may have blocked a close.
     const closed = leases.filter(({ record }) => record.isClosed).map(({ id }) => id);
     if (closed.length === 0 || this.#task.isStopped) return;
     await removeLeases(closed, { ...this.#config, limitMs, isStopped: () => this.#task.isStopped });
   }
 
-  async #close(lease: string, deadlineMs: number): Promise<void> {
-    if (this.#task.isStopped) return;
-    const mutations = [onLease({ action: "close", lease })];
+  async #close(leases: readonly LedLease[], deadlineMs: number): Promise<void> {
+    if (this.#task.isStopped || leases.length === 0) return;
+    const mutations = leases.map(({ id }) => onLease({ action: "close", lease: id }));
     const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
     const encode = (out: ByteWriter) => encodeCommand(out, command, { valueSizeBytesMax: 0 });
     const proposal = { encode, touched: footprint(command), freesRoom: true };
-    await this.#config.leader.decide(proposal, { term: this.term, deadlineMs });
+    const { outcome } = await this.#config.leader.decide(proposal, { term: this.term, deadlineMs });
+    if (outcome !== "blocked" || leases.length === 1) return;
+    // The lock of one lease must not hold up the others.
+    await Promise.all(leases.map((one) => this.#close([one], deadlineMs)));
   }
 
   #failed(error: unknown): void {

@@ -54,6 +54,7 @@ export const leaseLimits = {
 export const recordRange: TreeRange = rangeOf(linkSpaces.lease);
 
 const idPattern = new RegExp(`^[0-9a-f]{${leaseIdLength}}$`);
+const decoder = new TextDecoder();
 const versionDigitCount = 16;
 const memberKeyStart = linkSpaces.leaseMember.length + leaseIdLength;
 
@@ -125,9 +126,17 @@ export function decodeLeaseRecord(reader: ByteReader): LeaseRecord {
     memberCount: reader.varint(),
     memberSizeBytes: reader.varint(),
     valueSizeKib: reader.varint(),
-    tenant: new TextDecoder().decode(reader.bytesPrefixed()),
-    owner: new TextDecoder().decode(reader.bytes(reader.remaining)),
+    tenant: textOf(reader.bytesPrefixed()),
+    owner: textOf(reader.bytes(reader.remaining)),
   };
+}
+
+/** Returns a copy of the bytes of a record that is closed; undefined if it was closed already. */
+export function closedLeaseRecord(bytes: Uint8Array): Uint8Array | undefined {
+  if (bytes[0] !== 0) return undefined;
+  const closed = new Uint8Array(bytes);
+  closed[0] = 1;
+  return closed;
 }
 
 /** Returns the size of a value as leases count it. Rounding spares most rewrites a change of the record. */
@@ -162,6 +171,10 @@ export function decodeLeaseWrites(source: Uint8Array): LeaseWrite[] {
     writes.push({ entry, bytes: reader.u8() === 0 ? undefined : reader.bytesPrefixed() });
   }
   return writes;
+}
+
+function textOf(bytes: Uint8Array): string {
+  return bytes.length === 0 ? "" : decoder.decode(bytes);
 }
 
 function rangeOf(prefix: string): TreeRange {

@@ -2,6 +2,8 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Mutation } from "../../../../sharding/shard/api/database.ts";
 import { loadLimits } from "../../../../sharding/shard/commands/load.ts";
 import { LocalDatabase } from "../../../../sharding/shard/database_local.ts";
+import { Leader } from "../../../../sharding/shard/replica/leader.ts";
+import { leaseKeyOf } from "../../../../storage/mod.ts";
 import { keysOf, LeaseCluster } from "./lease_cluster.ts";
 
 /** Enough for each of two shards to weigh its part. */
@@ -44,6 +46,15 @@ async function matches(cluster: LeaseCluster, where: string): Promise<string[]> 
   return entries.map(({ key }: { key: string }) => key);
 }
 
+/** Returns the number of commits in which some keys were last written. */
+async function deletionCommitCount(cluster: LeaseCluster, names: string[]): Promise<number> {
+  const [member] = cluster.members;
+  const histories = await cluster.scheduler.until(Promise.all(
+    names.map((key) => member.node?.database.history(key, { ...member.deadline(5_000), limit: 1 })),
+  ));
+  return new Set(histories.map((one) => one?.versions[0].version)).size;
+}
+
 for (const [shardCount, cause] of [[1, "edits"], [2, "a later index"]] as const) {
   // Guarantee: LEA-1
   Deno.test(`a lease ends in one commit after ${cause} made its keys too large for one`, async () => {
@@ -65,13 +76,7 @@ for (const [shardCount, cause] of [[1, "edits"], [2, "a later index"]] as const)
     deepEqual(await cluster.keys(), ["k/stays"]);
     deepEqual(await matches(cluster, "tags=1"), ["k/stays"]);
     equal(await checkedEntryCount(cluster), 1);
-    const [member] = cluster.members;
-    const histories = await cluster.scheduler.until(Promise.all(
-      keys.map((key) =>
-        member.node?.database.history(key, { ...member.deadline(5_000), limit: 1 })
-      ),
-    ));
-    equal(new Set(histories.map((one) => one?.versions[0].version)).size, 1);
+    equal(await deletionCommitCount(cluster, keys), 1);
   });
 }
 
@@ -124,4 +129,39 @@ Deno.test("a removal that takes longer than its time limit gets more time", asyn
   await cluster.call(`DELETE leases/${lease}`);
   await scheduler.run(25_000);
   deepEqual([await cluster.keys(), attemptCount], [[], 2]);
+});
+
+Deno.test("leases that expire together share one close, unless one of them is locked", async () => {
+  using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 1 });
+  const { decide } = Leader.prototype;
+  using _ = { [Symbol.dispose]: () => void (Leader.prototype.decide = decide) };
+  const closeCounts: number[] = [];
+  let locked = "";
+  Leader.prototype.decide = function (offer, options) {
+    const { writes } = offer.touched;
+    if (writes.includes(locked)) return Promise.resolve({ outcome: "blocked" });
+    closeCounts.push(writes.length);
+    return decide.call(this, offer, options);
+  };
+  const grantTogether = async () => {
+    const replies = await cluster.scheduler.until(Promise.all(
+      Array.from({ length: 5 }, () => cluster.send("POST leases", { body: { ttl: "1s" } })),
+    ));
+    return replies.map(({ body }): string => body.id);
+  };
+  const remaining = async () => {
+    await cluster.scheduler.run(2_000);
+    const { activeCount = 0, endingCount = 0 } = cluster.members[0].node?.statistics().leases ?? {};
+    return activeCount + endingCount;
+  };
+  await grantTogether();
+  deepEqual([await remaining(), closeCounts], [0, [5]]);
+
+  const [first, ...others] = await grantTogether();
+  for (const lease of others) await cluster.ok(`PUT kv/${lease}?lease=${lease}`, 1);
+  locked = leaseKeyOf(first);
+  equal(await remaining(), 1);
+  equal(await deletionCommitCount(cluster, others), 1);
+  locked = "";
+  equal(await remaining(), 0);
 });
