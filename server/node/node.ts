@@ -16,7 +16,6 @@ import {
   archiveKeyIdOf,
   type CheckProgress,
   hasCompoundUnique,
-  hasLinks,
   isLeaseKey,
   StorageError,
   type VacuumReport,
@@ -142,9 +141,7 @@ export class Node {
       knownOlderMember: (feature) => knownOlderMember(parts, feature),
       whyInexact,
       enableUpdates: (deadlineMs) => updates.enable(deadlineMs),
-      tracksDerivedWrites: () =>
-        (router.placed.hasLinks || parts.shards.some(({ replica }) => hasLinks(replica.catalog))) &&
-        updates.isAvailable,
+      tracksDerivedWrites: () => updates.isEnabled,
       isRestoreUnknown: () => !(knowsRestore ||= hasHeardOfRestore(parts)),
       recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
       // Once there is one, an unreachable member needs the feature anyway.

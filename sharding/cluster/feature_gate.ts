@@ -32,24 +32,25 @@ export class FeatureGate {
 
   /** Records that the feature is in use. Undefined if that is known. @throws {ShardError} `upgrading` (rejected). */
   enable(deadlineMs: number): Promise<void> | undefined {
-    if (this.#isEnabled) return undefined;
+    if (this.isEnabled) return undefined;
     return this.#enabling ??= this.#enable(deadlineMs).finally(() => this.#enabling = undefined);
   }
 
   /** Checks that the feature is in use, or no reachable member lacks it. @throws {ShardError} `upgrading`. */
   check(): void {
     const { sources, feature } = this.#config;
-    const older = this.#isEnabled ? undefined : knownOlderMember(sources, feature);
+    const older = this.isEnabled ? undefined : knownOlderMember(sources, feature);
     if (older !== undefined) throw this.#upgrading(`${older} runs an older version`);
   }
 
   /** True if the feature is in use, or all members are known to support it. */
   get isAvailable(): boolean {
     const { sources, feature } = this.#config;
-    return this.#isEnabled || whyUnconfirmed(sources, feature) === undefined;
+    return this.isEnabled || whyUnconfirmed(sources, feature) === undefined;
   }
 
-  get #isEnabled(): boolean {
+  /** True if this node knows that the feature is in use. */
+  get isEnabled(): boolean {
     const { sources, feature } = this.#config;
     return sources.machine.state.features?.includes(feature) === true;
   }

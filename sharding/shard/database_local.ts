@@ -82,7 +82,7 @@ import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
-import { hasDerivable, hasDerivedWrites, withDerivedWrites } from "./derived_commands.ts";
+import { bringsDerivedWrites, hasDerivable, withDerivedWrites } from "./derived_commands.ts";
 import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
 import { declaresCompoundUnique, isExactDeclaration } from "./model/declarations.ts";
 import { sortedDocument } from "./query/step.ts";
@@ -115,7 +115,7 @@ export interface LocalDatabaseConfig {
   checkServing?(): void;
   /** Allows edits, conditions and range checks in the log. Undefined if they are allowed already. */
   enableUpdates?(deadlineMs: number): Promise<void> | undefined;
-  /** Tells whether the cluster has had links, and all members support derived writes. */
+  /** Tells whether `enableUpdates` has succeeded in this cluster. */
   tracksDerivedWrites?(): boolean;
   /** See `Database.isRestoreUnknown`. */
   isRestoreUnknown?(): boolean;
@@ -500,10 +500,10 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
-    const command = hasDerivable(given) && this.#config.tracksDerivedWrites?.()
+    const command = hasDerivable(given) && (this.#config.tracksDerivedWrites?.() || isUpdate(given))
       ? withDerivedWrites(given)
       : given;
-    const enabling = (isUpdate(command) || hasDerivedWrites(command)) && !this.#standby("write")
+    const enabling = (isUpdate(command) || bringsDerivedWrites(command)) && !this.#standby("write")
       ? this.#config.enableUpdates?.(options.deadlineMs)
       : undefined;
     if (enabling === undefined) return this.#proposeEnabled(command, options, order);

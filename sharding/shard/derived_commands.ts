@@ -2,7 +2,8 @@
  * Decides before a command is proposed whether it leaves derived writes of linked keys (`Write.isDerived`).
  *
  * Edits always do. `append` and the sums of Deno KV that do not merge are older than peer protocol 15, so the choice
- * is recorded in the log, and every replica and every replay computes the same records.
+ * is recorded in the log, and every replica and every replay computes the same records. They are marked only once edits
+ * are in use: otherwise they would wait for the meta group, and prevent a downgrade.
  *
  * @module
  */
@@ -24,9 +25,8 @@ export function withDerivedWrites(command: Transaction): Transaction {
   return { ...command, mutations };
 }
 
-/** Returns whether a command has a marked mutation, or brings a derived write from another cluster. */
-export function hasDerivedWrites(command: Command): boolean {
-  if (command.kind === "transaction") return command.mutations.some((one) => "isDerived" in one);
+/** Returns whether a command brings a derived write from another cluster. */
+export function bringsDerivedWrites(command: Command): boolean {
   return command.kind === "link" &&
     command.changes.some(([, change]) =>
       "fresh" in change && change.fresh.some(({ isDerived }) => isDerived)

@@ -197,9 +197,9 @@ export class Site {
     return { deadlineMs: this.#all.clock.monotonicMs() + 30_000 };
   }
 
-  /** Opens the nodes that are closed. */
-  async start(): Promise<void> {
-    const closed = this.#names.filter((name) => !this.nodes.has(name));
+  /** Opens some nodes, or all, if they are closed. */
+  async start(names: readonly string[] = this.#names): Promise<void> {
+    const closed = names.filter((name) => !this.nodes.has(name));
     // The coordinator comes last: all others have claimed, and wait.
     await Promise.all(
       closed.map((name, place) =>
