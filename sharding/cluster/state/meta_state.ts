@@ -569,6 +569,8 @@ function recover(
   const lost = state.members.filter((member) => member.nodeId !== nodeId);
   const recovered: MetaState = {
     ...withRecoveredVersion(state, version),
+    // The oracle must resume above it, even if it came from a clock that is corrected before the first draw.
+    ...stale && { windowEnd: Math.max(state.windowEnd, version ?? 0) },
     clusterId,
     members: state.members.filter((member) => member.nodeId === nodeId),
     removedIds: [...state.removedIds, ...lost.map((member) => member.nodeId)]

@@ -1,6 +1,9 @@
-import { deepEqual, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { ConsensusError } from "../../../consensus/mod.ts";
 import { recoverQuorum } from "../../../server/node/mod.ts";
+import type { CommandResult } from "../../../sharding/shard/model/command_result.ts";
 import { RangeTurns } from "../../../sharding/shard/range_turns.ts";
+import { GroupCalls } from "../../../sharding/shard/rpc/group_calls.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
@@ -48,7 +51,7 @@ async function assertFenced(cluster: ArchivedCluster, name: string, seen: number
 async function recover(
   cluster: ArchivedCluster,
   image: DiskImage,
-  protocolVersion?: number,
+  options: { protocolVersion?: number; clockAheadMs?: number } = {},
 ): Promise<void> {
   const { scheduler } = cluster.world;
   const disk = new SimDisk(image);
@@ -56,7 +59,7 @@ async function recover(
   await scheduler.until(
     recoverQuorum({ ...given, random: new SeededRandom(1), isConfirmed: true }),
   );
-  await cluster.start([["a", disk.image]], { isArchiving: false, protocolVersion });
+  await cluster.start([["a", disk.image]], { isArchiving: false, ...options });
   await scheduler.until(cluster.member("a").node.cluster.created);
 }
 
@@ -162,10 +165,65 @@ Deno.test("A recovery with peer protocol 14 fails earlier range checks after the
   const seen = await list(cluster, "b");
   for (const name of "bc") cluster.kill(name);
   await cluster.run(1_000);
-  await recover(cluster, image, 14);
+  await recover(cluster, image, older);
   await cluster.run(1_000);
   await restart(cluster, "a");
   // Nobody has written since, so the first read has a version from before the recovery too.
   deepEqual(await outcomes(cluster, "a", seen.version), Array(3).fill("check_failed"));
   await assertFenced(cluster, "a", seen.version);
 });
+
+for (const shardCount of [1, 2]) {
+  for (const clockAheadMs of [-3_600_000, 3_600_000]) {
+    Deno.test(`New range checks hold after recover-quorum of ${shardCount} shards with a clock off by ${clockAheadMs} ms`, async () => {
+      await using cluster = ArchivedCluster.closed([..."abc"], { shardCount });
+      await cluster.start(cluster.names.map((name) => [name, undefined]), { isArchiving: false });
+      await cluster.member("b").put("kept", "");
+      await cluster.run(1_000);
+      const [image] = [..."abc"].map((name) => cluster.kill(name));
+      await recover(cluster, image, { clockAheadMs });
+      // The restart corrects the clock.
+      if (clockAheadMs > 0) await restart(cluster, "a");
+      const { version } = await list(cluster, "a");
+      deepEqual(await outcomes(cluster, "a", version), Array(3).fill("committed"));
+    });
+  }
+}
+
+for (const shardCount of [1, 2]) {
+  Deno.test(`A transaction with a range check that survives give-up with ${shardCount} shards is not reported as failed`, async () => {
+    const [opened, image] = await withStaleCopy(shardCount);
+    await using cluster = opened;
+    await cluster.start([["c", image]], { isArchiving: false });
+    await cluster.run(3_000);
+    const key = keysIn(cluster, 0)[1];
+    const command = transaction({
+      checks: [{ range, since: (await list(cluster, "a")).version }],
+      mutations: [{ op: "set", key, value: text("once") }],
+    });
+    const { node, soon, scheduler } = cluster.member("a");
+    const id = new Uint8Array(16);
+    const options = { deadlineMs: soon.deadlineMs + 60_000, request: { id, fingerprint: id } };
+    // The leader is lost after the commit, and so is its response.
+    const { atLeaderOnce } = GroupCalls.prototype;
+    using patch = new DisposableStack();
+    patch.defer(() => void (GroupCalls.prototype.atLeaderOnce = atLeaderOnce));
+    const lost = Promise.withResolvers<void>();
+    GroupCalls.prototype.atLeaderOnce = async function (call, options) {
+      const answer = await atLeaderOnce.call(this, call, options);
+      if ((answer as CommandResult | undefined)?.outcome !== "committed") return answer as never;
+      patch.dispose();
+      await cluster.member("a").clock.sleep(500);
+      for (const name of "de") cluster.kill(name);
+      await cluster.member("a").clock.sleep(3_000);
+      lost.resolve();
+      throw new ConsensusError("outcome_unknown", "The response was lost");
+    };
+    const inFlight = node.database.run(command, options).catch(({ code }) => ({ outcome: code }));
+    await scheduler.until(lost.promise);
+    ok((await cluster.member("a").run({ kind: "give_up", names: ["d", "e"] })).isDone);
+    equal((await scheduler.until(inFlight)).outcome, "outcome_unknown");
+    equal(await cluster.member("a").text(key), "once");
+    equal((await scheduler.until(node.database.run(command, options))).outcome, "committed");
+  });
+}
