@@ -194,8 +194,7 @@ export class Round {
       if (member.state !== "preparing") return;
       member.state = "deciding";
       try {
-        const whole = member.plan.touched;
-        this.#decided(index, await leader.decide(offer, { ...options, whole }));
+        this.#decided(index, await leader.decide(offer, options));
       } catch (error) {
         this.#isInDoubt ||= isUncertain(error);
         member.reject(error);
