@@ -1,7 +1,7 @@
 /**
  * Delays requests with a session or a cursor on a node that cannot tell yet whether a restore has discarded them.
  *
- * A node learns that from its own replicas, or from the first report of a shard's leader. Answering earlier would
+ * A node learns that from its own replicas, or from the first report or response of another. Answering earlier would
  * advance the session past the discarded versions, and the client would never notice its lost writes.
  *
  * @module

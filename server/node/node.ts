@@ -142,7 +142,8 @@ export class Node {
       whyInexact,
       enableUpdates: (deadlineMs) => updates.enable(deadlineMs),
       tracksDerivedWrites: () => updates.isEnabled,
-      isRestoreUnknown: () => !(knowsRestore ||= hasHeardOfRestore(parts)),
+      isRestoreUnknown: () =>
+        !(knowsRestore ||= hasHeardOfRestore(parts)) || lagsBehindPromotion(parts),
       recoveredVersion: (deadlineMs) => recoveredVersion(parts, { deadlineMs }),
       // Once there is one, an unreachable member needs the feature anyway.
       whyNoCompoundUnique: () =>
@@ -399,8 +400,14 @@ export class Node {
 
 /** Tells whether a node with data knows the versions that a restore has discarded, if there are any. */
 function hasHeardOfRestore({ router, shards, machine: { state } }: NodeParts): boolean {
-  if (router.isPlaced) return router.placed.shards.some(({ isHeard }) => isHeard);
+  if (router.isPlaced) return router.placed.isHeard;
   if (shards.some(({ replica }) => replica.appliedIndex > 0)) return true;
   // A new member forwards writes while it receives its data, which may take long.
-  return state.clusterId !== "" && !state.events.some(({ kind }) => kind === "restored");
+  return state.clusterId !== "" && state.standby?.end === undefined &&
+    !state.events.some(({ kind }) => kind === "restored");
+}
+
+/** Tells whether the node forwards writes already, while its replicas have not applied the promotion. */
+function lagsBehindPromotion({ router: { replica }, machine: { state } }: NodeParts): boolean {
+  return state.standby?.end !== undefined && replica.abandoned === undefined && replica.isFollowing;
 }

@@ -16,7 +16,7 @@ import type { ShardRecord } from "../cluster/state/shards_state.ts";
 import type { ReadScope } from "../shard/api/database.ts";
 import { type AbandonedSpan, checkKept } from "../shard/model/abandoned_span.ts";
 import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
-import { resharding } from "../shard/model/failures.ts";
+import { hasCode, resharding } from "../shard/model/failures.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
 import { type Leader, type Offer, runElsewhere } from "../shard/replica/leader.ts";
 import { type GateOptions, type ReadGate, staleReadSessionOf } from "../shard/replica/read_gate.ts";
@@ -159,6 +159,13 @@ export class PlacedShard implements KnownGroup {
   /** True once this node has heard from a replica, and so knows `abandoned`. */
   get isHeard(): boolean {
     return this.#told !== undefined || this.closedVersion > 0;
+  }
+
+  /** Asks any replica for its state, once. Unlike a report, that needs no leader. */
+  async inquire(deadlineMs: number): Promise<void> {
+    await this.ask(reachKind, 0, { deadlineMs }).catch((error) => {
+      if (!hasCode(error)) throw error;
+    });
   }
 
   /** Takes the versions that a restore has discarded. They are the same in all shards. */

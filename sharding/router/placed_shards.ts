@@ -13,7 +13,7 @@
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
-import type { Clock, Logger } from "../../storage/env/mod.ts";
+import { type Clock, type Logger, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { emptyCatalog, hasLinks } from "../../storage/mod.ts";
 import type { Oracle } from "../cluster/oracle.ts";
 import type { ShardRecord } from "../cluster/state/shards_state.ts";
@@ -61,6 +61,10 @@ export interface ClosedRange extends HashRange {
   readonly closedVersion: number;
 }
 
+/** Leaders report at this interval, so replicas are only asked if none does. */
+const inquiryPeriodMs = 250;
+const inquiryMsMax = 1_000;
+
 /** The placed shards of a cluster, as one node uses them. */
 export class PlacedShards {
   readonly holders: HolderCalls;
@@ -70,6 +74,7 @@ export class PlacedShards {
   readonly changes: PulledChanges;
   readonly #config: PlacedShardsConfig;
   readonly #shardConfig: PlacedShardConfig;
+  readonly #inquiry: PeriodicTask;
   #map: ShardMap | undefined;
   #isTelling = false;
   #shards: readonly PlacedShard[] = [];
@@ -118,11 +123,21 @@ export class PlacedShards {
       newestVersion: () => neighbours.newestVersion,
       onWatched: () => neighbours.tell(),
     });
+    this.#inquiry = new PeriodicTask({
+      clock: config.clock,
+      periodMs: inquiryPeriodMs,
+      run: () => this.isHeard ? "idle" : this.#inquire(),
+    });
   }
 
   /** All shards, in order; none until they are placed. */
   get shards(): readonly PlacedShard[] {
     return this.#shards;
+  }
+
+  /** True once this node has heard from any shard, and so knows whether the cluster was restored. */
+  get isHeard(): boolean {
+    return this.#shards.some(({ isHeard }) => isHeard);
   }
 
   /** The oldest version that is held on any node, outside its trees; `Infinity` if none is. */
@@ -167,6 +182,7 @@ export class PlacedShards {
     if (!this.#isTelling) this.neighbours.start();
     this.#isTelling = true;
     this.#map = map;
+    if (!this.isHeard) this.#inquiry.start();
   }
 
   /** Tells the other nodes of the shards here from now on, placed or not: further threads have no other way to them. */
@@ -190,9 +206,11 @@ export class PlacedShards {
 
   /** Stops. Resolves once nothing is running. */
   async stop(): Promise<void> {
+    this.#inquiry.stop();
     this.neighbours.stop();
     this.holders.stop();
     await this.changes.stop();
+    await this.#inquiry.running;
   }
 
   /** Returns the statistics of a prefix: from the shards on this node, until they are placed. @throws {ShardError} */
@@ -206,6 +224,12 @@ export class PlacedShards {
       { deadlineMs },
       (shards) => prefixStatistics(prefix, { shards, clock, deadlineMs }).catch(refuseOlderHolder),
     );
+  }
+
+  /** Sessions and cursors wait for `isHeard`, although followers could serve their reads. */
+  async #inquire(): Promise<RunResult> {
+    const deadlineMs = this.#config.clock.monotonicMs() + inquiryMsMax;
+    await Promise.all(this.#shards.map((shard) => shard.inquire(deadlineMs)));
   }
 
   #hear(nodeId: NodeId, reports: readonly ShardReport[]): void {

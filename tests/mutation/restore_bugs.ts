@@ -59,4 +59,11 @@ export const restoreBugs: readonly PlantedBug[] = [
     replace: "while (false) {",
     tests: ["tests/server/backup/restored_folder_test.ts"],
   },
+  {
+    name: "a member that lags behind a promotion accepts a discarded session",
+    file: "server/node/node.ts",
+    find: " || lagsBehindPromotion(parts)",
+    replace: "",
+    tests: ["tests/server/middleware/restore_wait_test.ts"],
+  },
 ];

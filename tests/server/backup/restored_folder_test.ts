@@ -435,10 +435,11 @@ Deno.test("A node without shards rejects reads, sessions and watches at a discar
   await using cluster = ArchivedCluster.closed(["a"]);
   const { scheduler } = cluster.world;
   const to = await restorePlaced(cluster);
-  const { hear } = PlacedShard.prototype;
+  const { hear, inquire } = PlacedShard.prototype;
   using patch = new DisposableStack();
-  patch.defer(() => void (PlacedShard.prototype.hear = hear));
+  patch.defer(() => void Object.assign(PlacedShard.prototype, { hear, inquire }));
   PlacedShard.prototype.hear = () => {};
+  PlacedShard.prototype.inquire = () => Promise.resolve();
   const inSession = (sessionVersion: number) =>
     ({ freshness: { kind: "eventual", sessionVersion } }) as const;
   const range = { start: "r/" };

@@ -1,0 +1,97 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { RaftGroup } from "../../../consensus/group/raft_group.ts";
+import { versionstampText } from "../../../server/wire/times.ts";
+import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
+import { SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
+import { holdersOf, keysIn, restart, settle } from "../../sharding/router/placed_cluster.ts";
+import { application } from "../../support/server/application.ts";
+import { harness } from "../../support/server/harness.ts";
+import { ArchivedCluster } from "../backup/archive_fixture.ts";
+import {
+  done,
+  ended,
+  follows,
+  openThree,
+  PairArchive,
+  standbyOf,
+  url,
+} from "../backup/pair_archive.ts";
+
+async function send(
+  { node: { database }, clock, scheduler }: SimMember,
+  path: string,
+  { session, ...init }: RequestInit & { session?: number } = {},
+): Promise<{ status: number; text: string }> {
+  const { app } = application({ ...harness().server.context, database, clock });
+  const headers = new Headers();
+  if (session !== undefined) headers.set("ankylo-session", versionstampText(session));
+  const answer = async () => {
+    const response = await app.fetch(new Request(`http://127.0.0.1${path}`, { ...init, headers }));
+    return { status: response.status, text: await response.text() };
+  };
+  return await scheduler.until(answer());
+}
+
+Deno.test("A restarted node without shards serves cursors and sessions while no shard has a leader", async () => {
+  await using cluster = ArchivedCluster.closed([..."abcde"], { shardCount: 2 });
+  await cluster.start(cluster.names.map((name) => [name, undefined]), { isArchiving: false });
+  await cluster.run(1_500);
+  await settle(cluster, { kind: "rebalance", replicaCount: 3 });
+  for (const shard of [1, 2]) {
+    for (const to of "cde") {
+      const holders = holdersOf(cluster, shard);
+      const from = holders.find((name) => !"cde".includes(name)) ?? "";
+      if (!holders.includes(to)) await settle(cluster, { kind: "move", shard, from, to });
+    }
+  }
+  const keys = keysIn(cluster, 0).slice(0, 2);
+  for (const key of keys) await cluster.member("a").put(key, "");
+  const first = await send(cluster.member("a"), "/v1/kv?limit=1");
+  const { cursor, versionstamp } = JSON.parse(first.text);
+  const { node, soon, scheduler } = cluster.member("a");
+  const session = (await scheduler.until(node.database.get(keys[0], soon))).value?.version;
+  await cluster.run(1_000);
+  for (const name of "de") cluster.kill(name);
+  await cluster.run(5_000);
+  await restart(cluster, "a");
+  const page = await send(cluster.member("a"), `/v1/kv?cursor=${cursor}`);
+  await restart(cluster, "a");
+  const past = await send(cluster.member("a"), `/v1/kv/${keys[0]}?at=${versionstamp}`, { session });
+  deepEqual([page.status, past.status], [200, 200]);
+});
+
+for (
+  const [who, name, nodeId] of [["A new member", "d", 4], ["A lagging member", "c", 3]] as const
+) {
+  Deno.test(`${who} of a promoted standby rejects a discarded session before it has the data`, async () => {
+    const pairs = await PairArchive.begun();
+    await pairs.log(3);
+    const world = simWorld();
+    const { scheduler } = world;
+    const [first, , last] = await openThree(pairs, { url, delayMs: 0 }, world);
+    await follows(last, pairs);
+    const image = name === "c" ? last.kill() : undefined;
+    done(await scheduler.until(standbyOf(first).promote(first.soon)));
+    await ended(first);
+    if (image === undefined) {
+      done(await first.run({ kind: "add", name, peerAddress: name, role: "data", zone: "" }));
+    }
+    // The metadata arrives first, as it does if there is much data.
+    const { step } = RaftGroup.prototype;
+    using patch = new DisposableStack();
+    patch.defer(() => void (RaftGroup.prototype.step = step));
+    RaftGroup.prototype.step = function (message) {
+      if (message.to !== nodeId || this.groupId === metaGroupId) step.call(this, message);
+    };
+    const given = { standby: pairs.opening, join: image ? undefined : "a" };
+    const member = await scheduler.until(SimMember.open(world, name, image, given));
+    while (standbyOf(member).here?.end === undefined) await scheduler.run(50);
+    equal(member.node.database.abandoned, undefined);
+    member.clock.setTimer(500, () => patch.dispose());
+    const statuses = [];
+    for (const session of [pairs.position + 1, pairs.position]) {
+      statuses.push((await send(member, "/v1/kv/a0", { method: "PUT", body: "", session })).status);
+    }
+    deepEqual(statuses, [410, 200]);
+  });
+}
