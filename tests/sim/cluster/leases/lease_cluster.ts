@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { loadLimits } from "../../../../sharding/shard/commands/load.ts";
 import { PlainCluster, type PlainLayout } from "../plain_cluster.ts";
 import type { SimMember } from "../sim_member.ts";
 
@@ -102,4 +103,30 @@ export function isolate({ members, network }: PlainCluster, { address }: SimMemb
 /** Returns keys that are spread over the shards. */
 export function keysOf(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, at) => `${prefix}${String(at).padStart(5, "0")}`);
+}
+
+/** Lowers the limit of a commit until the end of a scope. */
+export function withLoadLimit(sizeBytesMax: number): Disposable {
+  const before = { ...loadLimits };
+  Object.assign(loadLimits, { sizeBytesMax });
+  return { [Symbol.dispose]: () => void Object.assign(loadLimits, before) };
+}
+
+/** Checks the indexes, and returns the number of their entries. */
+export async function checkedEntryCount(
+  { scheduler, members: [{ node }] }: LeaseCluster,
+): Promise<number> {
+  ok(node !== undefined);
+  const { faults, entryCount } = await scheduler.until(node.checkIndexes());
+  deepEqual(faults, []);
+  return entryCount;
+}
+
+/** Returns the number of commits in which some keys were last written. */
+export async function deletionCommitCount(cluster: LeaseCluster, names: string[]): Promise<number> {
+  const [member] = cluster.members;
+  const histories = await cluster.scheduler.until(Promise.all(
+    names.map((key) => member.node?.database.history(key, { ...member.deadline(5_000), limit: 1 })),
+  ));
+  return new Set(histories.map((one) => one?.versions[0].version)).size;
 }

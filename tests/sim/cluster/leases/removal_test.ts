@@ -1,22 +1,20 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
 import type { Mutation } from "../../../../sharding/shard/api/database.ts";
-import { loadLimits } from "../../../../sharding/shard/commands/load.ts";
 import { LocalDatabase } from "../../../../sharding/shard/database_local.ts";
 import { Leader } from "../../../../sharding/shard/replica/leader.ts";
 import { leaseKeyOf } from "../../../../storage/mod.ts";
-import { keysOf, LeaseCluster } from "./lease_cluster.ts";
+import {
+  checkedEntryCount,
+  deletionCommitCount,
+  keysOf,
+  LeaseCluster,
+  withLoadLimit,
+} from "./lease_cluster.ts";
 
 /** Enough for each of two shards to weigh its part. */
 const keys = keysOf("k/", 160);
 const tags = Array.from({ length: 12 }, (_, at) => at);
 const json = { headers: { "content-type": "application/merge-patch+json" } };
-
-/** Lowers the limit of a commit until the end of a scope. */
-function withLoadLimit(sizeBytesMax: number): Disposable {
-  const before = { ...loadLimits };
-  Object.assign(loadLimits, { sizeBytesMax });
-  return { [Symbol.dispose]: () => void Object.assign(loadLimits, before) };
-}
 
 async function addIndex(cluster: LeaseCluster, field: string): Promise<void> {
   await cluster.ok(`PUT admin/indexes?prefix=k/&fields=${field}`, {});
@@ -31,28 +29,9 @@ async function attach(cluster: LeaseCluster, names: string[], value: unknown): P
   return lease;
 }
 
-/** Checks the indexes, and returns the number of their entries. */
-async function checkedEntryCount(
-  { scheduler, members: [{ node }] }: LeaseCluster,
-): Promise<number> {
-  ok(node !== undefined);
-  const { faults, entryCount } = await scheduler.until(node.checkIndexes());
-  deepEqual(faults, []);
-  return entryCount;
-}
-
 async function matches(cluster: LeaseCluster, where: string): Promise<string[]> {
   const { entries } = await cluster.ok(`GET kv?prefix=k/&where=${where}`);
   return entries.map(({ key }: { key: string }) => key);
-}
-
-/** Returns the number of commits in which some keys were last written. */
-async function deletionCommitCount(cluster: LeaseCluster, names: string[]): Promise<number> {
-  const [member] = cluster.members;
-  const histories = await cluster.scheduler.until(Promise.all(
-    names.map((key) => member.node?.database.history(key, { ...member.deadline(5_000), limit: 1 })),
-  ));
-  return new Set(histories.map((one) => one?.versions[0].version)).size;
 }
 
 for (const [shardCount, cause] of [[1, "edits"], [2, "a later index"]] as const) {
