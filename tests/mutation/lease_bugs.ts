@@ -138,6 +138,22 @@ export const leaseBugs: readonly PlantedBug[] = [
     replace: "true",
   },
   {
+    tests: ["tests/sharding/shard/reads/cold_scans_test.ts"],
+    filter: "is collapsed",
+    name: "a write does not read ahead whether its key is collapsed",
+    file: "sharding/shard/indexes/collapse.ts",
+    find: "if (leaseOf(envelope) !== undefined) expandedIndexes(",
+    replace: "if (false) expandedIndexes(",
+  },
+  {
+    tests: ["tests/sharding/shard/maintenance/builder_test.ts"],
+    filter: "attached key",
+    name: "a build does not read ahead whether its keys are collapsed",
+    file: "sharding/shard/maintenance/builder.ts",
+    find: "for (const key of attached) {",
+    replace: "for (const key of noKeys) {",
+  },
+  {
     ...limits("before authentication"),
     name: "any token revokes a lease without an owner",
     file: keeper,

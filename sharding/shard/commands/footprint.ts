@@ -20,6 +20,7 @@ import {
   versionMax,
 } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
+import { probeIndexed } from "../indexes/collapse.ts";
 import { isIndexed } from "../indexes/maintenance.ts";
 import { type KeyRange, treeKeyOf, treeRange, userKeyOf } from "../model/key_codec.ts";
 import { refusalOfKeys, staysWithoutRecord } from "../conflicts/change.ts";
@@ -100,10 +101,7 @@ export function probe(
   },
 ): void {
   const { request, store, version, catalog = emptyCatalog } = options;
-  const { range, past, isDeclaration } = footprint;
-  const reads = catalog.indexes.length === 0
-    ? footprint.reads
-    : [...footprint.reads, ...footprint.writes.filter((key) => isIndexed(catalog, treeKeyOf(key)))];
+  const { reads, range, past, isDeclaration } = footprint;
   if (request !== undefined) store.get(requestTreeKey(firstKey(footprint), request), version);
   for (const key of reads) {
     const found = store.get(treeKeyOf(key), version);
@@ -114,6 +112,9 @@ export function probe(
   const writes = range === undefined || isDeclaration
     ? footprint.writes
     : [...footprint.writes, ...finishSteps(liveKeysOf(range, options)).map(userKeyOf)];
+  for (const key of catalog.indexes.length === 0 ? noKeys : writes) {
+    if (isIndexed(catalog, treeKeyOf(key))) probeIndexed(store, catalog.indexes, { key, version });
+  }
   const links = linksOf(catalog);
   if (links !== undefined) probeRecords(writes, footprint, { store, links, version });
   if (past !== undefined) probePast(past, store, version);
@@ -181,8 +182,9 @@ export function* probeKeys(
   for (const entry of entries) yield* add({ reads: noKeys, writes: noKeys, entries: [entry] });
   if (states !== undefined) yield* add({ reads: noKeys, writes: noKeys, states });
   if (!readsBeforeWriting(catalog)) return;
-  const written = linksOf(catalog) === undefined ? writes : [...writes, ...found.map(userKeyOf)];
-  for (const key of written) yield* add({ reads: noKeys, writes: [key], isPlain });
+  for (const key of [...writes, ...found.map(userKeyOf)]) {
+    yield* add({ reads: noKeys, writes: [key], isPlain });
+  }
 }
 
 /** Only the seek reads old tables: the records that follow were just written. */

@@ -14,7 +14,7 @@ import type { Steps } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, EntryKind } from "../../../storage/mod.ts";
 import { treeKeyOf } from "../model/key_codec.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
-import { leaseOf, valueExpiry } from "../model/value.ts";
+import { leaseOf, valueBodyStart, valueExpiry } from "../model/value.ts";
 import { collapsedEntriesOf, collapsedFlag, documentIn, entriesOf, entryValue } from "./entries.ts";
 
 /** The value that a key has at a version. */
@@ -45,6 +45,19 @@ export function expandedIndexes(
 ): DeclaredIndex[] {
   const treeKey = treeKeyOf(state.key);
   return indexes.filter((one) => treeKey.startsWith(one.prefix) && !isCollapsed(store, one, state));
+}
+
+/** Reads what a write of a key or a step of a build will read: its value, and whether it is collapsed. */
+export function probeIndexed(
+  store: Pick<ReadStore, "get">,
+  indexes: readonly DeclaredIndex[],
+  { key, version }: Omit<KeyState, "envelope">,
+): void {
+  const envelope = store.get(treeKeyOf(key), version)?.bytes;
+  if (envelope === undefined) return;
+  // Throws unless this release can read the value.
+  valueBodyStart(envelope, 0, envelope.length);
+  if (leaseOf(envelope) !== undefined) expandedIndexes(store, indexes, { key, envelope, version });
 }
 
 /** Collapses the entries of an attached key in all its indexes. */

@@ -24,6 +24,8 @@ import type { ReadGate } from "../replica/read_gate.ts";
 import type { Replica } from "../replica/replica.ts";
 import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
 import { claimsOf, stepClaimCountMax } from "../indexes/claims.ts";
+import { probeIndexed } from "../indexes/collapse.ts";
+import { leaseOf } from "../model/value.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
 export interface IndexBuilderConfig {
@@ -179,7 +181,8 @@ export class IndexBuilder {
     const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
     const stepSizeBytesMax = this.#isIdle ? idleStepSizeBytes : busyStepSizeBytes;
     const limit = endOfPrefix(prefix);
-    const task = new ReadTask();
+    using task = new ReadTask();
+    const attached: string[] = [];
     const cursor = replica.store.cursor({
       ...{ start: position, end: limit, pauseAfterCount: passedPerLook, task },
       version: replica.lastVersion,
@@ -198,6 +201,9 @@ export class IndexBuilder {
         if (!cursor.isValid || takers.length >= stepTakerCountMax) break;
         end = `${cursor.key}\0`;
         sizeBytes += cursor.valueEnd - cursor.valueStart;
+        if (leaseOf(cursor.source, cursor.valueStart, cursor.valueEnd) !== undefined) {
+          attached.push(userKeyOf(cursor.key));
+        }
         if (index.isUnique) {
           const key = userKeyOf(cursor.key);
           const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
@@ -213,6 +219,12 @@ export class IndexBuilder {
         }
       }
       if (!cursor.isValid && !cursor.isPaused) end = limit;
+      for (const key of attached) {
+        await task.lookup(() =>
+          probeIndexed(replica.store, [index], { key, version: replica.lastVersion })
+        );
+        if (this.#stop.signal.aborted) return undefined;
+      }
       const bounds = { keyCountMax, sizeBytesMax: stepSizeBytesMax };
       return { kind: "build", indexVersion: version, position, start, end, ...bounds };
     } finally {

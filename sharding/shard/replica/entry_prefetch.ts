@@ -34,7 +34,8 @@ import { treeKeysOfImport } from "../commands/import.ts";
 import type { Locks } from "../commands/locks.ts";
 import { recordKeysOf } from "../commands/round.ts";
 import { mayClaim } from "../indexes/claims.ts";
-import { treeKeyOf } from "../model/key_codec.ts";
+import { probeIndexed } from "../indexes/collapse.ts";
+import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import { requestTreeKey } from "../model/request_memory.ts";
 import { Foresight, type TriedReplica } from "./foresight.ts";
 
@@ -164,8 +165,15 @@ export class ReplicaPrefetch implements EntryPrefetch {
         for (const key of treeKeysOfImport(command)) yield* this.#loadKey(key, versionMax);
         break;
       case "build": {
-        const range = { start: command.start, end: command.end, version: replica.newestVersion };
-        yield* task.scan(liveTreeKeys(replica.store, { ...range, task }, command));
+        const { store, catalog, newestVersion: version } = replica;
+        const range = { start: command.start, end: command.end, version, task };
+        const built = catalog.indexes.filter((index) => index.version === command.indexVersion);
+        for (const treeKey of yield* task.scan(liveTreeKeys(store, range, command))) {
+          const key = userKeyOf(treeKey);
+          yield* task.enqueue(() =>
+            probeIndexed(store, built, { key, version: replica.newestVersion })
+          );
+        }
         break;
       }
       case "settle":

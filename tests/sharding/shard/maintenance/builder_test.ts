@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { IndexBuilder } from "../../../../sharding/shard/maintenance/builder.ts";
-import { StorageError } from "../../../../storage/mod.ts";
+import { indexSpace, StorageError } from "../../../../storage/mod.ts";
 import { Scheduler } from "../../../sim/scheduler.ts";
 import { MemberClock } from "../../../sim/cluster/member_clock.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
@@ -112,6 +112,24 @@ Deno.test("A step that fails is told and repeated", async () => {
   await site.run(2_000);
   deepEqual(site.met, [damage]);
   site.shard.checkEntries();
+});
+
+Deno.test("A leader meets damage in the entry of an attached key before it proposes the step", async () => {
+  const site = new Site();
+  const value = { bytes: Uint8Array.of(0x31), contentType: "a/b", lease: "0".repeat(24) };
+  site.shard.run({ kind: "put", key: "c/10", value });
+  const { store } = site.shard.replica;
+  const get = store.get.bind(store);
+  store.get = (key, version) => {
+    if (key.startsWith(indexSpace)) throw new StorageError("corruption", "A block is damaged");
+    return get(key, version);
+  };
+  let proposalCount = 0;
+  site.meanwhile = () => void proposalCount++;
+  await site.run(500);
+  deepEqual([proposalCount, site.met.length], [0, 1]);
+  store.get = get;
+  equal(await site.run(2_000), 5);
 });
 
 Deno.test("A builder stops though its step is never answered", async () => {

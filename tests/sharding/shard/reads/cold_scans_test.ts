@@ -3,10 +3,11 @@ import type { Watch, WatchEvent } from "../../../../sharding/shard/api/database.
 import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import { simulation } from "../../../../storage/env/buggify.ts";
 import { ReadPolicy } from "../../../../storage/cache/read_policy.ts";
+import { treeOptionsDefault } from "../../../../storage/model/options.ts";
 import { keysOf, LinkedData, links, offerOf } from "../../../server/links/linked_data.ts";
 import { MemoryDisk } from "../../../support/storage/memory_disk.ts";
 import { passesThrough, stackNow, TableReads } from "../../../support/storage/table_reads.ts";
-import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
+import { createIndex, putJson, transaction } from "../../../support/sharding/entry_building.ts";
 import { TestNode, tinyOptions } from "../../../support/sharding/test_node.ts";
 
 const keys = keysOf("c/", 60);
@@ -14,10 +15,14 @@ const range = { start: "c/", end: "c0" };
 const documentOf = (at: number) => ({ n: at * 7 % keys.length, padding: "p".repeat(150) });
 
 /** Opens a node with small blocks and no block cache. */
-async function coldNode(shardCount: number, retentionMs = 86_400_000) {
+async function coldNode(
+  shardCount: number,
+  retentionMs = 86_400_000,
+  table = tinyOptions.tree?.table,
+) {
   const disk = new MemoryDisk();
   const counts = new TableReads(disk);
-  const options = { blockCacheBytes: 0, retentionMs, tree: { table: tinyOptions.tree?.table } };
+  const options = { blockCacheBytes: 0, retentionMs, tree: { table } };
   const test = await TestNode.openOn(disk, { options, layout: { shardCount } });
   const from = await test.commit(putJson("first", 0));
   await Promise.all(keys.map((key, at) => test.commit(putJson(key, documentOf(at)))));
@@ -125,6 +130,34 @@ Deno.test("Index builds, checks and statistics do not block on a slow disk", asy
   equal((await cold.slowly(() => node.indexFigures([version])))[0].entryCount, keys.length);
   await cold.slowly(() => node.prefixBytes(["c/00002"]));
   await cold.slowly(() => node.analyze("c/"));
+});
+
+Deno.test("Builds and writes read ahead whether an attached key is collapsed", async () => {
+  // Most lookups of an absent key pass this filter, and read a block.
+  const table = { ...treeOptionsDefault.table, blockSizeBytes: 256, filterBitsPerKey: 1 };
+  await using cold = await coldNode(1, undefined, table);
+  const { test, test: { node } } = cold;
+  const request = { id: "00".repeat(16), fingerprint: "00".repeat(16) };
+  const granted = await test.database.lease(
+    { op: "grant", lease: "00000000", token: "", ttlMs: 3_600_000, request },
+    test.soon,
+  );
+  ok(granted.outcome === "done");
+  const bytes = new TextEncoder().encode('{"n":1}');
+  const value = { bytes, contentType: "application/json", lease: granted.id };
+  await test.commit(transaction({ mutations: keys.map((key) => ({ op: "set", key, value })) }));
+  const inCollapse = passesThrough("sharding/shard/indexes/collapse.ts");
+  const tasks: (() => Promise<unknown>)[] = [
+    () => buildIndex(test, false),
+    () => Promise.all(keys.slice(40).map((key) => test.commit(putJson(key, 1)))),
+    () =>
+      test.commit({ kind: "delete_range", range: { ...range, end: keys[20] }, keyCountMax: 20 }),
+    () => test.database.lease({ op: "revoke", lease: granted.id, token: "" }, test.soon),
+  ];
+  for (const task of tasks) {
+    await node.flush();
+    await cold.slowly(task, (stack) => !inCollapse(stack));
+  }
 });
 
 Deno.test("A live watch gets previous values from a slow disk, with or without retention", async () => {
