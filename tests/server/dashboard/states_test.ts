@@ -4,6 +4,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
+import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -26,7 +27,7 @@ Deno.test({
         await node.finish();
       });
       const browser = stack.use(await launchChromium());
-      const open = async (places: string[], prepare, shown: string) => {
+      const open = async (places: string[], prepare: (page: Page) => unknown, shown: string) => {
         await using page = await browser.newPage({ reducedMotion: "reduce" });
         page.setDefaultTimeout(120_000);
         await page.addInitScript("AbortSignal.timeout = () => new AbortController().signal;");
@@ -43,9 +44,10 @@ Deno.test({
         }
       };
       const data = /\/v1\/(?!token$|overview$)/, all = [...placeNames, ...keyPages];
-      const hold = (url: RegExp) => (page) => page.route(url, () => {});
-      const fail = (url: RegExp) => (page) => page.route(url, (route) => route.fulfill(failure));
-      const restrict = (page) =>
+      const hold = (url: RegExp) => (page: Page) => page.route(url, () => {});
+      const fail = (url: RegExp) => (page: Page) =>
+        page.route(url, (route) => route.fulfill(failure));
+      const restrict = (page: Page) =>
         page.route("**/v1/token", async (route) => {
           const who = await (await route.fetch({ timeout: 120_000 })).json();
           await route.fulfill({ json: { ...who, rights: [{ prefix: "news/", can: "read" }] } });
