@@ -2,6 +2,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { RaftGroup } from "../../../consensus/group/raft_group.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
+import { PeriodicTask } from "../../../storage/env/mod.ts";
 import { SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import { holdersOf, keysIn, restart, settle } from "../../sharding/router/placed_cluster.ts";
 import { application } from "../../support/server/application.ts";
@@ -22,14 +23,17 @@ async function send(
   path: string,
   { session, ...init }: RequestInit & { session?: number } = {},
 ): Promise<{ status: number; text: string }> {
-  const { app } = application({ ...harness().server.context, database, clock });
+  const { app, fronts } = application({ ...harness().server.context, database, clock });
+  // The request may wait for a change of state.
+  const telling = new PeriodicTask({ clock, periodMs: 250, run: () => fronts?.tell() });
+  telling.start();
   const headers = new Headers();
   if (session !== undefined) headers.set("ankylo-session", versionstampText(session));
   const answer = async () => {
     const response = await app.fetch(new Request(`http://127.0.0.1${path}`, { ...init, headers }));
     return { status: response.status, text: await response.text() };
   };
-  return await scheduler.until(answer());
+  return await scheduler.until(answer().finally(() => telling.stop()));
 }
 
 Deno.test("A restarted node without shards serves cursors and sessions while no shard has a leader", async () => {

@@ -91,11 +91,16 @@ export class MemoryFronts {
     }
   }
 
-  readonly handle: Handler = async (request, connection) => {
-    // A test changes cluster and database by hand.
+  /** Sends the state to all fronts, as a real node does on a timer. */
+  tell(): void {
     this.host.tell();
     for (const { database } of this.host.fronts.values()) database?.tell();
     this.deliver();
+  }
+
+  readonly handle: Handler = async (request, connection) => {
+    // A test changes cluster and database by hand.
+    this.tell();
     const answering = this.all[this.#turn++ % this.all.length].front.handle(request, connection);
     this.deliver();
     const response = await answering;
