@@ -91,7 +91,7 @@ Deno.test("the search finds queues beside more keys than it reads, and says that
   h.database.scan = (range, options) => scan(range, { ...options, limit: 1 });
   const sets = Array.from({ length: 900 }, (_, at) => `application/data/${at + 100}`)
     .map((key) => ({ op: "set", key, value: 1 }));
-  const names = ["application/work/mail", "zone"];
+  const names = ["application/jobs/mail", "zone"];
   const mutations = [...sets, ...names.map((queue) => ({ op: "enqueue", queue, value: 1 }))];
   await json(h, "POST /v1/txn", { body: { mutations } });
   deepEqual(await listed(h), [names, false, false]);
