@@ -4,7 +4,8 @@
  * A synchronous read from the page cache is several times cheaper than a trip through the thread pool, but the
  * runtime cannot say whether a page is cached. Synchronous reads are therefore timed, and slow ones are charged to
  * a token bucket. While it is empty, reads are asynchronous. The first read after it refills probes the disk again.
- * Unlike an average, this also limits the stalls from a page cache that rarely misses.
+ * Unlike an average, this also limits the stalls from a page cache that rarely misses. A probe that is slow again
+ * is charged more, so that a disk which stays slow is probed less often.
  *
  * @module
  */
@@ -21,6 +22,10 @@ const burstMs = 1;
 /** Limits on the debt from a series of reads and from a single one, which may include a process pause. */
 const debtMsMax = 100;
 const chargeMsMax = 1_000;
+
+/** A slow probe is charged this many times its duration, up to a charge that delays the next one by 200 ms. */
+const slowProbeFactor = 8;
+const slowProbeMsMax = 10;
 
 /** One delay of this length after so many fast reads is attributed to preemption or garbage collection. */
 const pauseMsMax = 20;
@@ -68,8 +73,10 @@ export class ReadPolicy {
       return;
     }
     const isPause = this.#fastCount >= fastCountMin && tookMs <= pauseMsMax;
+    const isProbe = this.#wasExhausted && this.#fastCount === 0;
+    const probeMs = isProbe ? Math.min(slowProbeFactor * tookMs, slowProbeMsMax) : 0;
     this.#fastCount = 0;
-    if (!isPause) this.#charge(nowMs, Math.min(tookMs, chargeMsMax));
+    if (!isPause) this.#charge(nowMs, Math.min(Math.max(tookMs, probeMs), chargeMsMax));
   }
 
   #charge(nowMs: number, tookMs: number): void {

@@ -34,3 +34,17 @@ Deno.test("ReadPolicy bounds the time blocked by a slow disk or a slow tail, the
     equal(serve(() => 0.01).isSlow, false);
   }
 });
+
+Deno.test("ReadPolicy rarely probes a disk that stays slow, and notices within 200 ms that it has recovered", () => {
+  for (const [readMs, blockedShareMax] of [[0.2, 0.01], [1, 0.01], [5, 0.03]]) {
+    const serve = server();
+    const { blockedShare, isSlow } = serve(() => readMs);
+    ok(isSlow && blockedShare > 0 && blockedShare < blockedShareMax, `${readMs}: ${blockedShare}`);
+    const { asyncCount } = serve(() => 0.01);
+    ok(asyncCount <= 200 / 0.05, `${readMs}: ${asyncCount}`);
+  }
+});
+
+Deno.test("ReadPolicy keeps a short run of slow reads within its burst synchronous", () => {
+  equal(server()((request) => request % 5_000 < 4 ? 0.2 : 0.01).asyncCount, 0);
+});
