@@ -32,6 +32,7 @@ export interface PinnableTable {
 export interface PinnedBlock {
   readonly loads: BlockLoads;
   readonly block: number;
+  readonly handle: BlockHandle;
   holderCount: number;
   /** Undefined once the load has ended. */
   loading: Promise<void> | undefined;
@@ -64,11 +65,12 @@ export class BlockLoads {
 
   /** Starts one read for the blocks of [first, end), none of which is pinned. The caller must hold each. */
   start(index: Pick<TableIndex, "handleOf">, first: number, end: number): PinnedBlock[] {
-    const pins: PinnedBlock[] = [];
+    const pins = new Array<PinnedBlock>(end - first);
     for (let block = first; block < end; block++) {
       const pin: PinnedBlock = {
         loads: this,
         block,
+        handle: index.handleOf(block),
         holderCount: 0,
         loading: undefined,
         stored: undefined,
@@ -76,25 +78,22 @@ export class BlockLoads {
         buffer: undefined,
       };
       this.#pinned.set(block, pin);
-      pins.push(pin);
+      pins[block - first] = pin;
     }
-    const handles = pins.map(({ block }) => index.handleOf(block));
-    const { offset } = handles[0];
-    const last = handles[handles.length - 1];
+    const { offset } = pins[0].handle;
+    const last = pins[pins.length - 1].handle;
     const sizeBytes = last.offset + last.sizeBytes - offset;
     const buffer = pins.length === 1 && first !== metadataBlock ? takeBuffer(sizeBytes) : undefined;
     const bytes = buffer?.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes);
     const finish = (readBytes: number) => {
-      pins.forEach((pin, slot) => {
+      for (const pin of pins) {
         pin.loading = undefined;
-        if (readBytes < bytes.length) return;
+        if (readBytes < bytes.length) continue;
         pin.buffer = buffer;
-        const start = handles[slot].offset - offset;
+        const start = pin.handle.offset - offset;
         // A view in the block cache would keep its neighbors alive.
-        pin.stored = pins.length === 1
-          ? bytes
-          : bytes.slice(start, start + handles[slot].sizeBytes);
-      });
+        pin.stored = pins.length === 1 ? bytes : bytes.slice(start, start + pin.handle.sizeBytes);
+      }
       if (--this.#pendingCount === 0) this.#drained?.resolve();
     };
     this.#pendingCount++;

@@ -16,7 +16,8 @@ export class BlockPins implements MissHandler, Disposable {
   /** Tells a waiting retry that its blocks are gone. */
   releaseCount = 0;
   readonly #sizeBytesMax: number;
-  readonly #held = new Set<PinnedBlock>();
+  /** Created by the first miss: most reads have none. */
+  #held: Set<PinnedBlock> | undefined;
   #loading: Promise<void>[] = [];
   #sizeBytes = 0;
 
@@ -59,11 +60,14 @@ export class BlockPins implements MissHandler, Disposable {
       const start = block;
       while (block < end && loads.get(block) === undefined && !table.isResident(block)) block++;
       for (const pin of block > start ? loads.start(table, start, block) : [loads.get(block++)]) {
-        if (pin === undefined || this.#held.has(pin)) continue;
+        if (pin === undefined || this.#held?.has(pin)) continue;
         pin.holderCount++;
-        this.#held.add(pin);
-        this.#sizeBytes += table.handleOf(pin.block).sizeBytes;
-        if (pin.loading !== undefined) this.#loading.push(pin.loading);
+        (this.#held ??= new Set()).add(pin);
+        this.#sizeBytes += pin.handle.sizeBytes;
+        if (pin.loading === undefined) continue;
+        // The first push would reserve 17 elements.
+        if (this.#loading.length === 0) this.#loading = [pin.loading];
+        else this.#loading.push(pin.loading);
       }
     }
   }
@@ -71,9 +75,9 @@ export class BlockPins implements MissHandler, Disposable {
   /** Unpins all blocks and cancels prefetches. The object can be used again. */
   release(): void {
     this.releaseCount++;
-    if (this.#held.size === 0) return;
+    if (this.#held === undefined) return;
     for (const pin of this.#held) pin.loads.unpin(pin);
-    this.#held.clear();
+    this.#held = undefined;
     this.#loading = [];
     this.#sizeBytes = 0;
   }

@@ -17,7 +17,7 @@ import { type ReaderOptions, ReaderThreads } from "./reader_threads_deno.ts";
 /** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
 const descriptorCountDefault = 32;
 
-/** Covers the reads in flight on a slow disk, which would otherwise reopen files. The search is linear. */
+/** Covers the reads in flight on a slow disk, which would otherwise reopen files. */
 const idleCountMax = 256;
 
 /** Reader threads of a node. Every data thread may have at least one. */
@@ -45,8 +45,9 @@ export class FilePool {
   readonly #evictable = new Set<PooledFile>();
   /** Files that had to be reopened to outlive their name. */
   readonly #rescued = new Set<PooledFile>();
-  /** Handles between two asynchronous reads, oldest first. */
-  #idle: { readonly file: PooledFile; readonly handle: Deno.FsFile }[] = [];
+  /** Handles between two asynchronous reads, with the files in eviction order. */
+  readonly #idle = new Map<PooledFile, Deno.FsFile[]>();
+  #idleCount = 0;
   readonly #waiting: (() => void)[] = [];
   #descriptorCountMax = descriptorCountDefault;
   readonly #depth = new ReadDepth();
@@ -60,7 +61,7 @@ export class FilePool {
 
   /** The descriptors of immutable files and of asynchronous reads. */
   get descriptorCount(): number {
-    return this.#evictable.size + this.#idle.length + this.#readCount;
+    return this.#evictable.size + this.#idleCount + this.#readCount;
   }
 
   /** Sets the limits of one of a node's data threads. */
@@ -101,8 +102,7 @@ export class FilePool {
     this.#rescued.delete(file);
     this.#names.delete(file);
     if (this.#names.size === 0) this.#readers?.stop();
-    for (const idle of this.#idle) if (idle.file === file) idle.handle.close();
-    this.#idle = this.#idle.filter((idle) => idle.file !== file);
+    while (this.#closeIdle(file));
     this.#closeDescriptor(file);
   }
 
@@ -196,8 +196,7 @@ export class FilePool {
       }
       return filled;
     } finally {
-      if (handle !== undefined) this.#idle.push({ file, handle });
-      if (this.#idle.length > this.#idleCountMax) this.#idle.shift()?.handle.close();
+      if (handle !== undefined) this.#keepIdle(file, handle);
       this.#depth.completed(performance.now());
       this.#readCount--;
       while (this.#waiting.length > 0 && this.#mayStart) {
@@ -213,14 +212,32 @@ export class FilePool {
   }
 
   #takeHandle(file: PooledFile): Deno.FsFile | undefined {
-    const slot = this.#idle.findLastIndex((idle) => idle.file === file);
-    if (slot >= 0) return this.#idle.splice(slot, 1)[0].handle;
+    const idle = this.#idle.get(file)?.pop();
+    if (idle !== undefined) {
+      this.#idleCount--;
+      return idle;
+    }
     if (file.path === undefined) return undefined;
     try {
       return Deno.openSync(file.path);
     } catch {
       return undefined;
     }
+  }
+
+  #keepIdle(file: PooledFile, handle: Deno.FsFile): void {
+    if (this.#idle.get(file)?.push(handle) === undefined) this.#idle.set(file, [handle]);
+    if (++this.#idleCount <= this.#idleCountMax) return;
+    for (const oldest of this.#idle.keys()) if (this.#closeIdle(oldest)) return;
+  }
+
+  /** Closes one idle handle of a file. If there is none, forgets the file and returns false. */
+  #closeIdle(file: PooledFile): boolean {
+    const handle = this.#idle.get(file)?.pop();
+    if (handle === undefined) this.#idle.delete(file);
+    else this.#idleCount--;
+    handle?.close();
+    return handle !== undefined;
   }
 
   #makeEvictable(file: PooledFile): void {
