@@ -38,6 +38,7 @@ import type { Analysis } from "../../sharding/shard/maintenance/sampler.ts";
 import type { PrefixStatistics } from "../../sharding/shard/statistics/summary.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { FileGuard } from "./files/file_guard.ts";
+import { wasRestored } from "../../sharding/cluster/state/meta_state.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import { machineCount } from "../../sharding/cluster/state/machines.ts";
 import { checkNodeIndexes } from "./index_check.ts";
@@ -403,8 +404,7 @@ function hasHeardOfRestore({ router, shards, machine: { state } }: NodeParts): b
   if (router.isPlaced) return router.placed.isHeard;
   if (shards.some(({ replica }) => replica.appliedIndex > 0)) return true;
   // A new member forwards writes while it receives its data, which may take long.
-  return state.clusterId !== "" && state.standby?.end === undefined &&
-    !state.events.some(({ kind }) => kind === "restored");
+  return state.clusterId !== "" && state.standby?.end === undefined && !wasRestored(state);
 }
 
 /** Tells whether the node forwards writes already, while its replicas have not applied the promotion. */

@@ -5,7 +5,7 @@
  */
 import { type Feature, PeerCallError, versionSupports } from "../../../consensus/mod.ts";
 import { jsonKind, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { whyUnconfirmed } from "../../../sharding/cluster/features.ts";
+import { knownOlderMember, whyUnconfirmed } from "../../../sharding/cluster/features.ts";
 import {
   checkIntroduction,
   type JoinQuestion,
@@ -17,6 +17,7 @@ import {
   memberOfId,
   memberOfName,
   type MetaCommand,
+  wasRestored,
 } from "../../../sharding/cluster/state/meta_state.ts";
 import {
   type ClusterParts,
@@ -80,6 +81,7 @@ const requirements: readonly Requirement[] = [
     ({ machine }) => machine.state.features?.includes("patches"),
     "which does not support patches, conditions or range checks",
   ],
+  ["patches", mayHaveRestoredPatches, "which may not read the link records that were restored"],
   ["manyShards", hasManyShards, `which supports ${olderShardCountMax} shards`],
   [
     "dataThreads",
@@ -129,6 +131,13 @@ async function forwardJoin(
   const call = { kind: isThread(who) ? threadKind : joinKind, group, question };
   // The same nonce gets the same place.
   return packBody(await calls.atLeader(call, { deadlineMs, effect: "idempotent" }));
+}
+
+/** An archive keeps the marks of patches in linked keys, but not the record that patches were used. */
+function mayHaveRestoredPatches(parts: ClusterParts): boolean {
+  const { state } = parts.machine;
+  return (wasRestored(state) || state.standby !== undefined) && parts.hasLinks?.() === true &&
+    knownOlderMember(parts, "patches") === undefined;
 }
 
 /** Counts the shards that a running split will add. */

@@ -81,6 +81,8 @@ export interface MetaState {
   readonly reconciliation?: Reconciliation;
   /** See `recovered_version.ts`. Absent unless the last forced recovery has given one. */
   readonly recoveredVersion?: number;
+  /** Set by an offline restore. Earlier releases record only an event, which later ones displace. */
+  readonly isRestored?: true;
   /** Protocol features that have left data behind: see `feature_gate.ts`. Absent until the first. */
   readonly features?: readonly string[];
   readonly nextSequence: number;
@@ -225,13 +227,19 @@ export function restoredMetaState(
   { settings, quotas, tokens }: Configuration = { ...nothingImported, tokens: [] },
 ): MetaState {
   const access = { ...emptyAccess, quotas, tokens, isClosed: tokens.length > 0 };
-  const state = {
+  const state: MetaState = {
     ...emptyMetaState,
+    isRestored: true,
     windowEnd,
     settings,
     ...quotas.length + tokens.length > 0 && { access },
   };
   return withEvent(state, text("restored", "", reason), atMicros);
+}
+
+/** Tells whether the cluster began with an offline restore. */
+export function wasRestored({ isRestored, events }: MetaState): boolean {
+  return isRestored === true || events[0]?.kind === "restored";
 }
 
 /** The result of a command. */

@@ -12,6 +12,11 @@ const withState = ({ machine }: ClusterParts, fields: object) => ({
   machine: { state: { ...machine.state, ...fields } },
 });
 
+const linked = (parts: ClusterParts, state: object) => ({
+  ...withState(parts, state),
+  hasLinks: yes,
+});
+
 const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   [
     "resumableResharding",
@@ -27,21 +32,40 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["exactJson", /exact numbers/, () => ({ usesExactJson: yes })],
   ["leases", /leases/, (parts) => withState(parts, { features: ["leases"] })],
   ["patches", /range checks/, (parts) => withState(parts, { features: ["patches"] })],
+  ["patches", /were restored/, (parts) => linked(parts, { isRestored: true })],
+  ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
   ["compoundUnique", /several fields/, () => ({ hasCompoundUnique: yes })],
   ["rounds", /cross-shard transactions/, () => ({ mayHaveRounds: yes })],
 ];
 
+async function joining(use: (parts: ClusterParts) => object) {
+  const { parts, channel } = await FakeCluster.open();
+  const calls = { handle: () => {}, atLeader: () => Promise.resolve({}) };
+  serveJoins(Object.assign({ ...parts }, use(parts), { calls }), () => undefined);
+  const handler = channel.askHandlers.get("join");
+  ok(handler !== undefined);
+  return (protocolVersion: number) => handler(packBody({ ...introduction("x"), protocolVersion }));
+}
+
 for (const [feature, message, use] of uses) {
   Deno.test(`A node needs ${feature} to join a cluster with ${message.source}`, async () => {
-    const { parts, channel } = await FakeCluster.open();
-    const calls = { handle: () => {}, atLeader: () => Promise.resolve({}) };
-    serveJoins(Object.assign({ ...parts }, use(parts), { calls }), () => undefined);
-    const handler = channel.askHandlers.get("join");
-    ok(handler !== undefined);
-    const join = (protocolVersion: number) =>
-      handler(packBody({ ...introduction("x"), protocolVersion }));
+    const join = await joining(use);
     await rejects(join(protocolSince[feature] - 1), { code: "refused", message });
     await join(protocolSince[feature]);
   });
 }
+
+Deno.test("A node without patches can join a restored cluster that has no links, or an older member", async () => {
+  const older = protocolSince.patches - 1;
+  for (
+    const use of [
+      (parts: ClusterParts) => withState(parts, { isRestored: true }),
+      (parts: ClusterParts) => linked(parts, {}),
+      (parts: ClusterParts) => ({
+        ...linked(parts, { isRestored: true }),
+        channel: Object.assign(parts.channel, { ownProtocol: older }),
+      }),
+    ]
+  ) ok(await (await joining(use))(older));
+});

@@ -6,6 +6,8 @@ import {
   memberOfName,
   type MetaCommand,
   type MetaState,
+  restoredMetaState,
+  wasRestored,
 } from "../../../../sharding/cluster/state/meta_state.ts";
 import { memberRoles } from "../../../../sharding/cluster/state/member.ts";
 import { introduction, member, nonceOf } from "../member_fixture.ts";
@@ -325,4 +327,13 @@ Deno.test("applyMeta() brings the sources of a merge together", async () => {
   const change = { step: "begin", sources: [2, 3], ranges: [], layout, epoch: 0 } as const;
   cluster.apply({ kind: "shards", change });
   deepEqual(nodesIn(cluster), ["12", "12"]);
+});
+
+Deno.test("wasRestored() holds after later events have displaced that of the restore", () => {
+  const restored = restoredMetaState("from an archive", { windowEnd: 0, atMicros: 1 });
+  const event = { kind: "damage", node: "n1", groupId: 0, term: 0, reason: "" } as const;
+  const later = after(restored, ...Array(1_000).fill({ kind: "event", event }));
+  equal(later.events.some(({ kind }) => kind === "restored"), false);
+  const byEarlierRelease = { ...restored, isRestored: undefined };
+  deepEqual([restored, later, byEarlierRelease, made].map(wasRestored), [true, true, true, false]);
 });
