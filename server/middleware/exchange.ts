@@ -5,7 +5,13 @@
  * @module
  */
 import { parseUserJson } from "../../storage/env/mod.ts";
-import { type Command, footprint, type Freshness, type KeyRange } from "../node/mod.ts";
+import {
+  type Command,
+  footprint,
+  type Freshness,
+  isAbandoned,
+  type KeyRange,
+} from "../node/mod.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
@@ -27,7 +33,13 @@ import { RequestHeaders } from "../wire/fast_request.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type WarningCode, Warnings } from "../wire/warnings.ts";
-import { type Message, parseMessage, parseSession, parseTimeout } from "./request_parsing.ts";
+import {
+  type Message,
+  parseMessage,
+  parseSession,
+  parseTimeout,
+  sessionAbandoned,
+} from "./request_parsing.ts";
 import { RequestResources, type ResourcePools } from "./request_resources.ts";
 import { type AnswerBody, ResponseBuilder } from "./response_builder.ts";
 import type { Timeouts } from "./timeouts.ts";
@@ -74,6 +86,8 @@ export class Exchange {
   deadlineMs: number;
   /** False if the client has sent `Ankylo-Timeout`. */
   hasDefaultTimeout = true;
+  /** Set if the request has no effects, so that it can still be refused after it has run. */
+  isRead = false;
   /** Set once the request is let in. */
   caller: Caller = stranger;
   /** Form of the answer. */
@@ -97,6 +111,8 @@ export class Exchange {
 
   readonly #host: ExchangeHost;
   #requestId: string | undefined;
+  /** The session that the client has sent. */
+  #session = 0;
 
   constructor(host: ExchangeHost, request: Request, connection?: Connection) {
     const { origin, path, query } = splitUrl(request.url);
@@ -160,9 +176,8 @@ export class Exchange {
   /** Reads session and timeout. @throws {RequestError} `invalid_request`, `version_abandoned`. */
   readCommonHeaders(): void {
     const session = this.header("ankylo-session");
-    this.response.advanceSession(
-      session === null ? 0 : parseSession(session, this.context.database.abandoned),
-    );
+    if (session !== null) this.#session = parseSession(session, this.context.database.abandoned);
+    this.response.advanceSession(this.#session);
     const timeout = this.header("ankylo-timeout");
     if (timeout !== null) {
       this.hasDefaultTimeout = false;
@@ -194,6 +209,18 @@ export class Exchange {
   }
 
   /**
+   * Advances the session, unless a promotion has discarded it since the request began. Then a read is refused. A write
+   * has taken effect, so its response keeps the old session for the next request to be refused.
+   *
+   * @throws {RequestError} `version_abandoned`.
+   */
+  advanceSession(version: number): void {
+    if (this.#session === 0 || !isAbandoned(this.context.database.abandoned, this.#session)) {
+      this.response.advanceSession(version);
+    } else if (this.isRead) throw sessionAbandoned();
+  }
+
+  /**
    * Notes a version that the client will see.
    *
    * @param subject The key, the range or the command that it answers.
@@ -216,7 +243,7 @@ export class Exchange {
   }
 
   #noteVersion(version: number, subject: string | KeyRange | Command): void {
-    this.response.advanceSession(version);
+    this.advanceSession(version);
     if (typeof subject === "string" || "kind" in subject) {
       this.#host.hotKeys.saw(subject, this.startedAtMs);
     } else this.touched ??= subject;

@@ -26,10 +26,15 @@ const timeoutHeader = time(1, timeoutMsMax);
 /** Returns the version of `Ankylo-Session`. @throws {RequestError} `invalid_request`, `version_abandoned`. */
 export function parseSession(text: string, abandoned: Parameters<typeof isAbandoned>[0]): number {
   const version = readHeader("Ankylo-Session", sessionHeader, text);
-  if (!isAbandoned(abandoned, version)) return version;
+  if (isAbandoned(abandoned, version)) throw sessionAbandoned();
+  return version;
+}
+
+/** Returns the error for a session whose version a restore has discarded. */
+export function sessionAbandoned(): RequestError {
   const message = "The session is no longer valid: a restore has undone writes that it observed; " +
     "start a new one with 20 zeros";
-  throw new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
+  return new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
 }
 
 /** Returns the milliseconds of `Ankylo-Timeout`. @throws {RequestError} `invalid_request`. */

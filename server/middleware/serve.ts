@@ -181,6 +181,7 @@ export class RequestServer implements ExchangeHost {
     }
     const exchange = new Exchange(this, request, connection);
     exchange.auditRank = request instanceof PassedRequest ? request.auditRank : this.audit.rank;
+    exchange.isRead = route.traits.retry === "always";
     this.audit.began(route, exchange);
     this.#inWorkCount++;
     let answer: Response | Promise<Response>;

@@ -82,6 +82,8 @@ export class FrontDatabase implements AppDatabase {
   #own: Port;
   readonly #clock: Clock;
   #time: DatabaseTime = { versionNow: 0, isStill: true, abandoned: undefined };
+  /** From any data thread: each may be the first to apply a promotion. */
+  #abandoned: AbandonedSpan | undefined;
   #toldAtMs = 0;
   #versionNow = 0;
   #retention: RetentionView | undefined;
@@ -111,6 +113,7 @@ export class FrontDatabase implements AppDatabase {
       });
       port.handle("database_state", (state: DatabaseTime & Partial<DatabaseState>) => {
         if (state.standings !== undefined && ports.length > 1) this.#route(port, state.standings);
+        this.#abandoned = state.abandoned ?? this.#abandoned;
         if (port !== this.#first) return;
         if (state.versionNow < this.#time.versionNow) this.#versionNow = 0;
         this.#time = state;
@@ -122,7 +125,7 @@ export class FrontDatabase implements AppDatabase {
   }
 
   get abandoned(): AbandonedSpan | undefined {
-    return this.#time.abandoned;
+    return this.#abandoned;
   }
 
   get isRestoreUnknown(): boolean {

@@ -110,9 +110,15 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   const holdOf = serveHolds(port, database);
   serveWatches(port, database);
   const queries = new Set<number>();
+  let awaitsPromotion = false;
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned, isRestoreUnknown } = database;
+    awaitsPromotion = abandoned === undefined && (awaitsPromotion || isStill === true);
     return { versionNow, isStill, abandoned, isRestoreUnknown };
+  };
+  // A front must know the discarded versions before it sees a later one, or it would advance sessions past them.
+  port.beforeSend = () => {
+    if (awaitsPromotion && database.abandoned !== undefined) port.note("database_state", time());
   };
   const tell = () => {
     const state = { ...time(), retention: database.retention(), standings: config.standings?.() };

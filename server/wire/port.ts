@@ -68,6 +68,8 @@ interface OpenCall {
  * Data is what `structuredClone` takes, without shared memory. Its bytes must not change once they are sent.
  */
 export class Port {
+  /** Called before each call, answer or note is sent. It may send a note, which then arrives first. */
+  beforeSend: (() => void) | undefined;
   readonly #end: PortEnd;
   readonly #ring: Ring;
   readonly #onFatal: (error: unknown) => void;
@@ -234,6 +236,7 @@ export class Port {
 
   /** Adds an item to the message of this turn. A hot path: the content comes without a closure. */
   #add<T>(code: number, id: number, write: (out: ByteWriter, content: T) => void, content: T) {
+    this.beforeSend?.();
     if (this.#isClosed) return;
     if (this.#out.sizeBytes >= messageSizeBytesTarget) this.#flush();
     const out = this.#out;

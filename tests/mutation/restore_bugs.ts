@@ -66,4 +66,18 @@ export const restoreBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/server/middleware/restore_wait_test.ts"],
   },
+  {
+    name: "a request in flight during a promotion advances a discarded session",
+    file: "server/middleware/exchange.ts",
+    find: "if (this.#session === 0 || ",
+    replace: "if (true || ",
+    tests: ["tests/server/middleware/restore_wait_test.ts"],
+  },
+  {
+    name: "an HTTP worker hears of a promotion after the results that follow it",
+    file: "server/threads/served_database.ts",
+    find: "if (awaitsPromotion && ",
+    replace: "if (false && ",
+    tests: ["tests/server/middleware/restore_wait_test.ts"],
+  },
 ];

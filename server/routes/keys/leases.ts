@@ -169,7 +169,7 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
     problems: [...writeProblems, "lease_not_found"],
     async handle(exchange) {
       const { id, version = 0 } = await runOnPath(exchange, "revoke");
-      exchange.response.advanceSession(version);
+      exchange.advanceSession(version);
       return exchange.answerObject({ id, revoked: true });
     },
   }),

@@ -1,11 +1,11 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { RaftGroup } from "../../../consensus/group/raft_group.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
 import { PeriodicTask } from "../../../storage/env/mod.ts";
 import { SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import { holdersOf, keysIn, restart, settle } from "../../sharding/router/placed_cluster.ts";
-import { application } from "../../support/server/application.ts";
+import { application, withFronts } from "../../support/server/application.ts";
 import { harness } from "../../support/server/harness.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import {
@@ -18,22 +18,31 @@ import {
   url,
 } from "../backup/pair_archive.ts";
 
-async function send(
-  { node: { database }, clock, scheduler }: SimMember,
+type Init = RequestInit & { session?: number };
+type Answer = { status: number; text: string; session: string | null };
+
+async function send(member: SimMember, path: string, init: Init = {}): Promise<Answer> {
+  return await member.scheduler.until(begin(member, path, init));
+}
+
+/** Sends a request without running the simulation. */
+function begin(
+  { node: { database }, clock }: SimMember,
   path: string,
-  { session, ...init }: RequestInit & { session?: number } = {},
-): Promise<{ status: number; text: string }> {
+  { session, ...init }: Init,
+): Promise<Answer> {
   const { app, fronts } = application({ ...harness().server.context, database, clock });
   // The request may wait for a change of state.
   const telling = new PeriodicTask({ clock, periodMs: 250, run: () => fronts?.tell() });
   telling.start();
-  const headers = new Headers();
+  const headers = new Headers({ "content-type": "application/json" });
   if (session !== undefined) headers.set("ankylo-session", versionstampText(session));
   const answer = async () => {
     const response = await app.fetch(new Request(`http://127.0.0.1${path}`, { ...init, headers }));
-    return { status: response.status, text: await response.text() };
+    const session = response.headers.get("ankylo-session");
+    return { status: response.status, text: await response.text(), session };
   };
-  return await scheduler.until(answer().finally(() => telling.stop()));
+  return answer().finally(() => telling.stop());
 }
 
 Deno.test("A restarted node without shards serves cursors and sessions while no shard has a leader", async () => {
@@ -94,8 +103,44 @@ for (
     member.clock.setTimer(500, () => patch.dispose());
     const statuses = [];
     for (const session of [pairs.position + 1, pairs.position]) {
-      statuses.push((await send(member, "/v1/kv/a0", { method: "PUT", body: "", session })).status);
+      statuses.push(
+        (await send(member, "/v1/kv/a0", { method: "PUT", body: "1", session })).status,
+      );
     }
     deepEqual(statuses, [410, 200]);
   });
+}
+
+for (const frontCount of [0, 1]) {
+  Deno.test(
+    `Requests in flight during a promotion do not advance a discarded session, ${frontCount} HTTP workers`,
+    withFronts(frontCount, async () => {
+      const pairs = await PairArchive.begun();
+      const world = simWorld();
+      const { scheduler, hub } = world;
+      const [first, , last] = await openThree(pairs, { url, delayMs: 0 }, world);
+      await follows(last, pairs);
+      const [lost, kept] = [pairs.position + 1, pairs.position];
+      hub.isolate("c");
+      done(await scheduler.until(standbyOf(first).promote(first.soon)));
+      await ended(first);
+      await first.put("a0", "new");
+      const paths = ["/v1/kv/a0", "/v1/kv?limit=1", "/v1/kv?count_only=true", "/v1/history/a0"];
+      const reads = [lost, kept].map((session) =>
+        Promise.all(paths.map((path) => begin(last, path, { session })))
+      );
+      const body = JSON.stringify({ operations: [{ op: "get", key: "a0" }] });
+      const batch = begin(last, "/v1/batch", { method: "POST", body, session: lost });
+      await scheduler.run(100);
+      hub.heal();
+
+      const [refused, served] = await scheduler.until(Promise.all(reads));
+      deepEqual(refused.map(({ status }) => status), [410, 410, 410, 410]);
+      deepEqual(served.map(({ status }) => status), [200, 200, 200, 200]);
+      ok(served.every(({ session }) => (session ?? "") > versionstampText(lost)));
+      // A batch may have written, so the next request is the one to be refused.
+      const { status, session } = await scheduler.until(batch);
+      deepEqual([status, session], [200, versionstampText(lost)]);
+    }),
+  );
 }
