@@ -28,6 +28,7 @@ import {
   sleep,
   sleepToBeat,
   text,
+  think,
   versionsAheadMsMax,
   write,
 } from "./cluster_clients.ts";
@@ -74,7 +75,7 @@ export class CheckingClients {
     while (!stage.isOver) {
       // Runs with faults are long enough at a lower rate.
       if (stage.kind.quietMsMax < Infinity) {
-        await sleep(stage, stage.random.below(3 * stage.kind.thinkMsMax));
+        await think(stage, stage.random.below(3 * stage.kind.thinkMsMax));
       }
       await sleepToBeat(stage);
       const choice = stage.random.below(10);

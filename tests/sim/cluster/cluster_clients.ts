@@ -85,6 +85,7 @@ export const accountKeys = ["account/a", "account/b"] as const;
 export const versionsAheadMsMax = 2_500;
 const requestMs = 3_000;
 const attemptCountMax = 12;
+const thinkStepMs = 10_000;
 /** About as long as a transaction takes. */
 const beatDelayMsMax = 4;
 const encoder = new TextEncoder();
@@ -110,7 +111,7 @@ interface Client {
 export async function runClusterClient(stage: ClusterStage, id: number): Promise<void> {
   const client: Client = { id, count: 0, session: 0, tried: 0, least: 0 };
   while (!stage.isOver) {
-    await sleep(stage, stage.random.below(stage.kind.thinkMsMax));
+    await think(stage, stage.random.below(stage.kind.thinkMsMax));
     const member = memberOf(stage);
     if (member === undefined) continue;
     client.count++;
@@ -458,6 +459,16 @@ export function sleepToBeat(stage: ClusterStage): Promise<void> {
   const beatMs = thinkMsMax / 2;
   const leftMs = beatMs - nowMs % beatMs;
   return sleep(stage, leftMs + random.below(beatDelayMsMax));
+}
+
+/** Waits between two requests, but not long past the end of the stage: clients have a limited time to finish. */
+export async function think(stage: ClusterStage, durationMs: number): Promise<void> {
+  let leftMs = durationMs;
+  for (; leftMs > thinkStepMs; leftMs -= thinkStepMs) {
+    await sleep(stage, thinkStepMs);
+    if (stage.isOver) return;
+  }
+  await sleep(stage, leftMs);
 }
 
 /** Waits. */

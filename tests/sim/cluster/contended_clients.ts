@@ -8,7 +8,7 @@
 import { equal } from "node:assert/strict";
 import { type CommandResult, prefixRange, type StoredValue } from "../../../server/node/mod.ts";
 import { type Booking, type Counted, whyUnbalanced } from "../shards/ledger.ts";
-import { ask, type ClusterStage, memberOf, sleep, text, write } from "./cluster_clients.ts";
+import { ask, type ClusterStage, memberOf, sleep, text, think, write } from "./cluster_clients.ts";
 
 const prefix = "hot/";
 const counters = [0, 1, 2].map((number) => `${prefix}total/${number}`);
@@ -16,7 +16,6 @@ const accounts = [0, 1, 2].map((number) => `${prefix}account/${number}`);
 const guard = `${prefix}guard`;
 const requestMs = 3_000;
 const attemptCountMax = 3;
-const pauseStepMs = 10_000;
 const burstSizeMax = 8;
 const decoder = new TextDecoder();
 
@@ -35,13 +34,7 @@ export class ContendedClients {
   async run(): Promise<void> {
     const { random, kind } = this.#stage;
     while (!this.#stage.isOver) {
-      let pauseMs = random.below(8 * kind.thinkMsMax);
-      // A pause of minutes would outlast the time in which clients must end.
-      for (; pauseMs > pauseStepMs; pauseMs -= pauseStepMs) {
-        await sleep(this.#stage, pauseStepMs);
-        if (this.#stage.isOver) return;
-      }
-      await sleep(this.#stage, pauseMs);
+      await think(this.#stage, random.below(8 * kind.thinkMsMax));
       await this.burst(2 + random.below(burstSizeMax - 1));
     }
   }

@@ -10,6 +10,7 @@ import {
   memberOf,
   sleep,
   text,
+  think,
   versionsAheadMsMax,
   write,
 } from "./cluster_clients.ts";
@@ -22,7 +23,7 @@ const lateMsMax = 3_000;
 /** Writes keys that expire and reads them, one after the other, until the stage is over. */
 export async function runExpiringKeys(stage: ClusterStage): Promise<void> {
   for (let count = 0; !stage.isOver; count++) {
-    await sleep(stage, 1 + stage.random.below(stage.kind.thinkMsMax));
+    await think(stage, 1 + stage.random.below(stage.kind.thinkMsMax));
     await followKey(stage, `expiring/${count}`);
   }
 }

@@ -10,7 +10,7 @@
  */
 import { ok } from "node:assert/strict";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
-import { type ClusterStage, drawRegister } from "./cluster_clients.ts";
+import { type ClusterStage, drawRegister, sleep, think } from "./cluster_clients.ts";
 import { type Broken, HttpConnections, type HttpRequest } from "./http_door.ts";
 import type { SimMember } from "./sim_member.ts";
 
@@ -70,7 +70,7 @@ export async function runHttpClient(stage: ClusterStage, id: number): Promise<Ht
     count: 0,
   };
   while (!stage.isOver) {
-    await sleep(stage, random.below(stage.kind.thinkMsMax));
+    await think(stage, random.below(stage.kind.thinkMsMax));
     client.count++;
     const choice = random.below(10);
     if (choice < 5) await useRegister(client);
@@ -223,8 +223,4 @@ function outcomeOf(stage: ClusterStage, answer: Answer | Broken): RegisterEvent[
   if (refusals.has(status) || /"(deadline_exceeded|storage_failed)"/.test(text)) return "refused";
   if (status !== 504) stage.notes.wrongs.push(`A write is ${status}: ${text}`);
   return "unknown";
-}
-
-function sleep({ scheduler }: ClusterStage, durationMs: number): Promise<void> {
-  return new Promise((resolve) => scheduler.after(durationMs, resolve));
 }
