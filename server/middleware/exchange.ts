@@ -22,6 +22,7 @@ import {
   problemBody,
   type ProblemCode,
   type ProblemDetails,
+  RequestError,
 } from "../wire/errors.ts";
 import { unreadable, type ValuesOf } from "../wire/fields.ts";
 import type { HotKeys } from "../telemetry/hot_keys.ts";
@@ -212,10 +213,17 @@ export class Exchange {
    * Advances the session, unless a promotion has discarded it since the request began. Then a read is refused. A write
    * has taken effect, so its response keeps the old session for the next request to be refused.
    *
-   * @throws {RequestError} `version_abandoned`.
+   * @throws {RequestError} `version_abandoned`; `outcome_unknown` for a write on a node that lags behind a promotion.
    */
   advanceSession(version: number): void {
-    if (this.#session === 0 || !isAbandoned(this.context.database.abandoned, this.#session)) {
+    const { database } = this.context;
+    if (this.#session !== 0 && !this.isRead && database.isRestoreUnknown === true) {
+      // Advancing may hide lost writes, and keeping the session may hide this one. A retry waits for the data.
+      const message = "The outcome is unknown: the cluster was promoted during the request, and " +
+        "this node cannot check the session yet";
+      throw new RequestError("outcome_unknown", message);
+    }
+    if (this.#session === 0 || !isAbandoned(database.abandoned, this.#session)) {
       this.response.advanceSession(version);
     } else if (this.isRead) throw sessionAbandoned();
   }

@@ -409,5 +409,7 @@ function hasHeardOfRestore({ router, shards, machine: { state } }: NodeParts): b
 
 /** Tells whether the node forwards writes already, while its replicas have not applied the promotion. */
 function lagsBehindPromotion({ router: { replica }, machine: { state } }: NodeParts): boolean {
-  return state.standby?.end !== undefined && replica.abandoned === undefined && replica.isFollowing;
+  if (state.standby?.end === undefined || replica.abandoned !== undefined) return false;
+  // The shards that a split creates may look new until their first write.
+  return state.shards === undefined ? replica.mayFollow === true : replica.isFollowing;
 }

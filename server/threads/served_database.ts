@@ -111,14 +111,18 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   serveWatches(port, database);
   const queries = new Set<number>();
   let awaitsPromotion = false;
+  let wasRestoreUnknown: boolean | undefined;
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned, isRestoreUnknown } = database;
-    awaitsPromotion = abandoned === undefined && (awaitsPromotion || isStill === true);
+    awaitsPromotion = abandoned === undefined && database.mayFollow === true;
+    wasRestoreUnknown = isRestoreUnknown;
     return { versionNow, isStill, abandoned, isRestoreUnknown };
   };
+  const hasNews = () =>
+    database.abandoned !== undefined || database.isRestoreUnknown !== wasRestoreUnknown;
   // A front must know the discarded versions before it sees a later one, or it would advance sessions past them.
   port.beforeSend = () => {
-    if (awaitsPromotion && database.abandoned !== undefined) port.note("database_state", time());
+    if (awaitsPromotion && hasNews()) port.note("database_state", time());
   };
   const tell = () => {
     const state = { ...time(), retention: database.retention(), standings: config.standings?.() };

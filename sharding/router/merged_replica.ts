@@ -119,6 +119,10 @@ export class MergedReplica implements ReplicaView {
     return this.#replicas.some(({ isFollowing }) => isFollowing);
   }
 
+  get mayFollow(): boolean {
+    return this.isFollowing || this.#replicas.every(({ mayFollow }) => mayFollow);
+  }
+
   get holders(): readonly TreeHolder[] {
     const all: TreeHolder[] = [];
     /** Parts of holds, by shard and id. */

@@ -184,6 +184,10 @@ export class LocalDatabase implements Database, ShardReader {
     return this.#replica.isFollowing;
   }
 
+  get mayFollow(): boolean {
+    return this.#replica.mayFollow === true;
+  }
+
   get(key: string, options: ReadOptions): Promise<GetResult> {
     const task = new ReadTask({
       limitWait: (wait) =>

@@ -53,6 +53,8 @@ export interface Database {
   readonly versionNow: number;
   /** True on a standby, where `versionNow` does not run by itself. */
   readonly isStill?: boolean;
+  /** True on a standby, and on a node without keys, which may have missed that its cluster became one. */
+  readonly mayFollow?: boolean;
   /** Reads one key. */
   get(key: string, options: ReadOptions): Promise<GetResult>;
   /**

@@ -254,6 +254,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return isFollowing(this.#following);
   }
 
+  get mayFollow(): boolean {
+    return this.#following !== undefined;
+  }
+
   /** The keys that transactions over several shards hold here. */
   get locks(): Locks {
     return this.#applier.locks;

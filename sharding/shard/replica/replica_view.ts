@@ -29,6 +29,8 @@ export interface ReplicaView {
   readonly abandoned: AbandonedSpan | undefined;
   /** True while the cluster follows an archive. The closed version is then the last one that is whole. */
   readonly isFollowing: boolean;
+  /** True if the data here is that of a standby, or so new that the cluster may have become one since. */
+  readonly mayFollow?: boolean;
   /** Holds on the data, oldest version first. */
   readonly holders: readonly TreeHolder[];
   /** The archives of the cluster, which keep what they lack. */

@@ -144,3 +144,91 @@ for (const frontCount of [0, 1]) {
     }),
   );
 }
+
+/** Keeps the shards of a node from advancing. It still gets the metadata, and knows their leaders. */
+function stallShards(nodeId: number): DisposableStack {
+  const { step } = RaftGroup.prototype;
+  const patch = new DisposableStack();
+  patch.defer(() => void (RaftGroup.prototype.step = step));
+  RaftGroup.prototype.step = function (message) {
+    const isStalled = message.to === nodeId && this.groupId !== metaGroupId;
+    if (!isStalled || message.kind === "heartbeat") step.call(this, message);
+  };
+  return patch;
+}
+
+for (const frontCount of [0, 1]) {
+  Deno.test(
+    `A member that missed the start of a standby does not advance a discarded session, ${frontCount} HTTP workers`,
+    withFronts(frontCount, async () => {
+      const pairs = await PairArchive.begun();
+      const world = simWorld();
+      const { scheduler, hub } = world;
+      const [first, , last] = await openThree(pairs, undefined, world);
+      await scheduler.run(3_000);
+      hub.isolate("c");
+      await scheduler.run(3_000);
+      done(await scheduler.until(standbyOf(first).follow({ from: url }, first.soon)));
+      await follows(first, pairs);
+      done(await scheduler.until(standbyOf(first).promote(first.soon)));
+      await ended(first);
+      const reads = [pairs.position + 1, pairs.position].map((session) =>
+        begin(last, "/v1/kv/a0", { session })
+      );
+      await first.put("a0", "new");
+      hub.heal();
+
+      const answers = await scheduler.until(Promise.all(reads));
+      deepEqual(answers.map(({ status }) => status), [410, 200]);
+    }),
+  );
+}
+
+for (const frontCount of [0, 1]) {
+  Deno.test(
+    `A write whose body arrives after a promotion does not advance its session on a lagging member, ${frontCount} HTTP workers`,
+    withFronts(frontCount, async () => {
+      const pairs = await PairArchive.begun();
+      const world = simWorld();
+      const { scheduler } = world;
+      const [first, , last] = await openThree(pairs, { url, delayMs: 0 }, world);
+      await follows(last, pairs);
+      const [lost, kept] = [pairs.position + 1, pairs.position];
+      using stall = stallShards(3);
+      const body = new TransformStream<Uint8Array, Uint8Array>();
+      const put = begin(last, "/v1/kv/a0", { method: "PUT", body: body.readable, session: lost });
+      done(await scheduler.until(standbyOf(first).promote(first.soon)));
+      while (standbyOf(last).here?.end === undefined) await scheduler.run(1);
+      const sending = ReadableStream.from([Uint8Array.of(0x31)]).pipeTo(body.writable);
+
+      const [{ text, session }] = await scheduler.until(Promise.all([put, sending]));
+      deepEqual([JSON.parse(text).code, session], ["outcome_unknown", versionstampText(lost)]);
+      stall.dispose();
+      const retry = { method: "PUT", body: "1" };
+      equal((await send(last, "/v1/kv/a0", { ...retry, session: lost })).status, 410);
+      equal((await send(last, "/v1/kv/a0", { ...retry, session: kept })).status, 200);
+    }),
+  );
+}
+
+Deno.test("A member that joined a standby and has no data yet rejects a discarded session after the promotion", async () => {
+  const pairs = await PairArchive.begun();
+  const world = simWorld();
+  const { scheduler } = world;
+  const [first, , last] = await openThree(pairs, { url, delayMs: 0 }, world);
+  await follows(last, pairs);
+  using stall = stallShards(4);
+  done(await first.run({ kind: "add", name: "d", peerAddress: "d", role: "data", zone: "" }));
+  const given = { standby: pairs.opening, join: "a" };
+  const member = await scheduler.until(SimMember.open(world, "d", undefined, given));
+  while (standbyOf(member).here === undefined) await scheduler.run(50);
+  const put = { method: "PUT", body: "1" };
+  equal((await send(member, "/v1/kv/a0", { ...put, session: pairs.position })).status, 503);
+  done(await scheduler.until(standbyOf(first).promote(first.soon)));
+  while (standbyOf(member).here?.end === undefined) await scheduler.run(50);
+
+  equal((await send(member, "/v1/kv/a0", put)).status, 200);
+  member.clock.setTimer(500, () => stall.dispose());
+  equal((await send(member, "/v1/kv/a0", { ...put, session: pairs.position + 1 })).status, 410);
+  equal((await send(member, "/v1/kv/a0", { ...put, session: pairs.position })).status, 200);
+});
