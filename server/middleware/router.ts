@@ -62,17 +62,39 @@ export class PathRouter<Target> implements Router<Target> {
   }
 }
 
+/** The `env` of a Hono context. `c.req` would construct a wrapper for the request. */
+type Call = readonly [request: Request, connection?: Connection];
+
+/** Hides a route's promise from Hono, which would chain two more to it. Hono still awaits it for a `HEAD`. */
+class Pending {
+  constructor(readonly promise: Promise<Response>) {}
+
+  then(resolve: (response: Response) => void, reject: (error: unknown) => void): void {
+    this.promise.then(resolve, reject);
+  }
+}
+
 /** Returns an application without routes. `fallback` answers the requests that match none. */
 export function routedApp(router: Hono["router"], logger: Logger, fallback: Handler): Hono {
-  return new Hono({ router, getPath: (request) => splitUrl(request.url).path })
-    .notFound(honoHandler(fallback))
+  const app = new Hono({ router, getPath: (request) => splitUrl(request.url).path })
+    .notFound((c) => fallback(...c.env as Call))
     .onError((error) => {
       logger.log("error", "handler_failed", { error: String(error) });
       return new Response(null, { status: 500 });
     });
+  const dispatch = app.fetch;
+  app.fetch = (request, connection) => {
+    const response = dispatch(request, [request, connection]);
+    return response instanceof Pending ? response.promise : response;
+  };
+  return app;
 }
 
-/** Adapts a handler to Hono. */
-export function honoHandler(handle: Handler): (c: Context) => Response | Promise<Response> {
-  return (c) => handle(c.req.raw, c.env as Connection);
+/** Adapts a handler to a {@linkcode routedApp}. If its promise rejects, so does that of `fetch`. */
+export function honoHandler(handle: Handler): (c: Context) => Response {
+  return (c) => {
+    const call = c.env as Call;
+    const response = handle(call[0], call[1]);
+    return response instanceof Promise ? new Pending(response) as unknown as Response : response;
+  };
 }

@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
 import { honoHandler, PathRouter, routedApp } from "../../../server/middleware/router.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 
@@ -64,4 +64,36 @@ Deno.test("routedApp() logs a handler that throws, and responds with 500", async
     throw new Error("A bug");
   });
   deepEqual([(await app.request("/")).status, events], [500, ["handler_failed"]]);
+});
+
+Deno.test("routedApp() returns the promise of a route itself, and passes the connection on", async () => {
+  const app = routedApp(new PathRouter(patterns), silentLogger, (_, connection) => {
+    return Promise.resolve(new Response(`fallback for ${connection?.remoteAddr.hostname}`));
+  });
+  const promise = Promise.resolve(new Response("route"));
+  const seen: unknown[] = [];
+  app.on("PUT", "/db/{name}", honoHandler((...given) => (seen.push(...given), promise)));
+  const request = new Request("http://node/db/a", { method: "PUT" });
+  const connection = { remoteAddr: { hostname: "192.0.2.1" } };
+  equal(app.fetch(request, connection), promise);
+  equal(seen[0], request);
+  equal(seen[1], connection);
+  const other = await app.fetch(new Request("http://node/other"), connection);
+  equal(await other.text(), "fallback for 192.0.2.1");
+});
+
+Deno.test("routedApp() waits for an asynchronous route on a HEAD request, and drops its body", async () => {
+  const app = routedApp(new PathRouter(patterns), silentLogger, () => new Response("fallback"));
+  const init = { status: 404, headers: { etag: '"1"' } };
+  app.on("GET", "/db/{name}", honoHandler(() => Promise.resolve(new Response("route", init))));
+  const { status, headers, body } = await app.request("/db/a", { method: "HEAD" });
+  deepEqual([status, headers.get("etag"), body], [404, '"1"', null]);
+});
+
+Deno.test("routedApp() rejects if an asynchronous route does, for the listener to respond", async () => {
+  const app = routedApp(new PathRouter(patterns), silentLogger, () => new Response("fallback"));
+  app.on("GET", "/db/{name}", honoHandler(() => Promise.reject(new Error("A bug"))));
+  for (const method of ["GET", "HEAD"]) {
+    await rejects(async () => await app.request("/db/a", { method }), /A bug/);
+  }
 });
