@@ -73,6 +73,8 @@ export class RequestResources implements Applicant, BodyOwner {
   isPostedRead = false;
   /** Set if the token has a rate, and the client has called this node. */
   hasRate = false;
+  /** `startedAtMs`, until `serve` clears it at the first wait. It saves a put one reading of the clock. */
+  arrivalMs: number | undefined;
   /** Time that it has only waited for a change. */
   waitedMs = 0;
   // `Applicant` and `BodyOwner` describe these four.
@@ -91,7 +93,7 @@ export class RequestResources implements Applicant, BodyOwner {
     this.#pools = pools;
     this.#user = user;
     this.request = user.request;
-    this.startedAtMs = user.startedAtMs;
+    this.startedAtMs = this.arrivalMs = user.startedAtMs;
   }
 
   get caller(): Caller {
@@ -151,8 +153,8 @@ export class RequestResources implements Applicant, BodyOwner {
 
   /** Waits for admission, now that the cost is known. */
   bodyReceived(bytes: Uint8Array<ArrayBuffer>): BodyResult {
-    return this.admit(bytes.length, this.#pools.context.clock.monotonicMs())?.then(() => bytes) ??
-      bytes;
+    const nowMs = this.arrivalMs ?? this.#pools.context.clock.monotonicMs();
+    return this.admit(bytes.length, nowMs)?.then(() => bytes) ?? bytes;
   }
 
   /** Receives a large body once there is memory for it. */

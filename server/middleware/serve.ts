@@ -203,6 +203,7 @@ export class RequestServer implements ExchangeHost {
     } catch (error) {
       answer = this.#refuse(route, exchange, error);
     }
+    exchange.resources.arrivalMs = undefined;
     return answer instanceof Promise
       ? answer.then(
         (response) => this.#ended(route, exchange, response),

@@ -147,7 +147,8 @@ let typeChecked = "";
 
 /** Returns a media type; `undefined` for any other text. */
 export function parseType(text: string): string | undefined {
-  if (text === typeChecked) return text;
+  // The earlier string has its hash already, for the lookups that follow.
+  if (text === typeChecked) return typeChecked;
   const isType = text.length <= contentTypeLengthMax && typePattern.test(text) &&
     printable.test(text);
   if (!isType) return undefined;

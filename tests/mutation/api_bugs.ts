@@ -53,6 +53,13 @@ export const apiBugs: readonly PlantedBug[] = [
     tests: ["tests/server/routes/keys/key_wait_test.ts"],
   },
   {
+    name: "admission counts the time of a slow upload as latency",
+    file: "server/middleware/serve.ts",
+    find: "exchange.resources.arrivalMs = undefined;",
+    replace: "",
+    tests: ["tests/server/middleware/request_resources_test.ts"],
+  },
+  {
     name: "a queue forgets items that were due before those that it has given away",
     file: "server/routes/keys/queue_line.ts",
     find: "Math.min(first?.due ?? nextDue, version - lateMicros)",
