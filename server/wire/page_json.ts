@@ -2,7 +2,7 @@
  * A page of entries as JSON, with stored JSON and plain ASCII text copied byte for byte.
  *
  * `entryJson` decodes such a value, parses it to know that it is JSON, and leaves it to be encoded again. That takes
- * longer than to read it. Here one pass over the bytes checks the syntax, and one over the whole page that it is UTF-8.
+ * longer than to read it. Here `scanJson` checks the syntax, and one pass over the whole page that it is UTF-8.
  * The first is not needed for a document that a query has matched. Anything else is left to `entryJson`.
  *
  * Invariant: the page has the bytes that `entryJson` gives.
@@ -10,10 +10,10 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import type { StoredEntry } from "../node/mod.ts";
+import { plainEnd, scanJson, type StoredEntry } from "../node/mod.ts";
 import { ByteWriter, latin1Bytes } from "../../storage/env/mod.ts";
 import { entryJson, type EntryShape, expiresAtJson, leaseJson } from "./entries.ts";
-import { hasControl, plainEnd, valueEnd } from "./json_bytes.ts";
+import { hasControl } from "./json_bytes.ts";
 import { writeVersionstamp } from "./times.ts";
 
 const jsonType = "application/json";
@@ -28,6 +28,8 @@ const frameSizeBytes = 144;
 /** Bytes of a key that need no escape in JSON. */
 const unescaped = /^[ !#-[\]-\xff]*$/;
 const chunkSizeBytes = 65_536;
+const depthMax = 32;
+const byteOrderMarkStart = 0xef;
 const [quote, comma, openingBrace, closingBrace] = latin1Bytes('",{}');
 const encoder = new TextEncoder();
 
@@ -70,8 +72,9 @@ function entriesJson(
       head.length + tail.length,
     ));
     out.latin1(head);
-    const view = entries.at(0)?.isDocument ? new DataView(out.buffer.buffer) : undefined;
+    let view = new DataView(out.buffer.buffer);
     for (const entry of entries) {
+      if (view.byteLength !== out.buffer.length) view = new DataView(out.buffer.buffer);
       if (out.length > head.length) out.u8(comma);
       if (!copyEntry(out, entry, view)) {
         out.bytes(encoder.encode(entryJson(entry.key, entry, shape)));
@@ -93,9 +96,9 @@ function entriesJson(
 /**
  * Appends an entry. Returns false, and does not, if its key or its value cannot stand as it is.
  *
- * @param view Of the writer's first buffer, for a page of documents.
+ * @param view Of the writer's buffer, unless that grows during the call.
  */
-function copyEntry(out: ByteWriter, entry: StoredEntry, view: DataView | undefined): boolean {
+function copyEntry(out: ByteWriter, entry: StoredEntry, view: DataView): boolean {
   if (!unescaped.test(entry.key)) return false;
   const before = out.length;
   out.bytes(keyStart);
@@ -106,13 +109,15 @@ function copyEntry(out: ByteWriter, entry: StoredEntry, view: DataView | undefin
   const start = out.length;
   out.bytes(entry.bytes);
   const end = out.length;
-  // No token goes on over a zero, so the check needs no bounds.
+  // A zero ends the scan of a text.
   out.u8(0);
-  // A document may begin with a byte order mark, and have line breaks.
-  const isKnown = entry.isDocument === true && !isText && out.buffer[start] === openingBrace &&
-    view?.byteLength === out.buffer.length && !hasControl(view, start, end);
-  const isJson = isKnown ||
-    (isText ? plainEnd(out.buffer, start) : valueEnd(out.buffer, start, 0)) === end;
+  // Valid JSON may begin with a byte order mark, and have line breaks.
+  const isJson = isText ? plainEnd(out.buffer, start) === end : (
+    view.byteLength === out.buffer.length && !hasControl(view, start, end) &&
+    entry.bytes[0] !== byteOrderMarkStart &&
+    ((entry.isDocument === true && entry.bytes[0] === openingBrace) ||
+      typeof scanJson(entry.bytes, depthMax) === "object")
+  );
   out.truncate(isJson ? end : before);
   if (!isJson) return false;
   out.bytes(isText ? textSuffix : versionstampStart);

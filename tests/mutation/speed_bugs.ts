@@ -131,8 +131,8 @@ export const speedBugs: readonly PlantedBug[] = [
   {
     name: "a short cut: a page copies a value that only begins as JSON",
     ...page,
-    find: "valueEnd(out.buffer, start, 0)) === end",
-    replace: "valueEnd(out.buffer, start, 0)) > 0",
+    find: 'typeof scanJson(entry.bytes, depthMax) === "object"',
+    replace: 'typeof scanJson(entry.bytes.subarray(0, 1), depthMax) === "object"',
   },
   {
     name: "a short cut: a page copies bytes that are not UTF-8",

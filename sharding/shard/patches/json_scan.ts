@@ -73,10 +73,16 @@ export function isNumber({ bytes, start }: Span): boolean {
   return bytes[start] === minus || isDigit(bytes[start]);
 }
 
+/** Returns the end of the ASCII that a string can hold without escapes. */
+export function plainEnd(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (isPlain[bytes[at]] === 1) at++;
+  return at;
+}
+
 /** Returns the text that a JSON string stands for. */
 export function stringOf({ bytes, start, end }: Span): string {
-  let at = start + 1;
-  while (isPlain[bytes[at]] === 1) at++;
+  const at = plainEnd(bytes, start + 1);
   if (at === end - 1) return latin1Decode(bytes, start + 1, at);
   return JSON.parse(utf8Text(bytes.subarray(start, end)) ?? "");
 }
