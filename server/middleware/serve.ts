@@ -404,7 +404,13 @@ export class RequestServer implements ExchangeHost {
       if (error instanceof InvariantError) onFatal(error);
     }
     exchange.answered = problem;
-    return route.answerProblem?.(exchange, problem) ?? exchange.answerProblem(problem);
+    try {
+      return route.answerProblem?.(exchange, problem) ?? exchange.answerProblem(problem);
+    } catch (refusal) {
+      // An error that quotes much of the request needs response memory. The one that says it is full does not.
+      if (refusal instanceof RequestError) return this.#refuse(route, exchange, refusal);
+      throw refusal;
+    }
   }
 
   #log(

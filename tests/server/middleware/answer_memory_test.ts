@@ -8,6 +8,7 @@ import { appConfig } from "../../../server/http/context.ts";
 import { AnswerMemory, answerSizeBytesSmall } from "../../../server/middleware/answer_memory.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
+import { RequestError } from "../../../server/wire/errors.ts";
 import { servingCount } from "../../support/server/application.ts";
 import { harness, problem } from "../../support/server/harness.ts";
 import { ManualClock } from "../../support/server/manual_clock.ts";
@@ -126,4 +127,19 @@ Deno.test("batches and transactions that come at once hold no memory without a b
     deepEqual(overtaken, []);
     deepEqual([heldCount, h.server.answers.sizeBytesInFlight], [wholeCount, 0]);
   }
+});
+
+Deno.test("a large error is refused like any large answer, and its request ends", async () => {
+  const { send, servers, database } = harness({ answerSizeBytesInFlightMax: size });
+  const name = "x".repeat(size / 2);
+  const unread = servers[0].answers.hold("", someBytes());
+  // The first fails at once, and the second after a wait.
+  database.getNow = () => undefined;
+  database.get = () => Promise.reject(new RequestError("invalid_request", "x".repeat(size)));
+  for (const path of [`/v1/kv/a?${name}=1`, "/v1/kv/a"]) {
+    const response = await send("GET", path);
+    deepEqual([response.status, (await response.json()).code], [429, "overloaded"]);
+  }
+  deepEqual(servers.filter(({ inWorkCount }) => inWorkCount > 0), []);
+  await unread.cancel();
 });
