@@ -14,7 +14,7 @@
 /** Oldest supported version. Calls in versions 1 and 2 have no ID, so duplicates could not be detected. */
 export const protocolVersionMin = 3;
 /** Newest supported version. */
-export const protocolVersionMax = 15;
+export const protocolVersionMax = 16;
 
 /** The first version that supports each feature, oldest first. */
 export const protocolSince = {
@@ -103,6 +103,11 @@ export const protocolSince = {
   rangeChecks: 15,
   /** The answer of a replica names the versions that a restore has discarded. */
   abandonedInAnswers: 15,
+
+  /** A planned switchover: the write fence of the primary, and the decision of the standby. */
+  switchover: 16,
+  /** A standby can be paused, and a promotion has a target and may be forced. */
+  standbyControl: 16,
 } as const;
 
 /** The name of a protocol feature. */

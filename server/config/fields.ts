@@ -281,8 +281,8 @@ const clusterFields = withShapes([
     kind: "integer",
     description: "highest peer protocol version to use; pin it to the previous release's during " +
       "a rolling upgrade to keep a downgrade possible",
-    default: 15,
-    bounds: [3, 15],
+    default: 16,
+    bounds: [3, 16],
   },
   {
     name: "handOver",

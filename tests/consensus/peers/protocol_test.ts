@@ -5,8 +5,8 @@ import {
   protocolVersionMin,
 } from "../../../consensus/peers/protocol.ts";
 
-/** The newest version of release bf0fbaca. */
-const releasedVersion = 14;
+/** The newest version of release 0.2.0. */
+const releasedVersion = 15;
 
 Deno.test("released protocol versions keep their features and gain none", () => {
   const released = Object.entries(protocolSince).filter(([, since]) => since <= releasedVersion);
@@ -35,6 +35,19 @@ Deno.test("released protocol versions keep their features and gain none", () => 
     decodedSecret: 14,
     pushedLogEnds: 14,
     unchangedReports: 14,
+    relay: 15,
+    flushRequests: 15,
+    processIds: 15,
+    endorsements: 15,
+    rounds: 15,
+    leases: 15,
+    totals: 15,
+    patches: 15,
+    compoundUnique: 15,
+    valueChecks: 15,
+    lastAttempts: 15,
+    rangeChecks: 15,
+    abandonedInAnswers: 15,
   });
   equal(protocolVersionMin, 3);
 });
