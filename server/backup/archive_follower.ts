@@ -83,6 +83,7 @@ import {
 import { archivedJournal } from "./archived_journal.ts";
 import { ImportFeed, type StepSpan } from "./import_feed.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
+import type { ReplayPace } from "./replay_pace.ts";
 import { indexWarnings, pausedText } from "./restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 import { runScratchJob } from "./scratch_job.ts";
@@ -126,6 +127,9 @@ export interface FollowerConfig {
   /** Aborted when another node is to do the work. */
   readonly signal: AbortSignal;
   readonly progress: FollowerProgress;
+  readonly pace: ReplayPace;
+  /** Tells whether the promotion is that of a switchover: the primary has stopped committing. */
+  isSwitchover?(): boolean;
   /** Returns the state as this node knows it now. */
   standby(): StandbyState | undefined;
   /** Names a reachable member that lacks a feature. */
@@ -141,7 +145,7 @@ export interface FollowerConfig {
 }
 
 const lookMs = 1_000;
-const builtLookMs = 100;
+const builtLookMs = 25;
 const askMsMax = 5_000;
 const answerMsMax = 10_000;
 /** Failures of the archive after which a promotion goes on without it. */
@@ -196,6 +200,9 @@ export class ArchiveFollower {
       // One that stays behind on purpose is promoted with what it has.
       const isThere = position >= until || (isEnding && delayMs > 0);
       if (isWhole && isThere) return await this.#release(position);
+      if (isWhole && isEnding && this.#config.isSwitchover?.()) {
+        return await this.#release(position);
+      }
       const hasMoved = await this.#advance(standby, place);
       const isAtEnd = isWhole && isEnding && !hasMoved;
       if (isAtEnd && await this.#config.selectPendingLog?.(position)) return;
@@ -210,13 +217,9 @@ export class ArchiveFollower {
   }
 
   /** Waits for more in the archive, or for the end. */
-  async #rest({ delayMs }: StandbyState): Promise<void> {
-    const { clock, signal } = this.#config;
+  #rest({ delayMs }: StandbyState): Promise<void> {
     const count = Math.min(Math.max(1, delayMs / delayedLookCount / lookMs), lookCountMax);
-    for (let look = 0; look < count && !signal.aborted; look++) {
-      await pause(lookMs, { clock, signal });
-      if (this.#config.standby()?.isEnding !== false) return;
-    }
+    return this.#config.pace.sleep(Math.ceil(count) * lookMs, this.#config.signal);
   }
 
   /** Has all shards follow. Returns false if the cluster is on its own already. */
@@ -304,7 +307,8 @@ export class ArchiveFollower {
     if (from > 0) {
       const after = `${folder}log/${versionName(from)}~`;
       const isNewest = (await this.#answer(store.list(`${folder}log/`, { after }))).length === 0;
-      const isSoon = !isEnding && nowMs - this.#missedAtMs < gapLookMs;
+      const isSoon = !isEnding && !this.#config.pace.isHurried &&
+        nowMs - this.#missedAtMs < gapLookMs;
       if (isNewest || isSoon) return undefined;
     }
     for (const start of from > 0 ? [from, 0] : [0]) {
@@ -543,15 +547,27 @@ export class ArchiveFollower {
 
   /** Lets the cluster go on by itself. All shards have everything up to `position`. */
   async #release(position: number): Promise<void> {
-    const { clock, signal } = this.#config;
+    const to = await this.#lastAbandoned(position);
+    const catalog = this.#releasedCatalog(position);
+    await this.#end("release", { span: { from: position, to }, catalog });
+    await this.#finish(position);
+  }
+
+  /** Returns a version above all commits of the old cluster, once this cluster has passed it. */
+  async #lastAbandoned(position: number): Promise<number> {
+    const { clock, signal, isSwitchover } = this.#config;
     const now = this.#versionNow;
+    // No commit lies above the position, so the clocks need no margin.
+    if (isSwitchover?.()) {
+      const last = Math.max(position, now);
+      await this.#drawAbove(last);
+      return last;
+    }
     const newest = await this.#newestArchived();
     const to = firstVersionAfter(newest, now) - 1;
     if (newest > now) await this.#drawAbove(to);
     else await pause((to - now) / 1_000, { clock, signal });
-    const catalog = this.#releasedCatalog(position);
-    await this.#end("release", { span: { from: position, to }, catalog });
-    await this.#finish(position);
+    return to;
   }
 
   /** Waits until the released shards have built their indexes. Then clients may write. */

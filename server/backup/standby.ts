@@ -52,7 +52,8 @@ import {
 import { neverArchived } from "./archived_configuration.ts";
 import { versionOfWallTime } from "./archived_offsets.ts";
 import { endingStore, unlessAborted } from "./ending_store.ts";
-import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
+import { untilStopped } from "../../sharding/shard/model/pause.ts";
+import { ReplayPace } from "./replay_pace.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 import { noRootToken, StandbyMetadata } from "./standby_metadata.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
@@ -119,11 +120,16 @@ export interface StandbyView {
 type WorkerReport = Pick<StandbyView, "waiting" | "progress">;
 
 const reportKind = jsonKind<null, WorkerReport>("standby");
+/** Known since version 16. */
+const hurryKind = jsonKind<null, void>("standby_hurry");
+/** A request to hurry lasts for this long, so a caller that is gone leaves nothing behind. */
+const hurryMs = 500;
+const reachLookMs = 5;
 const retryMsMin = 1_000;
 const retryMsMax = 30_000;
 /** A running cluster archives at least once a minute. */
 const idleMicrosMax = 120_000_000;
-const lookMs = 100;
+const lookMs = 25;
 const proposalMsMax = 5_000;
 const notImported: readonly string[] = [
   "quotas, cluster settings and API tokens: a member ran an older version",
@@ -136,6 +142,11 @@ const attemptCountMax = 2 ** 24;
 export class Standby {
   readonly #config: StandbyConfig;
   readonly #progress: FollowerProgress = { doneBytes: 0, totalBytes: 0 };
+  readonly #pace: ReplayPace;
+  /** Set once the worker has been woken for a promotion. */
+  #wasEnding = false;
+  /** Set if an operator has asked this node for the promotion. */
+  #isRequested = false;
   #waiting: string | undefined;
   /** The reason why the last import has to be repeated: a disk may be full. */
   #importFailure: string | undefined;
@@ -148,6 +159,7 @@ export class Standby {
 
   constructor(config: StandbyConfig) {
     this.#config = config;
+    this.#pace = new ReplayPace(config.clock);
   }
 
   /** Starts, and works whenever this node leads the first shard of a cluster that follows. */
@@ -168,7 +180,13 @@ export class Standby {
           progress: this.#progress,
         }),
     );
-    machine.observe(() => this.#look());
+    calls.handle(hurryKind, group, () => Promise.resolve(this.#pace.hurry(hurryMs)));
+    machine.observe(() => {
+      const isEnding = machine.state.standby?.isEnding === true;
+      if (isEnding !== this.#wasEnding) this.#pace.wake();
+      this.#wasEnding = isEnding;
+      this.#look();
+    });
     this.#stopObserving = group.observe({
       roleChanged: () => {
         this.#aborter.abort();
@@ -310,7 +328,29 @@ export class Standby {
    * @throws {ShardError} `no_leader`, `outcome_unknown`.
    */
   promote(options: { readonly deadlineMs: number }): Promise<AdminOutcome> {
+    this.#isRequested = true;
     return this.#propose({ step: "promote" }, options);
+  }
+
+  /**
+   * Has the worker poll the archive often, until this node has replayed up to `version` or the deadline has passed.
+   * A delay or a pause still applies.
+   *
+   * @returns The position, which is below `version` after a timeout.
+   */
+  async reach(version: number, { deadlineMs }: { readonly deadlineMs: number }): Promise<number> {
+    const { clock, calls, shards } = this.#config;
+    for (let hurriedAtMs = -Infinity;; await clock.sleep(reachLookMs)) {
+      const position = this.here?.position ?? 0;
+      const nowMs = clock.monotonicMs();
+      const isOver = this.#isStopped || !this.isActive || shards.length === 0;
+      if (position >= version || nowMs >= deadlineMs || isOver) return position;
+      if (nowMs - hurriedAtMs < hurryMs / 4) continue;
+      hurriedAtMs = nowMs;
+      const call = { kind: hurryKind, group: shards[0].group, question: null };
+      // Without a leader, or with an older one, the replay goes on at its usual pace.
+      calls.atLeaderOnce(call, { deadlineMs: nowMs + hurryMs, effect: "read" }).catch(() => {});
+    }
   }
 
   /** Resolves with the last state once this node sees that the cluster is on its own. */
@@ -391,7 +431,7 @@ export class Standby {
         this.#waiting = reason;
         // It has worked for a while.
         if (clock.monotonicMs() - startMs > retryMsMax) retryMs = retryMsMin;
-        await pause(retryMs, { clock, signal });
+        await this.#pace.sleep(retryMs, signal);
         retryMs = Math.min(retryMs * 2, retryMsMax);
       }
     }
@@ -438,6 +478,8 @@ export class Standby {
       scratch: openScratch({ disk, directory }),
       worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
       progress: this.#progress,
+      pace: this.#pace,
+      isSwitchover: () => !this.#isRequested && machine.state.standby?.isEnding === true,
       standby: () => machine.state.standby,
       clusterId: this.#config.identity.clusterId,
       knownOlderMember: (feature) => knownOlderMember(this.#config, feature),

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, notEqual } from "node:assert/strict";
 import { ArchiveFollower, type FollowerConfig } from "../../../server/backup/archive_follower.ts";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
+import { ReplayPace } from "../../../server/backup/replay_pace.ts";
 import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
 import type { AbandonedSpan } from "../../../sharding/shard/model/abandoned_span.ts";
 import { decodeCommand, type ImportCommand } from "../../../sharding/shard/commands/command.ts";
@@ -303,6 +304,7 @@ function bareFollower(
     oracle: undefined,
     signal: new AbortController().signal,
     progress: { doneBytes: 0, totalBytes: 0 },
+    pace: new ReplayPace(given.clock),
     standby: () => undefined,
     onStep: () => {},
     onAttempt: () => {},
