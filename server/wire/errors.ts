@@ -202,6 +202,13 @@ export const problemKinds = {
     description: "The cluster is replaying an archive. Nothing was applied.",
     isRetryable: true,
   },
+  read_only: {
+    status: 503,
+    title: "Cluster is read-only",
+    description: "A switchover has fenced the cluster; `detail` names its successor. " +
+      "Nothing was applied.",
+    isRetryable: true,
+  },
   upgrading: {
     status: 503,
     title: "Upgrade required",
@@ -309,6 +316,7 @@ const codeOfShardError: Record<ShardErrorCode, ProblemCode> = {
   version_abandoned: "version_abandoned",
   version_to_come: "invalid_request",
   standby: "standby",
+  read_only: "read_only",
   upgrading: "upgrading",
   repairing: "repairing",
   storage_failed: "storage_failed",

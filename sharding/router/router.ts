@@ -78,6 +78,7 @@ export class Router {
   readonly #feed: ChangeFeed;
   #replicas: readonly Replica[];
   #groups: readonly GroupView[] = [];
+  #leaders: readonly Pick<Leader, "runStep">[] = [];
   #probed: { readonly map: ShardMap; readonly gates: readonly ProbedShard[] } | undefined;
   #open: { readonly gate: MergedGate; readonly leader: MergedLeader } | undefined;
 
@@ -129,6 +130,11 @@ export class Router {
   /** True once each shard is on some nodes only. */
   get isPlaced(): boolean {
     return this.#isPlaced;
+  }
+
+  /** The leaders of all shards, wherever they are. */
+  get leaders(): readonly Pick<Leader, "runStep">[] {
+    return this.#leaders;
   }
 
   /** Returns the watches as one shard tells them its entries. They hear nothing of one that does not serve. */
@@ -204,6 +210,7 @@ export class Router {
       );
       this.#routed = routed;
       this.#groups = shards;
+      this.#leaders = shards;
       this.#probed = { map, gates: shards };
     }
     if (!wasPlaced) {
@@ -245,6 +252,7 @@ export class Router {
     this.#open = { gate, leader };
     this.#probed = { map, gates };
     this.#groups = shards.map(({ group }) => group);
+    this.#leaders = shards.map(({ leader }) => leader);
     if (!this.#replicas[0].isShared) return;
     this.transactions.use(map, shards.map((local) => ({ ...local, local })));
   }

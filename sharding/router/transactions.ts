@@ -62,6 +62,7 @@ import {
   type SpannedShard,
   withClaims,
 } from "./transaction_plan.ts";
+import { isWriteFenced, readOnlyError } from "../shard/model/write_fence.ts";
 import { contention, drawName, offerOf, runBefore } from "./transaction_steps.ts";
 
 /** Dependencies of {@linkcode Transactions}. */
@@ -243,6 +244,11 @@ export class Transactions implements AcrossShards {
         continue;
       }
       this.#counts.givenUpCount++;
+      const { tenure, locks } = plan.here.replica;
+      // An earlier attempt may have committed. If a round has decided it, the record arrives with its settlement.
+      if (isWriteFenced(tenure) && !locks.holdsRequest(plan.request)) {
+        return recordOf(plan) ?? Promise.reject(readOnlyError(tenure.writeFence));
+      }
       if (result.code === "contended") conflictCount++;
       if (result.code === "contended") contended = result;
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;

@@ -131,6 +131,8 @@ export interface LocalDatabaseConfig {
   retentionMode?(): "one_shard" | "atomic" | "shard_by_shard";
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
   standbyReason?(): string | undefined;
+  /** Returns the error for new writes and watches once a switchover has fenced all shards. */
+  switchoverRefusal?(): ShardError | undefined;
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
   identify?(touched: Footprint): RequestIdentity | undefined;
   /**
@@ -428,8 +430,8 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   watch(request: WatchRequest): Watch {
-    const standby = this.#standby("watch");
-    if (standby !== undefined) throw standby;
+    const refusal = this.#standby("watch") ?? this.#config.switchoverRefusal?.();
+    if (refusal !== undefined) throw refusal;
     const { from } = request;
     if (from !== undefined) {
       checkKept(this.abandoned, from);
@@ -469,7 +471,7 @@ export class LocalDatabase implements Database, ShardReader {
     { refusalOf, request, deadlineMs }: WriteOptions,
     propose: () => Promise<CommandResult>,
   ): Promise<CommandResult> {
-    const refusal = refusalOf?.(command);
+    const refusal = this.#config.switchoverRefusal?.() ?? refusalOf?.(command);
     if (refusal === undefined) return propose();
     if (request === undefined) return Promise.reject(refusal);
     const key = firstKey(footprint(withAttachments(command)));

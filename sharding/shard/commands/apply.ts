@@ -8,7 +8,7 @@
  *
  *  1. Same state and same entry give the same effects and the same results, everywhere, always.
  *  2. A command that does not answer `committed` has changed no user key. One that meets a lock of a
- *     transaction over several shards, or a shard that has ceded, answers `blocked`, and leaves no trace.
+ *     transaction over several shards, or a shard that has ceded or is fenced, answers `blocked`, and leaves no trace.
  *  3. Versions of the effects of command i are base + i: strictly rising over the log.
  *
  * @module
@@ -43,6 +43,7 @@ import type { ReplicaStore } from "../model/replica_store.ts";
 import { type RequestIdentity, RequestMemory, requestTreeKey } from "../model/request_memory.ts";
 import { firstTenure, type Tenure } from "./tenure.ts";
 import type { LeaseWrite } from "../model/lease.ts";
+import { isWriteFenced } from "../model/write_fence.ts";
 
 const lengthSizeBytes = 4;
 
@@ -52,6 +53,13 @@ const kindsOfCeded: ReadonlySet<CommandName> = new Set([
   "settle",
   "settle_round",
   "reshard",
+]);
+/** Kinds that a shard applies behind the fence of a switchover: they decide no write of a client. */
+const kindsOfFenced: ReadonlySet<CommandName> = new Set([
+  ...kindsOfCeded,
+  "build",
+  "claim",
+  "write_fence",
 ]);
 /** Steps of cross-shard transactions that look at the locks themselves. */
 const lockingKinds: ReadonlySet<CommandName> = new Set([
@@ -256,7 +264,7 @@ export class Applier {
     const isInRound = locks.holdsRequest(request);
     const result: AppliedResult = remembered !== undefined
       ? { outcome: "decided", isOwn: false, result: remembered }
-      : isInRound
+      : isInRound || isWriteFenced(this.#commit.tenure)
       ? { outcome: "blocked" }
       : yield* stepsOf(applyCommand(command, this.#commit));
     yield* locks.remove(name, { store, version });
@@ -267,7 +275,8 @@ export class Applier {
   }
 
   #evaluate(command: DecodedCommand["command"]): AppliedResult | Steps<AppliedResult> {
-    const { locks } = this.#commit;
+    const { locks, tenure } = this.#commit;
+    if (isWriteFenced(tenure) && !kindsOfFenced.has(command.kind)) return { outcome: "blocked" };
     if (locks.size > 0 && !lockingKinds.has(command.kind) && locks.isBlocked(footprint(command))) {
       return { outcome: "blocked" };
     }

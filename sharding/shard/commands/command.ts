@@ -40,6 +40,7 @@ import { revert } from "./revert.ts";
 import { decideMember, prepareRound, settleRound } from "./round.ts";
 import { transaction } from "./transaction.ts";
 import { advance } from "./upkeep.ts";
+import { writeFence } from "./write_fence.ts";
 import type { Commit } from "./commit.ts";
 import type { Footprint } from "./footprint.ts";
 import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
@@ -72,6 +73,7 @@ const kinds = {
   reshard,
   build,
   claim,
+  write_fence: writeFence,
 };
 
 type Asked<Kinds> = { [Name in keyof Kinds]: AskedOf<Kinds[Name]> }[keyof Kinds];
@@ -84,7 +86,7 @@ export type Command = Asked<typeof clientKinds>;
 
 /** A command of the leader's own. */
 export type UpkeepCommand = AskedOf<typeof advance>;
-/** A step of a transaction over several shards. */
+/** A step of a transaction over several shards, or of a switchover. */
 export type StepCommand = Asked<{
   readonly prepare: typeof prepare;
   readonly decide: typeof decide;
@@ -92,6 +94,7 @@ export type StepCommand = Asked<{
   readonly prepare_round: typeof prepareRound;
   readonly decide_member: typeof decideMember;
   readonly settle_round: typeof settleRound;
+  readonly write_fence: typeof writeFence;
 }>;
 
 /** A command of the worker that follows an archive. */

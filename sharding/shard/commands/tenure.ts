@@ -17,6 +17,7 @@
  * @module
  */
 import type { ByteReader, ByteWriter } from "../../../storage/env/mod.ts";
+import type { WriteFence } from "../model/write_fence.ts";
 
 /** A target has all up to the version `after`, all up to `through` of the keys before `start`, and nothing else. */
 export interface CopyPlace {
@@ -43,6 +44,8 @@ export interface Tenure {
   readonly cededAt: number;
   /** The attempt to reshard that it has heard of last. Earlier ones count no more. */
   readonly epoch: number;
+  /** Absent until the first switchover. */
+  readonly writeFence?: WriteFence;
 }
 
 /** The tenure of a shard with which the cluster was made. */
@@ -56,7 +59,7 @@ export function versionLimitOf({ isWhole, cededAt }: Tenure): number {
   return !isWhole ? 0 : cededAt === 0 ? Infinity : cededAt;
 }
 
-/** Appends a tenure without its place. */
+/** Appends a tenure without its place and its fence. */
 export function encodeTenure(out: ByteWriter, tenure: Tenure): void {
   out.varint(tenure.pieceCount);
   out.u8(tenure.isWhole ? 1 : 0);

@@ -10,6 +10,7 @@ import { ConsensusError } from "../../../consensus/mod.ts";
 import { type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import { onLease } from "../commands/lease_mutation.ts";
+import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
 import { ShardError } from "../model/errors.ts";
 import { resharding } from "../model/failures.ts";
 import { leaseIdOf, leaseLimits, type LeaseWrite, mayUseLease } from "../model/lease.ts";
@@ -61,7 +62,7 @@ export class LeaseKeeper {
   review(): Reaper | undefined {
     const { group, replica, clock } = this.#config;
     const mayLead = group.isLeader && !this.#isStopped && !replica.isFollowing &&
-      !hasCeded(replica);
+      !hasCeded(replica) && !isWriteFenced(replica.tenure);
     const isActive = mayLead && replica.isServing;
     if (isActive && this.#reaper?.term === group.term) return this.#reaper;
     this.#handover.noteLeader();
@@ -92,7 +93,10 @@ export class LeaseKeeper {
   async #serve(request: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
     const { op, lease: id, token } = request;
     const reaper = this.review();
-    if (reaper === undefined) throw resharding();
+    if (reaper === undefined) {
+      const { tenure } = this.#config.replica;
+      throw isWriteFenced(tenure) ? readOnlyError(tenure.writeFence) : resharding();
+    }
     const loading = reaper.whenLoaded();
     if (loading !== undefined) await loading;
     if (op === "grant") return await this.#grant(request, reaper, deadlineMs);

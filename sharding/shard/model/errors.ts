@@ -18,6 +18,7 @@
  *  - `version_abandoned`: a restore has given this version up.
  *  - `version_to_come`: this version lies ahead of the clock.
  *  - `standby`: the cluster follows an archive: it takes no writes, or has no data yet; waiting helps.
+ *  - `read_only`: a switchover has fenced the cluster; its successor takes the writes.
  *  - `upgrading`: a member runs an older version, and would stop at this operation; waiting helps.
  *  - `repairing`: bytes on the disk are damaged, and being fetched from another member; waiting helps.
  *  - `storage_failed`: bytes on the disk are damaged, or the disk fails; an operator is needed.
@@ -37,6 +38,7 @@ export const shardErrorCodes = [
   "version_abandoned",
   "version_to_come",
   "standby",
+  "read_only",
   "upgrading",
   "repairing",
   "storage_failed",

@@ -53,6 +53,7 @@ import type { KeyEvents } from "../statistics/key_events.ts";
 import { checkTerm, type DataGroup, hasCeded, whenUnlocked } from "./leadership.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
+import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
 import type { Replica } from "./replica.ts";
 import type { WriteThrottle } from "./write_throttle.ts";
 import { runLoadSteps } from "../../../storage/mod.ts";
@@ -319,7 +320,8 @@ export class Leader {
     }
     const encode = (out: ByteWriter) => out.bytes(bytes);
     const isUrgent = command.kind === "settle" || command.kind === "settle_round";
-    const isStep = "isPatient" in command || isUrgent || command.kind === "reshard";
+    const isStep = "isPatient" in command || isUrgent || command.kind === "reshard" ||
+      command.kind === "write_fence";
     const isImpatient = "isPatient" in command && !command.isPatient;
     const offer = {
       encode,
@@ -361,7 +363,7 @@ export class Leader {
     if (foreseen?.claims !== undefined) {
       offer = { ...offer, touched: { ...offer.touched, claims: foreseen.claims } };
     }
-    if (across === undefined) return this.#offer(offer, deadlineMs).then(unlessBlocked);
+    if (across === undefined) return this.#offer(offer, deadlineMs).then(this.#unlessBlocked);
     if (offer.isStep === true || !(notes || across.spans(offer.touched, group.groupId))) {
       return this.#offerUnlocked(offer, deadlineMs);
     }
@@ -442,7 +444,9 @@ export class Leader {
         }
         if (result.outcome !== "blocked" || isImpatient === true) return result;
         // A transaction must not wait here: the locks that it has elsewhere keep other shards from ceding.
-        if (hasCeded(replica)) return isStep === true ? result : unlessBlocked(result);
+        if (hasCeded(replica) || isWriteFenced(replica.tenure)) {
+          return isStep === true ? result : this.#unlessBlocked(result);
+        }
         // Perhaps there is no room for more locks.
         if (!locks.isBlocked(touched)) await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
       }
@@ -450,6 +454,13 @@ export class Leader {
       this.#leave(place);
     }
   }
+
+  /** Returns the result of a command that no lock can have blocked. @throws if `cede` or a fence came first. */
+  readonly #unlessBlocked = (result: AppliedResult): AppliedResult => {
+    if (result.outcome !== "blocked") return result;
+    const { tenure } = this.#config.replica;
+    throw isWriteFenced(tenure) ? readOnlyError(tenure.writeFence) : resharding();
+  };
 
   /** Proposes a step to the log of this node, in its turn at some keys. @throws {ShardError} `contended`. */
   proposeInTurn(offer: Pick<Offer, "encode" | "touched">, deadlineMs: number): Promise<unknown> {
@@ -559,10 +570,4 @@ function bytesOf({ encode }: Proposal): Uint8Array {
   encode(out);
   // A copy frees the unused capacity, but takes too long for a large command.
   return out.length < 1_048_576 ? out.copy() : out.view();
-}
-
-/** Returns the result of a command that no lock can have blocked. @throws {ConsensusError} if `cede` came first. */
-function unlessBlocked(result: AppliedResult): AppliedResult {
-  if (result.outcome === "blocked") throw resharding();
-  return result;
 }

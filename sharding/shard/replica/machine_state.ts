@@ -18,6 +18,7 @@ import {
   encodeTenure,
   type Tenure,
 } from "../commands/tenure.ts";
+import { decodeWriteFence, encodeWriteFence } from "../model/write_fence.ts";
 
 /** The state of a replica outside its tree. */
 export interface MachineState {
@@ -27,7 +28,7 @@ export interface MachineState {
   readonly abandoned: AbandonedSpan | undefined;
   /** The place in the archive that the cluster follows, or may begin to follow; undefined if it cannot. */
   readonly following?: Following;
-  /** Undefined if no split or merge has touched the shard. */
+  /** Undefined if no split, merge or switchover has touched the shard. */
   readonly tenure?: Tenure;
 }
 
@@ -39,7 +40,8 @@ const fieldAbandoned = 1;
 const fieldFollowing = 2;
 const fieldTenure = 4;
 const fieldPlace = 8;
-const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace;
+const fieldWriteFence = 16;
+const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace | fieldWriteFence;
 /** Had the place up to which expired keys had been removed, after the window. */
 const stateFormatWithPlace = 2;
 
@@ -53,7 +55,8 @@ export function encodeMachineState(
   out.clear();
   const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
     (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
-    (tenure?.place === undefined ? 0 : fieldPlace);
+    (tenure?.place === undefined ? 0 : fieldPlace) |
+    (tenure?.writeFence === undefined ? 0 : fieldWriteFence);
   out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
   out.u64(windowEnd);
   if (fields !== 0) out.u8(fields);
@@ -64,6 +67,7 @@ export function encodeMachineState(
   if (following !== undefined) encodeFollowing(out, following);
   if (tenure !== undefined) encodeTenure(out, tenure);
   if (tenure?.place !== undefined) encodePlace(out, tenure.place);
+  if (tenure?.writeFence !== undefined) encodeWriteFence(out, tenure.writeFence);
   return out.copy();
 }
 
@@ -97,6 +101,12 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
   const following = (fields & fieldFollowing) === 0 ? undefined : decodeFollowing(reader);
   const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
   const filled = (fields & fieldPlace) === 0 ? {} : { place: decodePlace(reader) };
+  const fenced = (fields & fieldWriteFence) === 0 ? {} : { writeFence: decodeWriteFence(reader) };
   reader.expectEnd();
-  return { windowEnd, abandoned, following, ...(tenure && { tenure: { ...tenure, ...filled } }) };
+  return {
+    windowEnd,
+    abandoned,
+    following,
+    ...(tenure && { tenure: { ...tenure, ...filled, ...fenced } }),
+  };
 }

@@ -291,6 +291,11 @@ export class WatchHub {
     await this.#catchUp.settled();
   }
 
+  /** Ends all current watches with an error. */
+  failAll(error: ShardError): void {
+    for (const watch of [...this.#watches]) watch.fail(error);
+  }
+
   #failStale(): void {
     const error = staleError();
     for (const watch of [...this.#watches]) {

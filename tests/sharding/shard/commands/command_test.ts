@@ -293,6 +293,11 @@ const golden: readonly Golden[] = [
     hex: "010d010304050607000102",
   },
   { name: "a cede", command: { kind: "reshard", step: "cede", epoch: 9 }, hex: "010d0209" },
+  {
+    name: "a write fence",
+    command: { kind: "write_fence", id: 9, successor: "ab" },
+    hex: "01880900000000000000026162",
+  },
   { name: "a reclaim", command: { kind: "reshard", step: "reclaim", epoch: 9 }, hex: "010d0309" },
   {
     name: "the failure of a build",
