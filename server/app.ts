@@ -44,6 +44,7 @@ import { retentionRoutes } from "./routes/admin/retention.ts";
 import { shardMapRoutes } from "./routes/monitoring/shard_map.ts";
 import { shardRoutes } from "./routes/monitoring/shards.ts";
 import { standbyRoutes } from "./routes/admin/standby.ts";
+import { switchoverRoutes } from "./routes/admin/switchover.ts";
 import { statisticsRoutes } from "./routes/admin/statistics.ts";
 import { statusRoutes } from "./routes/monitoring/status.ts";
 import { tokenRoutes } from "./routes/admin/tokens.ts";
@@ -89,6 +90,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...jobRoutes(jobs, proxy),
     ...auditRoutes(jobs),
     ...standbyRoutes(jobs),
+    ...switchoverRoutes(),
     ...backupRoutes(jobs, archivers),
     ...archiveRoutes(archivers),
     ...linkRoutes(jobs),

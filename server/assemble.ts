@@ -296,6 +296,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     threads: threads.all.length === 0 ? undefined : threads.all,
     node: {
       standby: node.standby,
+      switchover: node.switchover,
       archives: node.archives,
       links: node.links,
       // Emptied by the first job that needs it, and shared by all later ones.

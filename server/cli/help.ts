@@ -50,6 +50,7 @@ export const commandGroups: Readonly<Record<string, readonly string[]>> = {
     "archive",
     "restore",
     "restore-point",
+    "switchover",
     "promote-standby",
     "give-up",
     "recover-quorum",

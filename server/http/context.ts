@@ -14,6 +14,7 @@ import type {
   Scratch,
   SnapshotHold,
   Standby,
+  SwitchoverPeer,
   VacuumReport,
   VacuumRequest,
   Watch,
@@ -46,6 +47,8 @@ export interface NodeView {
   readonly shortage: string | undefined;
   /** The node's part in a cluster that takes its data from an archive; undefined without data. */
   readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
+  /** The node's part in a planned switchover; undefined without data. */
+  readonly switchover?: SwitchoverPeer;
   /** The archives of the cluster. */
   readonly archives: ArchiveAdmin;
   /** The links of the cluster to others. */

@@ -137,7 +137,9 @@ async function commit(
     } catch (error) {
       if (!(error instanceof ShardError)) throw error;
       // A cluster that follows an archive takes no writes, and need not take any for weeks.
-      if (error.code === "standby") return writeAnswer({ status: WriteStatus.disabled });
+      if (error.code === "standby" || error.code === "read_only") {
+        return writeAnswer({ status: WriteStatus.disabled });
+      }
       // The refusal of a later attempt says nothing of an earlier one.
       isInDoubt ||= error.code === "outcome_unknown";
       if (!isInDoubt || error.code === "stopped" || clock.monotonicMs() >= endMs) throw error;

@@ -17,7 +17,7 @@ const watchPath = "/v1/watch";
 const eventStream = "text/event-stream";
 const temporaryStatuses: readonly number[] = [429, 503, 504];
 /** These may last, so a first connection is told. A stream that was open before keeps trying. */
-const lastingCodes: readonly string[] = ["overloaded", "standby", "removed"];
+const lastingCodes: readonly string[] = ["overloaded", "standby", "read_only", "removed"];
 
 /** Returns a handler that turns temporary errors into a request to reconnect, for an `EventSource` only. */
 export function keepEventSources(handle: Handler): Handler {

@@ -85,6 +85,7 @@ export const readProblems: readonly ProblemCode[] = [
 /** Errors of routes that write data. */
 export const writeProblems: readonly ProblemCode[] = [
   ...readProblems,
+  "read_only",
   "outcome_unknown",
   "upgrading",
   "disk_full",

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { isSwitchedOver } from "../../sharding/cluster/state/switchover_state.ts";
 import { hasLinks } from "../../storage/mod.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
@@ -98,7 +99,13 @@ export function openLinks(
     mayHaveLinks: () =>
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
-    standbyReason: () => standby?.isActive ? standby.reason ?? "it is a standby" : undefined,
+    standbyReason: () => {
+      if (standby?.isActive) return standby.reason ?? "it is a standby";
+      const { switchover } = parts.machine.state;
+      return isSwitchedOver(switchover)
+        ? `the cluster is read-only after a switchover to ${switchover.successor}`
+        : undefined;
+    },
     tell(told) {
       const event = { ...told, node: identity.nodeName, reason: told.reason.slice(0, 1_024) };
       const deadlineMs = clock.monotonicMs() + eventMsMax;

@@ -51,6 +51,18 @@ export {
 } from "../../sharding/cluster/state/member.ts";
 export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";
 export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
+export {
+  SwitchoverError,
+  type SwitchoverPeer,
+  type SwitchoverStatus,
+  type SwitchoverStep,
+} from "../backup/switchover_steps.ts";
+export { type SwitchoverPlan, SwitchoverProcedure } from "../backup/switchover_procedure.ts";
+export {
+  isSwitchedOver,
+  switchoverPhases,
+  type SwitchoverState,
+} from "../../sharding/cluster/state/switchover_state.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";

@@ -30,6 +30,13 @@ import type { ClusterAdmin, Standings } from "../../sharding/cluster/state/membe
 import type { LinkAdmin } from "../links/link_admin.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
 import type { Standby } from "../backup/standby.ts";
+import { Switchover } from "../backup/switchover.ts";
+import {
+  isReadOnly,
+  isSuperseded,
+  isSwitchedOver,
+} from "../../sharding/cluster/state/switchover_state.ts";
+import { readOnlyError } from "../../sharding/shard/model/write_fence.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import type { IndexCheckReport } from "../../sharding/shard/maintenance/check.ts";
 import { PartitionKeeper } from "../../sharding/shard/maintenance/partition_keeper.ts";
@@ -88,6 +95,8 @@ export class Node {
   readonly linkData: LinkData;
   /** The node's part in a cluster that takes its data from an archive; undefined without data. */
   readonly standby: Standby | undefined;
+  /** The node's part in a planned switchover; undefined without data. */
+  readonly switchover: Switchover | undefined;
   /** Calls to and from the other nodes, for the rooms above. */
   readonly peers: PeerChannel;
   readonly #parts: NodeParts;
@@ -162,6 +171,10 @@ export class Node {
         checkMembers: () => parts.leases.gate.check(),
       }),
       standbyReason: () => parts.standby?.reason,
+      switchoverRefusal: () => {
+        const { switchover } = parts.machine.state;
+        return isReadOnly(switchover) ? readOnlyError(switchover) : undefined;
+      },
       placed: router.placed.reads,
       // The holders of placed shards mend their own reads.
       mend: async (error, options) =>
@@ -173,6 +186,7 @@ export class Node {
     this.linkData = openLinkData({ ...config, parts, database }, opened);
     const ledCatalog = () => {
       if (parts.standby?.isActive !== false) return undefined;
+      if (isSwitchedOver(parts.machine.state.switchover)) return undefined;
       return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
     };
     const keeper = new PartitionKeeper({
@@ -200,6 +214,7 @@ export class Node {
     const support = { whyInexact, acceptsDerived: () => updates.isAvailable };
     this.links = openLinks({ ...config, ...this.linkData, parts, database, ...support }, opened);
     this.standby = parts.standby;
+    this.switchover = openSwitchover(config, parts);
     this.peers = parts.channel;
   }
 
@@ -397,6 +412,24 @@ export class Node {
   close(): Promise<void> {
     return this.#opened.disposeAsync();
   }
+}
+
+function openSwitchover(config: NodeConfig, parts: NodeParts): Switchover | undefined {
+  const { standby, router, machine } = parts;
+  if (standby === undefined) return undefined;
+  machine.observe(() => {
+    const { switchover } = machine.state;
+    // They would wait for changes that only the successor gets.
+    if (isSuperseded(switchover)) router.watches.failAll(readOnlyError(switchover));
+  });
+  return new Switchover({
+    ...parts,
+    standby,
+    hasArchive: (config.archives ?? []).length > 0,
+    leaders: () => router.leaders,
+    catalog: () => router.replica.horizons.catalog,
+    isFollowing: () => router.replica.isFollowing,
+  });
 }
 
 /** Tells whether a node with data knows the versions that a restore has discarded, if there are any. */

@@ -23,8 +23,9 @@ import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
 import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts";
-import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
+import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
+import { isSuperseded } from "../../sharding/cluster/state/switchover_state.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
 import { Standby } from "../backup/standby.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
@@ -48,7 +49,7 @@ export interface NodeParts extends StatisticsSources {
   readonly offsets: OffsetRecorder;
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
-  readonly metaGroup: Pick<ShardParts["group"], "statistics" | "membership">;
+  readonly metaGroup: Pick<ShardParts["group"], "statistics" | "membership"> & GroupView;
   /** Those of all shards here, also of shards that do not serve yet. */
   readonly trees: readonly Engine[];
   readonly archives: Archives;
@@ -111,7 +112,8 @@ export async function openParts(
     replica: router.replica,
     shards: () => shards.serving,
     placed,
-    isStandby: () => standby?.isActive === true,
+    // After a switchover, the timeline of the successor continues this one.
+    isStandby: () => standby?.isActive === true || isSuperseded(machine.state.switchover),
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
     jobsOf: (work, schedule) => new ArchiveJobs(work, schedule),

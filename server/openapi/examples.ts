@@ -17,6 +17,17 @@ interface Example {
   readonly response?: string | object;
 }
 
+const switchoverStatus = {
+  clusterId: "5f0c1d9e7b2a4c8d9e3f6a1b2c4d7e80",
+  nextId: 1798371789497362,
+  switchover: null,
+  standby: null,
+  hasArchive: true,
+  indexCount: 0,
+  hasLinks: false,
+  archivedVersion: null,
+};
+
 /** An example of an error response. */
 export const problemExample: object = problemBody("key_not_found", "The key does not exist", {
   key: "greeting",
@@ -780,6 +791,22 @@ export const examples: Readonly<Record<string, Example>> = {
     response: startedJob("restore", { from: "file:///backups/shop" }),
   },
   promoteStandby: { url: "/v1/admin/standby/promote", response: startedJob("promotion", {}) },
+  getSwitchover: { url: "/v1/admin/switchover", response: switchoverStatus },
+  runSwitchoverStep: {
+    url: "/v1/admin/switchover",
+    body: { step: "abort", id: 1798371789497361, force: false },
+    response: {
+      ...switchoverStatus,
+      switchover: {
+        id: 1798371789497361,
+        phase: "aborted",
+        lastVersion: 0,
+        successor: "http://standby:4512",
+        standbyId: "9647c32606b4950dbca1f5004709b198",
+        timeline: "20261227T114309-0b8d37e5",
+      },
+    },
+  },
   getMetrics: {
     url: "/metrics",
     response: "# TYPE ankylo_shards_led gauge\nankylo_shards_led 1\n",

@@ -4,7 +4,7 @@
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
  * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, links,
- * network, contention, scale-out, scale-sim, idle-shards, import and cores, separated by commas.
+ * network, contention, scale-out, scale-sim, idle-shards, switchover, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `.tmp/results/`. Peers that are not installed are left out.
@@ -52,6 +52,7 @@ import { runShardsPart } from "./shards_part.ts";
 import { runSplitPart } from "./split_part.ts";
 import { runSpacePart } from "./space_part.ts";
 import { runStallsPart } from "./stalls_part.ts";
+import { runSwitchoverPart } from "./switchover_part.ts";
 import { runTreesPart } from "./trees_part.ts";
 import { runVacuumPart } from "./vacuum_part.ts";
 import { runWatchPart } from "./watch_part.ts";
@@ -88,6 +89,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     move: runMovePart,
     oracle: runOraclePart,
     failover: runFailoverPart,
+    switchover: runSwitchoverPart,
     leases: runLeasesPart,
     overload: runOverloadPart,
     groups: runGroupsPart,

@@ -54,6 +54,7 @@ import { speedBugs } from "./speed_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
+import { switchoverBugs } from "./switchover_bugs.ts";
 
 const crashPoints = ["tests/sim/crash_points_test.ts"];
 const simulation = ["tests/sim/simulate_test.ts"];
@@ -655,6 +656,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...backupBugs,
   ...archiveBugs,
   ...standbyBugs,
+  ...switchoverBugs,
   ...linkAdminBugs,
   ...archivedCatalogBugs,
   ...archivedLinkBugs,

@@ -4,7 +4,7 @@
  * happens in the cluster of one seed.
  *
  * The other simulations use one core, and stop at the first failure: `--lone` for one node, `--dense KIND`
- * (`cluster/dense/`), `--links` (`links/`) and `--tokens` (`cluster/tokens/`).
+ * (`cluster/dense/`), `--links` (`links/`), `--tokens` (`cluster/tokens/`) and `--switchover` (`switchover/`).
  *
  * @module
  */
@@ -22,12 +22,14 @@ import { simulateLinks } from "./links/simulate_links.ts";
 import { faultNames } from "./nemesis.ts";
 import type { FaultTable } from "./nemesis.ts";
 import { simulate } from "./simulate.ts";
+import { simulateSwitchover } from "./switchover/simulate_switchover.ts";
 
 const { values } = parseArgs({
   options: {
     lone: { type: "boolean", default: false },
     links: { type: "boolean", default: false },
     tokens: { type: "boolean", default: false },
+    switchover: { type: "boolean", default: false },
     dense: { type: "string" },
     trace: { type: "boolean", default: false },
     seed: { type: "string", default: "1" },
@@ -126,10 +128,10 @@ async function runDense(name: string): Promise<void> {
   }
 }
 
-async function runTokens(): Promise<void> {
+async function runEach(simulateSeed: typeof simulateTokens): Promise<void> {
   for (const seed of seedsFrom(Number(values.seed))) {
     print(`Seed ${seed}`);
-    printCounts(await simulateTokens(seed, values.trace ? print : undefined));
+    printCounts(await simulateSeed(seed, values.trace ? print : undefined));
   }
 }
 
@@ -151,7 +153,8 @@ async function runLinks(): Promise<void> {
 
 async function main(): Promise<void> {
   if (values.dense !== undefined) return await runDense(values.dense);
-  if (values.tokens) return await runTokens();
+  if (values.tokens) return await runEach(simulateTokens);
+  if (values.switchover) return await runEach(simulateSwitchover);
   if (values.links) return await runLinks();
   if (values.lone) return await runNode();
   if (!values.trace) return await runCluster();

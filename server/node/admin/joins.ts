@@ -82,6 +82,11 @@ const requirements: readonly Requirement[] = [
     "which does not support patches, conditions or range checks",
   ],
   ["patches", mayHaveRestoredPatches, "which may not read the link records that were restored"],
+  [
+    "switchover",
+    ({ machine }) => machine.state.features?.includes("switchover"),
+    "and the cluster has taken part in a switchover",
+  ],
   ["manyShards", hasManyShards, `which supports ${olderShardCountMax} shards`],
   [
     "dataThreads",

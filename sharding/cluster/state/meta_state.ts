@@ -51,6 +51,12 @@ import {
   withShardsChange,
 } from "./shards_state.ts";
 import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
+import {
+  isSwitchedOver,
+  type SwitchoverChange,
+  type SwitchoverState,
+  withSwitchover,
+} from "./switchover_state.ts";
 
 /** The replicated state. Plain data, stored and sent as JSON. */
 export interface MetaState {
@@ -73,6 +79,10 @@ export interface MetaState {
   readonly links?: readonly LinkPosition[];
   /** The archive that the cluster takes its data from, or has taken it from. */
   readonly standby?: StandbyState;
+  /** The last switchover away from this cluster. */
+  readonly switchover?: SwitchoverState;
+  /** Switchovers up to this ID must not promote this cluster. */
+  readonly cancelledTakeoverId?: number;
   /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
   readonly replicaCount?: number;
   /** Absent while the cluster has the shards with which it was made. */
@@ -161,6 +171,9 @@ export type MetaCommand =
   | { readonly kind: "access"; readonly change: AccessChange }
   /** Known since version 15. */
   | { readonly kind: "feature"; readonly feature: string }
+  /** The primary's and the standby's side of a switchover. Known since version 16. */
+  | { readonly kind: "switchover"; readonly change: SwitchoverChange }
+  | { readonly kind: "takeover"; readonly step: "promote" | "cancel"; readonly id: number }
   /** Proposed by the worker of a standby. Known since version 14. */
   | {
     readonly kind: "import";
@@ -258,8 +271,26 @@ export function applyMeta(state: MetaState, command: MetaCommand, atMicros: numb
   }
 }
 
+/** Returns the reason why a cluster cannot begin a switchover, if there is one. */
+export function switchoverObstacle(
+  { standby, shards, reconciliation }: MetaState,
+): { readonly code: string; readonly reason: string } | undefined {
+  if (isStandby(standby)) return { code: "standby", reason: "The cluster is a standby itself" };
+  const isChanging = shards?.job !== undefined || reconciliation?.phase === "reconciling";
+  if (!isChanging) return undefined;
+  return { code: "changing", reason: "Shards are being split, merged or reconciled: try again" };
+}
+
 function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
+  if (isSwitchedOver(state.switchover) && isRefusedAfterSwitchover(command, state.switchover)) {
+    const { successor } = state.switchover;
+    refused("read_only", `The cluster is read-only after a switchover to ${successor}`);
+  }
   switch (command.kind) {
+    case "switchover":
+      return switchOver(state, command.change, atMicros);
+    case "takeover":
+      return takeOver(state, command, atMicros);
     case "create":
       return create(state, command, atMicros);
     case "join":
@@ -366,6 +397,40 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       throw new UnknownFormatError(`A command has kind ${kind}, which requires a newer release`);
     }
   }
+}
+
+/** New shards would have no fence, and the successor would miss a change of the configuration. */
+function isRefusedAfterSwitchover(command: MetaCommand, { phase }: SwitchoverState): boolean {
+  if (phase === "aborting") return false;
+  if (command.kind === "access") return ["create", "rotate", "quota"].includes(command.change.step);
+  if (command.kind === "archive") return phase === "done";
+  return command.kind === "shards" || command.kind === "set" ||
+    (command.kind === "standby" && command.change.step === "follow");
+}
+
+function switchOver(state: MetaState, change: SwitchoverChange, atMicros: number): MetaApplied {
+  const isNew = change.phase === "fencing" && state.switchover?.id !== change.id;
+  const changed = (isNew ? switchoverObstacle(state) : undefined) ??
+    withSwitchover(state.switchover, change);
+  if ("code" in changed) refused(changed.code, changed.reason);
+  const { switchover, event } = changed;
+  // Its timelines have ended, so they pin no versions.
+  const next = { ...state, switchover, ...switchover.phase === "done" && { archives: [] } };
+  return done(event === undefined ? next : withEvent(next, text("standby", "", event), atMicros));
+}
+
+function takeOver(
+  state: MetaState,
+  { step, id }: Extract<MetaCommand, { kind: "takeover" }>,
+  atMicros: number,
+): MetaApplied {
+  const { standby, cancelledTakeoverId = 0 } = state;
+  if (step === "promote") {
+    if (id <= cancelledTakeoverId) refused("aborted", "The switchover was aborted");
+    return applied(state, { kind: "standby", change: { step: "promote" } }, atMicros);
+  }
+  if (!isStandby(standby) || standby.isEnding) refused("promoted", "The standby has been promoted");
+  return done({ ...state, cancelledTakeoverId: Math.max(cancelledTakeoverId, id) });
 }
 
 /** Returns whether an event tells that an operator moves all leaders to one node. */

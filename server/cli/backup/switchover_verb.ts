@@ -1,0 +1,157 @@
+/**
+ * `ankylo switchover`: makes a standby the primary without losing a write.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
+import {
+  SwitchoverError,
+  type SwitchoverPeer,
+  SwitchoverProcedure,
+  type SwitchoverStatus,
+} from "../../node/mod.ts";
+import { parseDurationMs } from "../../wire/durations.ts";
+import { timeText } from "../../wire/times.ts";
+import type { CliIo } from "../cli_io.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import { printJson } from "../support/output.ts";
+import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
+import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+
+interface SwitchoverOptions extends ServerVerbOptions {
+  readonly to?: string;
+  readonly toToken?: string;
+  readonly toTlsCa?: string;
+  readonly timeout: string;
+  readonly yes?: boolean;
+  readonly dryRun?: boolean;
+  readonly abort?: boolean;
+  readonly force?: boolean;
+}
+
+const path = "/v1/admin/switchover";
+const timeoutMsMin = 1_000;
+/** Time for a response to arrive after the server's deadline. */
+const graceMs = 2_000;
+const signals = ["SIGINT", "SIGTERM"] as const;
+
+export function addSwitchover(program: Command, io: CliIo): void {
+  const command = program
+    .command("switchover")
+    .description(
+      "make a standby the primary without losing a write. The old primary stays read-only. " +
+        "After an interruption, repeat the command or abort it",
+    )
+    .option("--to <url>", "URL of the standby, or a comma-separated list")
+    .option("--to-token <token>", "its access token (or ANKYLO_TO_TOKEN; default: as --token)")
+    .option("--to-tls-ca <file>", "its CA certificate (default: as --tls-ca)")
+    .option("--timeout <duration>", "time for each step, before an abort", duration, "30s")
+    .option("--yes", "do not ask for confirmation")
+    .addOption(new Option("--dry-run", "only check both clusters").conflicts("abort"))
+    .option("--abort", "make the primary accept writes again, unless the standby is promoted")
+    .option("--force", "abort without asking the standby, which you must have shut down for good");
+  withServer(command, [
+    "switchover --url http://primary:4512 --to http://standby:4512",
+    "switchover --url http://primary:4512 --abort",
+  ]);
+  command.action((options: SwitchoverOptions) =>
+    run(io, options).catch((error) => {
+      if (!(error instanceof SwitchoverError)) throw error;
+      throw new CliError(error.code, error.message, { cause: error });
+    })
+  );
+}
+
+async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
+  const { to, abort = false, force = false } = options;
+  if (force && !abort) throw usageError("--force requires --abort");
+  const timeoutMs = parseDurationMs(options.timeout) ?? 0;
+  if (timeoutMs < timeoutMsMin) throw usageError("--timeout must be at least 1s");
+  const clock = new SystemClock();
+  const interruption = new AbortController();
+  const procedure = new SwitchoverProcedure({
+    primary: peerAt(clientOf(io, options), { clock, title: "primary" }),
+    clock,
+    timeoutMs,
+    signal: interruption.signal,
+    onProgress: (text) => io.writeError(`${text}\n`),
+  });
+  const standbyClient = (url: string): ServerCalls =>
+    clientOf(io, {
+      ...options,
+      url: to ?? url,
+      token: options.toToken ?? io.environment("ANKYLO_TO_TOKEN") ?? options.token,
+      tlsCa: options.toTlsCa ?? options.tlsCa,
+    });
+  const standbyAt = (url: string) => peerAt(standbyClient(url), { clock, title: "standby" });
+  const report = (text: string, json: object): Promise<void> =>
+    options.output === "json" ? printJson(io, { ...json }) : io.write(`${text}\n`);
+  if (abort) {
+    const aborted = await procedure.abort(standbyAt, { force });
+    const text = aborted ? "aborted; the primary accepts writes" : "no switchover is in progress";
+    return await report(text, { aborted });
+  }
+  if (to === undefined) throw usageError("Specify the standby with --to URL, or use --abort");
+  const [url] = standbyClient(to).urls;
+  const plan = await procedure.plan(standbyAt(to), new URL(url).href.replace(/\/$/, ""));
+  const { successor, warnings, isResumed } = plan;
+  for (const warning of warnings) io.writeError(`warning: ${warning}\n`);
+  if (options.dryRun === true) {
+    const text = isResumed ? `a switchover to ${successor} has begun` : "both clusters are ready";
+    return await report(`${text}; nothing was changed`, { dryRun: true, successor, warnings });
+  }
+  if (options.yes !== true) confirm(io, successor);
+  const interrupt = (): void => interruption.abort();
+  for (const signal of signals) Deno.addSignalListener(signal, interrupt);
+  const result = await procedure.switchOver(plan).finally(() => {
+    for (const signal of signals) Deno.removeSignalListener(signal, interrupt);
+  });
+  for (const warning of result.warnings) io.writeError(`warning: ${warning}\n`);
+  const { pauseMs = null } = result;
+  const time = timeText(result.lastVersion);
+  await report(
+    `switched over to ${successor} with all writes up to ${time}` +
+      (pauseMs === null ? "" : `; writes were paused for ${pauseMs} ms`) +
+      "\nRedirect clients now. The old primary stays read-only.",
+    { successor, time, pauseMs, warnings: [...warnings, ...result.warnings] },
+  );
+}
+
+function confirm(io: CliIo, successor: string): void {
+  if (!io.isInputTerminal) {
+    throw usageError("Both clusters are ready, and nothing was changed: add --yes to switch over");
+  }
+  if (io.confirm(`Make this cluster read-only for good, and promote ${successor}?`)) return;
+  throw new CliError("cancelled", "Nothing was changed");
+}
+
+/** Returns a cluster behind its HTTP API. */
+function peerAt(
+  client: ServerCalls,
+  { clock, title }: { readonly clock: Clock; readonly title: string },
+): SwitchoverPeer {
+  const call = async (request: ApiRequest, deadlineMs: number): Promise<SwitchoverStatus> => {
+    const limitMs = Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs()));
+    const headers = { "ankylo-timeout": `${limitMs}ms` };
+    const ending = new AbortController();
+    const timer = clock.setTimer(limitMs + graceMs, () => ending.abort());
+    try {
+      const response = await client.json(path, { ...request, headers, signal: ending.signal });
+      return response as unknown as SwitchoverStatus;
+    } catch (cause) {
+      if (!(cause instanceof CliError)) throw cause;
+      const problem = cause.cause as { status?: number; reason?: string } | undefined;
+      const { status, reason = cause.code } = problem?.status === undefined ? {} : problem;
+      if (status !== 404) throw new SwitchoverError(reason, `On the ${title}: ${cause.message}`);
+      const message = `A switchover needs release 0.3.0 or later on the ${title}`;
+      throw new SwitchoverError("older_version", message, { cause });
+    } finally {
+      timer.cancel();
+    }
+  };
+  return {
+    status: ({ deadlineMs }) => call({}, deadlineMs),
+    run: (json, { deadlineMs }) => call({ method: "POST", json }, deadlineMs),
+  };
+}

@@ -1,0 +1,55 @@
+/**
+ * Mutants of the planned switchover.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./mutant_runner.ts";
+
+const tests = ["tests/server/backup/switchover_test.ts"];
+const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
+
+/** All of them. */
+export const switchoverBugs: readonly PlantedBug[] = [
+  {
+    name: "switchover: a fence is lost at a restart",
+    file: "sharding/shard/replica/machine_state.ts",
+    find: "...filled, ...fenced }",
+    replace: "...filled }",
+    tests: fenceTests,
+  },
+  {
+    name: "switchover: a late fence outlasts its abort",
+    file: "sharding/shard/commands/write_fence.ts",
+    find: '(id === knownId && successor === "")',
+    replace: "id === knownId",
+    tests: fenceTests,
+  },
+  {
+    name: "switchover: the shards are not fenced",
+    file: "server/backup/switchover.ts",
+    find: "await this.#setFences({ id, successor: begun.successor }, options);",
+    replace: "",
+    tests,
+  },
+  {
+    name: "switchover: a standby is promoted without the last commit",
+    file: "server/backup/switchover.ts",
+    find: "if (reached >= version) return;",
+    replace: "if (reached > 0) return;",
+    tests,
+  },
+  {
+    name: "switchover: an abort does not cancel the promotion",
+    file: "server/backup/switchover_procedure.ts",
+    find: 'await this.#run(standby, { step: "cancel", standbyId, id });',
+    replace: "",
+    tests,
+  },
+  {
+    name: "switchover: a committed transaction is reported as refused",
+    file: "sharding/router/transactions.ts",
+    find: "return recordOf(plan) ?? Promise.reject(",
+    replace: "return Promise.reject(",
+    tests,
+  },
+];

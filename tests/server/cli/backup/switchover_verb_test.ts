@@ -1,0 +1,76 @@
+import { equal, match } from "node:assert/strict";
+import { SystemClock } from "../../../../storage/env/mod.ts";
+import { isLongRun } from "../../../support/share.ts";
+import { cli, withNode, withStub } from "../harness.ts";
+
+Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLongRun }, async () => {
+  const folder = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
+  const archive = `file://${folder}`;
+  const clock = new SystemClock();
+  const environment = { ANKYLO_TOKEN: "a-token-of-the-primary" };
+  const westToken = "a-token-of-the-standby";
+  try {
+    await withNode(async (run, east) => {
+      const onEast = (...args: string[]) => run(args, { environment });
+      equal((await onEast("backup", "full")).exitCode, 0);
+      await withNode(async (runWest, west) => {
+        const onWest = (...args: string[]) => runWest([...args, "--token", westToken]);
+        while (!(await onWest("status", "-o", "json")).stdout.includes('"standby":{')) {
+          await clock.sleep(20);
+        }
+        const to = ["switchover", "--to", west.url, "--to-token", westToken];
+        match((await onEast(...to.slice(0, 3), "--yes")).stderr, /unauthorized: On the standby/);
+        const created = await onEast("token", "create", "app", "--write", "", "-o", "json");
+        const limited = ["--token", JSON.parse(created.stdout).token];
+        match((await onEast(...to, "--yes", ...limited)).stderr, /forbidden: On the primary/);
+        const dry = await onEast(...to, "--dry-run");
+        match(dry.stdout, /^both clusters are ready/);
+        match(dry.stderr, /warning: the standby has no --archive/);
+        match((await onEast(...to)).stderr, /add --yes/);
+        match((await run(to, { environment, isTerminal: true })).stderr, /Nothing was changed/);
+        equal((await onEast("quota", "set", "q/", "1MiB")).exitCode, 0);
+        equal((await onEast("put", "k", "last")).exitCode, 0);
+
+        match((await onEast(...to, "--yes")).stdout, /^switched over to .* paused for \d+ ms/);
+        equal((await onWest("get", "k")).stdout.trim(), "last");
+        match((await onWest("quota")).stdout, /q\//);
+        equal((await onWest("put", "k", "new")).exitCode, 0);
+        for (const change of [["put", "k", "x"], ["quota", "set", "r/", "1MiB"]]) {
+          match((await onEast(...change)).stderr, new RegExp(`read-only .*${west.url}`));
+        }
+        equal(JSON.parse((await onEast(...to, "--yes", "-o", "json")).stdout).pauseMs, null);
+        match((await onEast(...to, "--abort")).stderr, /^ankylo: promoted: /);
+        const response = await fetch(`${east.url}/v1/admin/switchover`, {
+          method: "POST",
+          headers: {
+            authorization: `Bearer ${environment.ANKYLO_TOKEN}`,
+            "content-type": "application/json",
+          },
+          body: JSON.stringify({ step: "abort", id: 1 }),
+        });
+        equal((await response.json()).field, "force");
+      }, { follow: archive, accessToken: westToken });
+    }, { archive, accessToken: environment.ANKYLO_TOKEN });
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
+});
+
+Deno.test("switchover rejects incomplete command lines", async () => {
+  const cases = [[[], /--to URL/], [["--force"], /requires --abort/], [
+    ["--abort", "--timeout", "10ms"],
+    /at least 1s/,
+  ]] as const;
+  for (const [args, expected] of cases) {
+    const { exitCode, stderr } = await cli(["switchover", ...args]);
+    equal(exitCode, 2);
+    match(stderr, expected);
+  }
+});
+
+Deno.test("switchover names a server that is too old", async () => {
+  await withStub(
+    () => Response.json({ status: 404, code: "not_found" }, { status: 404 }),
+    async (run) => match((await run(["switchover", "--abort"])).stderr, /needs release 0\.3\.0/),
+  );
+});

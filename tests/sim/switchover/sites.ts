@@ -1,0 +1,203 @@
+/**
+ * Simulated clusters that share a scheduler and an archive: a primary and its standbys.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+import type { Node } from "../../../server/node/node.ts";
+import type { SwitchoverPeer } from "../../../server/backup/switchover_steps.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import { FolderStore } from "../../../storage/archive/folder_store.ts";
+import { type Random, SeededRandom, withTimeLimit } from "../../../storage/env/mod.ts";
+import { MemoryHub } from "../../consensus/memory_transport.ts";
+import {
+  foundersOf,
+  SimMember,
+  type SimWorld,
+  simWorld,
+} from "../../sharding/cluster/sim_members.ts";
+import { FaultyStore } from "../../support/faulty_store.ts";
+import { MemoryDisk } from "../../support/storage/memory_disk.ts";
+import type { DiskImage } from "../disk_image.ts";
+import { SimClock } from "../sim_clock.ts";
+
+export const archiveUrl = "s3://backup";
+
+/** The shape of a cluster. */
+export interface SiteOptions {
+  readonly nodeCount?: number;
+  readonly shardCount?: number;
+  readonly replicaCount?: number;
+  readonly protocolVersion?: number;
+  /** Set for a standby. */
+  readonly delayMs?: number;
+  readonly isArchiving?: boolean;
+}
+
+/** What the clusters share. */
+export class Sites {
+  readonly world: SimWorld = simWorld();
+  readonly scheduler = this.world.scheduler;
+  readonly clock: SimClock = new SimClock(this.scheduler);
+  readonly random: Random;
+  readonly store: FaultyStore;
+  readonly all: Site[] = [];
+
+  constructor(seed: number) {
+    this.random = new SeededRandom(seed);
+    this.store = new FaultyStore(new FolderStore(new MemoryDisk(), "/archive"), {
+      random: this.random.fork("store"),
+      clock: this.clock,
+      failedOneIn: 1e9,
+      stalledOneIn: 1e9,
+      staleMs: 0,
+      delayMsMax: 5,
+    });
+  }
+
+  /** Starts a cluster. */
+  async open(name: string, options: SiteOptions = {}): Promise<Site> {
+    const site = new Site(this, name, options);
+    this.all.push(site);
+    await Promise.all(site.names.map((name) => site.start(name)));
+    return site;
+  }
+
+  /** Waits until a condition holds. */
+  async until(isSo: () => boolean | Promise<boolean>, limitMs = 200_000): Promise<void> {
+    const endMs = this.clock.monotonicMs() + limitMs;
+    while (!await isSo()) {
+      ok(this.clock.monotonicMs() < endMs, `Timed out: ${isSo}`);
+      await this.clock.sleep(100);
+    }
+  }
+
+  /** Runs a scenario in simulated time, and checks that no node has failed. */
+  async run<Result>(scenario: () => Promise<Result>): Promise<Result> {
+    try {
+      return await this.scheduler.until(scenario(), 3_600_000);
+    } finally {
+      for (const site of this.all) for (const name of [...site.members.keys()]) site.kill(name);
+    }
+  }
+}
+
+/** One cluster. */
+export class Site {
+  readonly name: string;
+  readonly names: readonly string[];
+  readonly members = new Map<string, SimMember>();
+  readonly hub: MemoryHub;
+  readonly #sites: Sites;
+  readonly #options: SiteOptions;
+  readonly #images = new Map<string, DiskImage>();
+
+  constructor(sites: Sites, name: string, options: SiteOptions) {
+    this.name = name;
+    this.names = Array.from({ length: options.nodeCount ?? 1 }, (_, index) => `${name}${index}`);
+    this.hub = new MemoryHub(sites.clock, { delayMs: 1 });
+    this.#sites = sites;
+    this.#options = options;
+  }
+
+  /** Starts a node, on its disk if it has one. */
+  async start(name: string): Promise<void> {
+    const { world, store } = this.#sites;
+    const { nodeCount: _, delayMs, isArchiving = true, ...options } = this.#options;
+    const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
+    const archive = {
+      target: archiveUrl,
+      store,
+      everyMs: 1_000,
+      backlogBytesMax: 2 ** 30,
+      schedule,
+    };
+    // Nodes draw their random numbers from the count, so it is shared between the clusters.
+    const own = { ...world, hub: this.hub, startCount: world.startCount++ };
+    const member = await SimMember.open(own, name, this.#images.get(name), {
+      ...options,
+      founders: foundersOf(this.names),
+      segmentSizeBytes: 262_144,
+      archives: isArchiving ? [archive] : [],
+      standby: {
+        openArchive: () => Promise.resolve({ store }),
+        follow: delayMs === undefined ? undefined : { url: archiveUrl, delayMs },
+      },
+    });
+    this.members.set(name, member);
+  }
+
+  /** Cuts the power of a node. */
+  kill(name: string): void {
+    const member = this.members.get(name);
+    if (member === undefined) return;
+    this.members.delete(name);
+    this.#images.set(name, member.kill());
+    if (member.fatal.length > 0) throw member.fatal[0];
+  }
+
+  /** Kills some nodes, by default all, and starts them again after a while. */
+  async restart(downMs: number, names: readonly string[] = this.names): Promise<void> {
+    for (const name of names) this.kill(name);
+    await this.#sites.clock.sleep(downMs);
+    await Promise.all(names.map((name) => this.start(name)));
+  }
+
+  /** Sends a request to a random node. A node that dies meanwhile does not respond. */
+  async call<Result>(
+    request: (node: Node, options: { readonly deadlineMs: number }) => Promise<Result>,
+    limitMs = 3_000,
+  ): Promise<Result> {
+    const { clock, random } = this.#sites;
+    await clock.sleep(1);
+    const member = this.members.get(this.names[random.below(this.names.length)]);
+    if (member === undefined) throw new ShardError("no_leader", "The node is down");
+    const response = request(member.node, { deadlineMs: member.clock.monotonicMs() + limitMs });
+    const failure = () => new ShardError("outcome_unknown", "The node has not responded");
+    return await withTimeLimit(response, { clock, limitMs: limitMs + 500, failure });
+  }
+
+  /** Repeats a request until it succeeds. */
+  async insist<Result>(
+    request: (node: Node, options: { readonly deadlineMs: number }) => Promise<Result>,
+  ): Promise<Result> {
+    for (let attempt = 1;; attempt++) {
+      try {
+        return await this.call(request, 10_000);
+      } catch (error) {
+        if (!(error instanceof ShardError) || attempt === 100) throw error;
+        await this.#sites.clock.sleep(300);
+      }
+    }
+  }
+
+  /** The cluster as a switchover reaches it. */
+  get peer(): SwitchoverPeer {
+    const { clock } = this.#sites;
+    const of = ({ switchover }: Node): SwitchoverPeer => {
+      ok(switchover !== undefined);
+      return switchover;
+    };
+    return {
+      status: ({ deadlineMs }) =>
+        this.call((node, options) => of(node).status(options), deadlineMs - clock.monotonicMs()),
+      run: (step, { deadlineMs }) =>
+        this.call((node, options) => of(node).run(step, options), deadlineMs - clock.monotonicMs()),
+    };
+  }
+
+  /** Waits until the archive has a full backup of this cluster. */
+  backedUp(): Promise<void> {
+    return this.#sites.until(() =>
+      [...this.members.values()].some(({ node }) => node.archives.status(archiveUrl)?.isProtected)
+    );
+  }
+
+  /** Returns the texts of all keys. */
+  async contents(): Promise<Map<string, string>> {
+    const { entries } = await this.insist(({ database }, options) =>
+      database.scan({}, { ...options, limit: 100_000 })
+    );
+    return new Map(entries.map(({ key, bytes }) => [key, new TextDecoder().decode(bytes)]));
+  }
+}
