@@ -19,7 +19,8 @@ import { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 import type { SwitchoverChange } from "../../sharding/cluster/state/switchover_state.ts";
 import { offerOf } from "../../sharding/router/transaction_steps.ts";
 import type { WriteFence } from "../../sharding/shard/model/write_fence.ts";
-import { resharding } from "../../sharding/shard/model/failures.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import { answerMsMax, resharding } from "../../sharding/shard/model/failures.ts";
 import type { Leader } from "../../sharding/shard/replica/leader.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ArchiveAdmin } from "./archive_admin.ts";
@@ -42,8 +43,9 @@ export type SwitchoverConfig = FeatureSources & {
   };
   readonly calls: GroupCalls;
   readonly clock: Clock;
-  readonly archives: Pick<ArchiveAdmin, "archived">;
+  readonly archives: Pick<ArchiveAdmin, "archived" | "status">;
   readonly hasArchive: boolean;
+  readonly hasRootToken: boolean;
   readonly standby: Pick<Standby, "here" | "reach">;
   /** Returns the leaders of all shards, wherever they are. */
   leaders(): readonly Pick<Leader, "runStep">[];
@@ -70,8 +72,8 @@ export class Switchover implements SwitchoverPeer {
 
   constructor(config: SwitchoverConfig) {
     this.#config = config;
-    const { calls, metaGroup, archives } = config;
-    calls.handle(archiveKind, metaGroup, (target, options) => archives.archived(target, options));
+    const { calls, metaGroup } = config;
+    calls.handle(archiveKind, metaGroup, (target, options) => this.#archiveHere(target, options));
   }
 
   /** @throws {ShardError} */
@@ -83,6 +85,10 @@ export class Switchover implements SwitchoverPeer {
   /** @throws {SwitchoverError} @throws {ShardError} */
   async run(step: SwitchoverStep, options: Deadline): Promise<SwitchoverStatus> {
     await this.#config.control.refreshAccess(options);
+    if (step.clusterId !== this.#state.clusterId) {
+      const message = "Another cluster has responded: each list of URLs must name one cluster";
+      throw new SwitchoverError("other_cluster", message);
+    }
     switch (step.step) {
       case "check": {
         this.#checkPrimary();
@@ -112,8 +118,8 @@ export class Switchover implements SwitchoverPeer {
   }
 
   get #status(): SwitchoverStatus {
-    const { control, hasArchive, catalog, isFollowing } = this.#config;
-    const { clusterId, switchover = null, standby } = this.#state;
+    const { control, hasArchive, hasRootToken, catalog, isFollowing } = this.#config;
+    const { clusterId, switchover = null, standby, access } = this.#state;
     const isPromoted = standby?.end !== undefined && !isFollowing();
     const isPromoting = standby?.isEnding === true || standby?.end !== undefined;
     return {
@@ -125,7 +131,9 @@ export class Switchover implements SwitchoverPeer {
         timeline: standby.past,
         state: isPromoted ? "promoted" : isPromoting ? "promoting" : "following",
         warnings: endWarningsOf(standby.end),
+        notRestored: standby.notRestored ?? [],
       },
+      requiresToken: hasRootToken || access?.isClosed === true,
       hasArchive,
       indexCount: catalog()?.indexes.length ?? 0,
       hasLinks: hasLinks(catalog()),
@@ -212,16 +220,29 @@ export class Switchover implements SwitchoverPeer {
   }
 
   async #archiveNow({ target, archiverId }: ArchiveState, options: Deadline): Promise<number> {
-    const { identity, archives, calls, metaGroup: group } = this.#config;
+    const { identity, calls, metaGroup: group } = this.#config;
     try {
       return archiverId === identity.nodeId
-        ? await archives.archived(target, options)
+        ? await this.#archiveHere(target, options)
         : await calls.atNode(archiverId, { kind: archiveKind, group, question: target }, options);
     } catch (cause) {
       if (!(cause instanceof Error && "code" in cause)) throw cause;
       const message = `Cannot archive the last writes to ${target}: ${cause.message}`;
       throw new SwitchoverError("behind", message, { cause });
     }
+  }
+
+  /** Runs on the archiver. @throws {ShardError} */
+  async #archiveHere(target: string, { deadlineMs }: Deadline): Promise<number> {
+    const { archives, control } = this.#config;
+    const { phase, waiting } = archives.status(target) ?? {};
+    if (phase === "watching" || phase === "waiting") {
+      const restart = "after a restart of all nodes, it checks for clones for 70 seconds";
+      throw new ShardError("overloaded", `the archiver is waiting: ${waiting ?? restart}`);
+    }
+    // The archive must get the last change of tokens, quotas and settings too.
+    await control.refreshAccess({ deadlineMs });
+    return await archives.archived(target, { deadlineMs: deadlineMs - answerMsMax });
   }
 
   #archiveOf(timeline: string): ArchiveState {
@@ -236,14 +257,16 @@ export class Switchover implements SwitchoverPeer {
   }
 
   async #onStandby(step: StandbyStep, options: Deadline): Promise<void> {
-    const { clusterId, standby: state } = this.#state;
-    if (step.standbyId !== clusterId || state === undefined) {
-      throw new SwitchoverError("no_standby", "The cluster is not the standby of this switchover");
-    }
+    const { standby } = this.#status;
+    if (standby === null) throw new SwitchoverError("no_standby", "The cluster is not a standby");
     this.#checkMembers();
-    if (step.id !== undefined) await this.#enable(options);
-    if (step.step !== "cancel") await this.#reach(step.version, options);
-    if (step.step === "wait") return;
+    if (step.step === "wait") return await this.#reach(step.version, options);
+    if (step.step === "prepare" && standby.state !== "following") {
+      throw new SwitchoverError("promoted", "The standby has been promoted");
+    }
+    await this.#enable(options);
+    if (step.step === "prepare") return;
+    if (step.step === "promote") await this.#reach(step.version, options);
     await this.#commit({ kind: "takeover", step: step.step, id: step.id }, options);
   }
 

@@ -2,8 +2,8 @@
  * The procedure of a planned switchover, and of its abort. `tests/models/switchover/` has the model.
  *
  * ```
- * primary   check         fence ─ writes pause ─▶ commit                 finish
- * standby         wait                      wait          promote ─ writes resume
+ * primary   check                fence ─ writes pause ─▶ commit                 finish
+ * standby         wait  prepare                    wait          promote ─ writes resume
  * ```
  *
  * The procedure keeps no state. A later run continues from what the two clusters have recorded.
@@ -13,10 +13,11 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import { isSwitchedOver } from "../../sharding/cluster/state/switchover_state.ts";
 import {
+  type PrimaryStep,
+  type StandbyStep,
   SwitchoverError,
   type SwitchoverPeer,
   type SwitchoverStatus,
-  type SwitchoverStep,
 } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode SwitchoverProcedure}. */
@@ -30,16 +31,22 @@ export interface SwitchoverProcedureConfig {
   onProgress?(text: string): void;
 }
 
+/** A cluster, and the ID under which it has responded. */
+interface Party {
+  readonly peer: SwitchoverPeer;
+  readonly clusterId: string;
+}
+
 /** A switchover whose checks have passed. */
 export interface SwitchoverPlan {
   readonly id: number;
-  readonly standby: SwitchoverPeer;
+  readonly primary: Party;
+  readonly standby: Party;
   /** URL of the standby. */
   readonly successor: string;
-  readonly standbyId: string;
   readonly timeline: string;
-  /** Set if an earlier run has begun it, or even completed it. */
-  readonly isResumed: boolean;
+  /** How far an earlier run has come. */
+  readonly progress: "new" | "begun" | "done";
   readonly warnings: readonly string[];
 }
 
@@ -50,6 +57,7 @@ export interface SwitchoverResult {
   /** Time from the fence until the successor accepted writes; undefined if an earlier run set the fence. */
   readonly pauseMs: number | undefined;
   readonly warnings: readonly string[];
+  readonly notRestored: readonly string[];
 }
 
 /** Failures that another attempt may overcome. */
@@ -83,12 +91,13 @@ export class SwitchoverProcedure {
   }
 
   /** Checks both clusters, and has the standby catch up so that the pause is short. Changes nothing. */
-  async plan(standby: SwitchoverPeer, successor: string): Promise<SwitchoverPlan> {
-    const { primary, signal } = this.#config;
-    const from = await this.#status(primary);
-    const to = await this.#status(standby);
-    const standbyId = to.clusterId;
-    if (standbyId === from.clusterId) {
+  async plan(peer: SwitchoverPeer, successor: string): Promise<SwitchoverPlan> {
+    const { signal } = this.#config;
+    const from = await this.#status(this.#config.primary);
+    const to = await this.#status(peer);
+    const primary = { peer: this.#config.primary, clusterId: from.clusterId };
+    const standby = { peer, clusterId: to.clusterId };
+    if (to.clusterId === from.clusterId) {
       throw new SwitchoverError("no_standby", `${successor} is the primary itself`);
     }
     const known = from.switchover ?? undefined;
@@ -96,37 +105,43 @@ export class SwitchoverProcedure {
       if (known.phase === "aborting") {
         throw new SwitchoverError("aborted", "An abort was interrupted: repeat it with --abort");
       }
-      if (known.standbyId !== standbyId) {
-        const what = known.phase === "done" ? "has switched over" : "is switching over";
-        throw new SwitchoverError("other_switchover", `The primary ${what} to ${known.successor}`);
+      const progress = known.phase === "done" ? "done" : "begun";
+      if (known.standbyId === to.clusterId) {
+        return { ...known, primary, standby, progress, warnings: [] };
       }
-      return { ...known, standby, isResumed: true, warnings: [] };
+      const what = progress === "done" ? "has switched over" : "is switching over";
+      throw new SwitchoverError("other_switchover", `The primary ${what} to ${known.successor}`);
     }
     if (to.standby?.state !== "following") {
       const what = to.standby === null ? "is not a standby" : "has been promoted already";
       throw new SwitchoverError("no_standby", `${successor} ${what}`);
     }
+    if (from.requiresToken && !to.requiresToken) {
+      const message = "The primary requires tokens, and the standby would serve anyone: " +
+        "restart its nodes with --access-token-file";
+      throw new SwitchoverError("no_root_token", message);
+    }
     const { timeline } = to.standby;
     const checked = await this.#run(primary, { step: "check", timeline }, signal);
-    const version = checked.archivedVersion ?? 0;
-    await this.#run(standby, { step: "wait", standbyId, version }, signal);
+    await this.#run(standby, { step: "wait", version: checked.archivedVersion ?? 0 }, signal);
     const warnings = warningsOf(from, to);
-    return { id: from.nextId, standby, successor, standbyId, timeline, isResumed: false, warnings };
+    return { id: from.nextId, primary, standby, successor, timeline, progress: "new", warnings };
   }
 
   /** Switches over. If that fails before the promotion, the primary accepts writes again if possible. */
   async switchOver(plan: SwitchoverPlan): Promise<SwitchoverResult> {
-    const { primary, clock, onProgress } = this.#config;
-    const { id, standby } = plan;
-    let startMs = clock.monotonicMs();
-    const lastVersion = await this.#promote(plan, () => startMs = clock.monotonicMs())
-      .catch((error) => this.#rollBack(plan, error));
+    const { clock, signal, onProgress } = this.#config;
+    const { id, primary, standby } = plan;
+    const isNew = plan.progress === "new";
+    if (isNew) await this.#run(standby, { step: "prepare" }, signal);
+    const startMs = clock.monotonicMs();
+    const lastVersion = await this.#promote(plan).catch((error) => this.#rollBack(plan, error));
     try {
-      const { warnings } = await this.#whenPromoted(standby);
-      const pauseMs = plan.isResumed ? undefined : Math.round(clock.monotonicMs() - startMs);
+      const { warnings, notRestored } = await this.#whenPromoted(standby);
+      const pauseMs = isNew ? Math.round(clock.monotonicMs() - startMs) : undefined;
       onProgress?.("the standby accepts writes");
       await this.#run(primary, { step: "finish", id });
-      return { lastVersion, pauseMs, warnings };
+      return { lastVersion, pauseMs, warnings, notRestored };
     } catch (error) {
       throw withOutcome(error, "The promotion has begun: repeat the command to complete it");
     }
@@ -136,89 +151,99 @@ export class SwitchoverProcedure {
    * Makes the primary accept writes again, unless the standby has been promoted.
    *
    * @param standbyAt Returns the standby, given the URL that the switchover has recorded.
-   * @param options.force Does not consult the standby. The operator ensures that it never accepts writes.
+   * @param options.force Goes on if the standby does not respond. The operator ensures that it never runs again.
    * @returns False if no switchover was in progress.
    */
   async abort(
     standbyAt: (successor: string) => SwitchoverPeer,
     { force }: { readonly force: boolean },
   ): Promise<boolean> {
-    const { primary } = this.#config;
-    const { switchover, nextId, standby } = await this.#status(primary);
+    const { clusterId, switchover, nextId, standby } = await this.#status(this.#config.primary);
     if (standby !== null && standby.state !== "promoted") {
       throw new SwitchoverError("standby", "The cluster is a standby: abort on the primary");
     }
+    const primary = { peer: this.#config.primary, clusterId };
     const known = switchover ?? undefined;
     const isKnown = isSwitchedOver(known);
-    if (isKnown && known.phase !== "aborting" && !force) {
-      await this.#abort({ ...known, standby: standbyAt(known.successor) });
+    if (isKnown && known.phase !== "aborting") {
+      const standby = { peer: standbyAt(known.successor), clusterId: known.standbyId };
+      await this.#abort({ id: known.id, primary, standby }, force);
     } else {
       // Without a record, a first request may be in flight, or a forced recovery may have lost it.
-      await this.#run(primary, { step: "abort", id: isKnown ? known.id : nextId, force });
+      await this.#run(primary, { step: "abort", id: isKnown ? known.id : nextId, force: false });
     }
     return isKnown;
   }
 
   /** Runs the steps up to the decision of the standby. Returns the last version. */
-  async #promote(plan: SwitchoverPlan, onFence: () => void): Promise<number> {
-    const { primary, signal, onProgress } = this.#config;
-    const { id, standby, successor, standbyId, timeline } = plan;
-    // From here on the standby can record a decision, even with a member down.
-    await this.#run(standby, { step: "wait", standbyId, id, version: 0 }, signal);
-    onFence();
-    const fence = { step: "fence", id, successor, standbyId, timeline } as const;
+  async #promote({ id, primary, standby, successor, timeline }: SwitchoverPlan): Promise<number> {
+    const { signal, onProgress } = this.#config;
+    const fence = { step: "fence", id, successor, standbyId: standby.clusterId, timeline } as const;
     const { switchover } = await this.#run(primary, fence, signal);
     if (switchover?.id !== id || switchover.lastVersion === 0) {
-      throw new SwitchoverError("aborted", "The switchover was aborted");
+      throw new SwitchoverError("aborted", "Another run has aborted the switchover");
     }
     const version = switchover.lastVersion;
     onProgress?.("the primary refuses writes, and has archived its last commit");
-    await this.#run(standby, { step: "wait", standbyId, version }, signal);
+    await this.#run(standby, { step: "wait", version }, signal);
     await this.#run(primary, { step: "commit", id }, signal);
-    await this.#run(standby, { step: "promote", standbyId, id, version }, signal);
+    await this.#run(standby, { step: "promote", id, version }, signal);
     onProgress?.("the standby has the last commit, and is being promoted");
     return version;
   }
 
   /** Aborts after a failure, and throws it with what has become of the primary. */
   async #rollBack(plan: SwitchoverPlan, failure: unknown): Promise<never> {
-    let outcome = "The switchover was aborted, and the primary accepts writes";
-    try {
-      await this.#abort(plan);
-    } catch (error) {
-      if (codeOf(error) === undefined) throw error;
-      outcome = `The abort failed too (${(error as Error).message}), so the primary may refuse ` +
-        "writes: repeat the command, or run it with --abort";
-    }
+    const outcome = await this.#abort(plan, false).then(
+      () => "The switchover was aborted, and the primary accepts writes",
+      (error) => {
+        const code = codeOf(error);
+        if (code === undefined) throw error;
+        if (code === "other_switchover") return "Another run has intervened: see `ankylo status`";
+        if (code !== "promoted") {
+          return `The abort failed too (${error.message}), so the primary may refuse writes: ` +
+            "repeat the command, or run it with --abort";
+        }
+        return codeOf(failure) === "promoted"
+          ? "The primary stays read-only: to return to it, shut the standby down for good, and " +
+            "run the command with --abort --force"
+          : "The promotion has begun: repeat the command to complete it";
+      },
+    );
     throw withOutcome(failure, outcome);
   }
 
   async #abort(
-    { id, standby, standbyId }: Pick<SwitchoverPlan, "id" | "standby" | "standbyId">,
+    { id, primary, standby }: Pick<SwitchoverPlan, "id" | "primary" | "standby">,
+    force: boolean,
   ): Promise<void> {
-    const { primary, clock } = this.#config;
+    const { clock } = this.#config;
     // An operator may have promoted it by hand. A standby that does not respond must not prevent the abort.
-    const found = await standby.status({ deadlineMs: clock.monotonicMs() + attemptMsMax })
+    const found = await standby.peer.status({ deadlineMs: clock.monotonicMs() + attemptMsMax })
       .catch((error) => codeOf(error) === undefined ? Promise.reject(error) : undefined);
-    if (found?.clusterId === standbyId && found.standby?.state !== "following") {
-      throw new SwitchoverError("promoted", "The standby has been promoted");
+    const isFound = found?.clusterId === standby.clusterId;
+    if (isFound && found.standby?.state !== "following") {
+      throw new SwitchoverError("promoted", "The standby has been promoted, and is running");
     }
     try {
-      await this.#run(primary, { step: "abort", id, force: false });
+      await this.#run(primary, { step: "abort", id, force: force && !isFound });
     } catch (error) {
       if (codeOf(error) !== "promoting") throw error;
-      await this.#run(standby, { step: "cancel", standbyId, id });
+      await this.#run(standby, { step: "cancel", id });
       await this.#run(primary, { step: "abort", id, force: true });
     }
   }
 
   /** Waits for as long as the standby responds: it may have large indexes to build. */
-  async #whenPromoted(standby: SwitchoverPeer): Promise<{ readonly warnings: readonly string[] }> {
+  async #whenPromoted(standby: Party): Promise<NonNullable<SwitchoverStatus["standby"]>> {
     const { clock, signal } = this.#config;
     const startMs = clock.monotonicMs();
     for (;;) {
-      const found = (await this.#status(standby, signal)).standby;
-      if (found?.state === "promoted") return found;
+      const found = await this.#status(standby.peer, signal);
+      if (found.clusterId !== standby.clusterId) {
+        throw new SwitchoverError("other_cluster", "Another cluster has responded as the standby");
+      }
+      if (found.standby?.state === "promoted") return found.standby;
       const waitedMs = clock.monotonicMs() - startMs;
       await clock.sleep(Math.min(pollMsMax, Math.max(pollMsMin, Math.ceil(waitedMs / 10))));
     }
@@ -229,11 +254,11 @@ export class SwitchoverProcedure {
   }
 
   #run(
-    peer: SwitchoverPeer,
-    step: SwitchoverStep,
+    { peer, clusterId }: Party,
+    step: PrimaryStep | StandbyStep,
     signal?: AbortSignal,
   ): Promise<SwitchoverStatus> {
-    return this.#retry((options) => peer.run(step, options), signal);
+    return this.#retry((options) => peer.run({ ...step, clusterId }, options), signal);
   }
 
   async #retry(

@@ -21,20 +21,19 @@ export type PrimaryStep =
   /** Makes all shards accept writes again. */
   | { readonly step: "abort"; readonly id: number; readonly force: boolean };
 
-/** A step on the standby. It refuses one that is meant for another cluster. */
+/** A step on the standby. */
 export type StandbyStep =
-  & { readonly standbyId: string }
-  & (
-    /** Waits until a version is replayed. With `id`, it also prepares for `promote` and `cancel`. */
-    | { readonly step: "wait"; readonly version: number; readonly id?: number }
-    /** Starts the promotion, if the version is replayed and the switchover is not cancelled. */
-    | { readonly step: "promote"; readonly version: number; readonly id: number }
-    /** Rules out the promotion by this switchover, unless the cluster is promoted already. */
-    | { readonly step: "cancel"; readonly id: number }
-  );
+  /** Checks that it still follows, and makes sure that it can record a decision. */
+  | { readonly step: "prepare" }
+  /** Waits until a version is replayed. */
+  | { readonly step: "wait"; readonly version: number }
+  /** Starts the promotion, if the version is replayed and the switchover is not cancelled. */
+  | { readonly step: "promote"; readonly version: number; readonly id: number }
+  /** Rules out the promotion by this switchover, unless the cluster is promoted already. */
+  | { readonly step: "cancel"; readonly id: number };
 
-/** A step on either cluster. */
-export type SwitchoverStep = PrimaryStep | StandbyStep;
+/** A step on either cluster. A list of URLs may lead to another cluster, which then refuses it. */
+export type SwitchoverStep = (PrimaryStep | StandbyStep) & { readonly clusterId: string };
 
 /** A cluster, as a switchover sees it. Plain data, sent as JSON. */
 export interface SwitchoverStatus {
@@ -49,7 +48,10 @@ export interface SwitchoverStatus {
     readonly state: "following" | "promoting" | "promoted";
     /** Set once it is promoted. */
     readonly warnings: readonly string[];
+    readonly notRestored: readonly string[];
   } | null;
+  /** Requests need a token. */
+  readonly requiresToken: boolean;
   /** The node has an archive of its own configured. */
   readonly hasArchive: boolean;
   readonly indexCount: number;

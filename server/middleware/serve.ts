@@ -213,9 +213,16 @@ export class RequestServer implements ExchangeHost {
   }
 
   #run(route: Route, exchange: Exchange): Response | Promise<Response> {
-    return this.#forwarder?.takes(route.traits, exchange) === true
-      ? forwardOrAnswer(this.#forwarder, route, exchange)
-      : answerHere(route, exchange);
+    if (this.#forwarder?.takes(route.traits, exchange) === true) {
+      return forwardOrAnswer(this.#forwarder, route, exchange);
+    }
+    const { successor } = this.context.cluster;
+    if (successor !== undefined && route.access !== "open") {
+      const text = "This cluster is read-only after a switchover. Its data may be stale, and a " +
+        `token revoked here stays valid on its successor ${successor}`;
+      exchange.warn("former_primary", text);
+    }
+    return answerHere(route, exchange);
   }
 
   /** Gives back what a request has taken, and counts and logs it. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isSwitchedOver } from "../../sharding/cluster/state/switchover_state.ts";
+import { isFenced } from "../../sharding/cluster/state/switchover_state.ts";
 import { hasLinks } from "../../storage/mod.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
@@ -102,7 +102,7 @@ export function openLinks(
     standbyReason: () => {
       if (standby?.isActive) return standby.reason ?? "it is a standby";
       const { switchover } = parts.machine.state;
-      return isSwitchedOver(switchover)
+      return isFenced(switchover)
         ? `the cluster is read-only after a switchover to ${switchover.successor}`
         : undefined;
     },

@@ -32,9 +32,9 @@ import type { Database } from "../../sharding/shard/api/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { Switchover } from "../backup/switchover.ts";
 import {
+  isFenced,
   isReadOnly,
   isSuperseded,
-  isSwitchedOver,
 } from "../../sharding/cluster/state/switchover_state.ts";
 import { readOnlyError } from "../../sharding/shard/model/write_fence.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
@@ -186,7 +186,7 @@ export class Node {
     this.linkData = openLinkData({ ...config, parts, database }, opened);
     const ledCatalog = () => {
       if (parts.standby?.isActive !== false) return undefined;
-      if (isSwitchedOver(parts.machine.state.switchover)) return undefined;
+      if (isFenced(parts.machine.state.switchover)) return undefined;
       return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
     };
     const keeper = new PartitionKeeper({
@@ -425,6 +425,7 @@ function openSwitchover(config: NodeConfig, parts: NodeParts): Switchover | unde
   return new Switchover({
     ...parts,
     standby,
+    hasRootToken: config.hasRootToken === true,
     hasArchive: (config.archives ?? []).length > 0,
     leaders: () => router.leaders,
     catalog: () => router.replica.horizons.catalog,

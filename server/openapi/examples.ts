@@ -22,6 +22,7 @@ const switchoverStatus = {
   nextId: 1798371789497362,
   switchover: null,
   standby: null,
+  requiresToken: true,
   hasArchive: true,
   indexCount: 0,
   hasLinks: false,
@@ -794,7 +795,12 @@ export const examples: Readonly<Record<string, Example>> = {
   getSwitchover: { url: "/v1/admin/switchover", response: switchoverStatus },
   runSwitchoverStep: {
     url: "/v1/admin/switchover",
-    body: { step: "abort", id: 1798371789497361, force: false },
+    body: {
+      step: "abort",
+      clusterId: switchoverStatus.clusterId,
+      id: 1798371789497361,
+      force: false,
+    },
     response: {
       ...switchoverStatus,
       switchover: {

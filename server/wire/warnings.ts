@@ -15,6 +15,7 @@ export const warningCodes = [
   "json_as_text",
   "append_breaks_json",
   "linked_field_add",
+  "former_primary",
 ] as const;
 
 /** The code of a warning. */

@@ -18,6 +18,7 @@ import { CliError, usageError } from "../support/cli_error.ts";
 import { printJson } from "../support/output.ts";
 import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
 import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import { printNotRestored } from "./restore_into_cluster.ts";
 
 interface SwitchoverOptions extends ServerVerbOptions {
   readonly to?: string;
@@ -50,7 +51,7 @@ export function addSwitchover(program: Command, io: CliIo): void {
     .option("--yes", "do not ask for confirmation")
     .addOption(new Option("--dry-run", "only check both clusters").conflicts("abort"))
     .option("--abort", "make the primary accept writes again, unless the standby is promoted")
-    .option("--force", "abort without asking the standby, which you must have shut down for good");
+    .option("--force", "abort although the standby is unreachable; it must never run again");
   withServer(command, [
     "switchover --url http://primary:4512 --to http://standby:4512",
     "switchover --url http://primary:4512 --abort",
@@ -95,26 +96,36 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
   if (to === undefined) throw usageError("Specify the standby with --to URL, or use --abort");
   const [url] = standbyClient(to).urls;
   const plan = await procedure.plan(standbyAt(to), new URL(url).href.replace(/\/$/, ""));
-  const { successor, warnings, isResumed } = plan;
+  const { successor, warnings, progress } = plan;
   for (const warning of warnings) io.writeError(`warning: ${warning}\n`);
   if (options.dryRun === true) {
-    const text = isResumed ? `a switchover to ${successor} has begun` : "both clusters are ready";
-    return await report(`${text}; nothing was changed`, { dryRun: true, successor, warnings });
+    const text = {
+      new: "both clusters are ready",
+      begun: `a switchover to ${successor} is unfinished`,
+      done: `the switchover to ${successor} is complete`,
+    }[progress];
+    return await report(`${text}; nothing was changed`, {
+      dryRun: true,
+      progress,
+      successor,
+      warnings,
+    });
   }
-  if (options.yes !== true) confirm(io, successor);
+  if (options.yes !== true && progress !== "done") confirm(io, successor);
   const interrupt = (): void => interruption.abort();
   for (const signal of signals) Deno.addSignalListener(signal, interrupt);
   const result = await procedure.switchOver(plan).finally(() => {
     for (const signal of signals) Deno.removeSignalListener(signal, interrupt);
   });
   for (const warning of result.warnings) io.writeError(`warning: ${warning}\n`);
-  const { pauseMs = null } = result;
+  const { pauseMs = null, notRestored } = result;
+  printNotRestored(io, notRestored);
   const time = timeText(result.lastVersion);
   await report(
     `switched over to ${successor} with all writes up to ${time}` +
       (pauseMs === null ? "" : `; writes were paused for ${pauseMs} ms`) +
       "\nRedirect clients now. The old primary stays read-only.",
-    { successor, time, pauseMs, warnings: [...warnings, ...result.warnings] },
+    { successor, time, pauseMs, notRestored, warnings: [...warnings, ...result.warnings] },
   );
 }
 
@@ -131,6 +142,8 @@ function peerAt(
   client: ServerCalls,
   { clock, title }: { readonly clock: Clock; readonly title: string },
 ): SwitchoverPeer {
+  // Each response of a fenced primary says that it is.
+  client.onWarning = undefined;
   const call = async (request: ApiRequest, deadlineMs: number): Promise<SwitchoverStatus> => {
     const limitMs = Math.max(1, Math.ceil(deadlineMs - clock.monotonicMs()));
     const headers = { "ankylo-timeout": `${limitMs}ms` };

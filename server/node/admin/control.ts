@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { isReadOnly } from "../../../sharding/cluster/state/switchover_state.ts";
 import {
   type ClockView,
   type NodeId,
@@ -181,6 +182,11 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   /** Set by the owner of the data. */
   set damage(damage: string | undefined) {
     this.#damage = damage;
+  }
+
+  get successor(): string | undefined {
+    const { switchover } = this.#parts.machine.state;
+    return isReadOnly(switchover) ? switchover.successor : undefined;
   }
 
   get removal(): string | undefined {

@@ -48,13 +48,24 @@ const fieldsOfStep: Record<SwitchoverStep["step"], Fields> = {
   commit: { id: required(id) },
   finish: { id: required(id) },
   abort: { id: required(id), force: required(boolean) },
-  wait: { standbyId: required(text), version: required(version), id },
-  promote: { standbyId: required(text), version: required(version), id: required(id) },
-  cancel: { standbyId: required(text), id: required(id) },
+  prepare: {},
+  wait: { version: required(version) },
+  promote: { version: required(version), id: required(id) },
+  cancel: { id: required(id) },
 };
 
 const step = required(word(...Object.keys(fieldsOfStep) as SwitchoverStep["step"][]));
-const allFields = { step, id, version, successor, standbyId: text, timeline: text, force: boolean };
+const clusterId = required(text);
+const allFields = {
+  step,
+  clusterId,
+  id,
+  version,
+  successor,
+  standbyId: text,
+  timeline: text,
+  force: boolean,
+};
 
 const statusFields = {
   clusterId: "string",
@@ -75,9 +86,11 @@ const statusFields = {
       timeline: "string",
       state: { type: "string", enum: ["following", "promoting", "promoted"] },
       warnings: listSchema({ type: "string" }),
+      notRestored: listSchema({ type: "string" }),
     })),
     "Set if the cluster is or was a standby",
   ),
+  requiresToken: "boolean",
   hasArchive: described("boolean", "The node has an archive configured"),
   indexCount: "integer",
   hasLinks: "boolean",
@@ -113,7 +126,7 @@ export function switchoverRoutes(): readonly Route[] {
       problems: ["refused", "upgrading", "no_leader", "outcome_unknown"],
       async handle(exchange) {
         const { value } = await exchange.readMessage();
-        const fields = { step, ...fieldsOfStep[readFields(allFields, value).step] };
+        const fields = { step, clusterId, ...fieldsOfStep[readFields(allFields, value).step] };
         const asked = readFields(fields, value) as SwitchoverStep;
         try {
           const status = await peerOf(exchange).run(asked, { deadlineMs: exchange.deadlineMs });

@@ -348,6 +348,8 @@ export interface ClusterAdmin {
   readonly holdsData: boolean;
   /** The reason if this node was removed from the cluster. */
   readonly removal: string | undefined;
+  /** URL of the standby, once a switchover has made this cluster read-only. */
+  readonly successor?: string;
   /** The voters that are there, while this node knows no leader of a group. */
   readonly leaderless: string | undefined;
   /** The damage of this node's data; undefined while none is known. */

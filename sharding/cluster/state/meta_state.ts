@@ -52,7 +52,7 @@ import {
 } from "./shards_state.ts";
 import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
 import {
-  isSwitchedOver,
+  isFenced,
   type SwitchoverChange,
   type SwitchoverState,
   withSwitchover,
@@ -282,7 +282,7 @@ export function switchoverObstacle(
 }
 
 function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
-  if (isSwitchedOver(state.switchover) && isRefusedAfterSwitchover(command, state.switchover)) {
+  if (isFenced(state.switchover) && isRefusedAfterSwitchover(command, state.switchover)) {
     const { successor } = state.switchover;
     refused("read_only", `The cluster is read-only after a switchover to ${successor}`);
   }
@@ -401,7 +401,6 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
 
 /** New shards would have no fence, and the successor would miss a change of the configuration. */
 function isRefusedAfterSwitchover(command: MetaCommand, { phase }: SwitchoverState): boolean {
-  if (phase === "aborting") return false;
   if (command.kind === "access") return ["create", "rotate", "quota"].includes(command.change.step);
   if (command.kind === "archive") return phase === "done";
   return command.kind === "shards" || command.kind === "set" ||

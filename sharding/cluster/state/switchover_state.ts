@@ -65,6 +65,11 @@ export function isSwitchedOver(state: SwitchoverState | undefined): state is Swi
   return state !== undefined && state.phase !== "aborted";
 }
 
+/** Tells whether shards are being fenced, or are fenced. */
+export function isFenced(state: SwitchoverState | undefined): state is SwitchoverState {
+  return isSwitchedOver(state) && state.phase !== "aborting";
+}
+
 /** Tells whether all shards refuse writes, and all earlier writes are settled. */
 export function isReadOnly(state: SwitchoverState | undefined): state is SwitchoverState {
   return state !== undefined && (state.phase === "archived" || isSuperseded(state));

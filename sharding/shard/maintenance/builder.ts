@@ -26,6 +26,7 @@ import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
 import { claimsOf, stepClaimCountMax } from "../indexes/claims.ts";
 import { probeIndexed } from "../indexes/collapse.ts";
 import { leaseOf } from "../model/value.ts";
+import { isWriteFenced } from "../model/write_fence.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
 export interface IndexBuilderConfig {
@@ -39,6 +40,7 @@ export interface IndexBuilderConfig {
     | "versionLimit"
     | "counts"
     | "isFollowing"
+    | "tenure"
   >;
   readonly leader: Pick<Leader, "proposeInTurn">;
   readonly gate: Pick<ReadGate, "counts">;
@@ -99,7 +101,7 @@ export class IndexBuilder {
     // Imports write no entries, and come below the version of a step.
     if (replica.isFollowing) return undefined;
     const { indexes } = replica.catalog;
-    if (indexes.length === 0) return undefined;
+    if (indexes.length === 0 || isWriteFenced(replica.tenure)) return undefined;
     if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
     return indexes.find((index) => isBeingBuilt(index) && !isAtEnd(index)) ??
       (database && indexes.find(isBeingBuilt));

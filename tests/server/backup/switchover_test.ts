@@ -133,7 +133,7 @@ scenario(
     const { sites, west } = pair;
     const first = await pair.switchOver();
     deepEqual(await pair.switchOver(), { ...first, pauseMs: undefined });
-    await rejects(pair.abort(), { code: "promoted" });
+    for (const force of [false, true]) await rejects(pair.abort(force), { code: "promoted" });
     equal(await write(west, putText("new", "1")), "committed");
     await west.backedUp();
     const back = await sites.open("back", { delayMs: 0 });
@@ -159,6 +159,7 @@ scenario("a fence that arrives after the abort has no effect", {}, async (pair) 
   const fence = await pair.stopBefore("fence");
   equal(await pair.abort(), false);
   await rejects(pair.send(pair.east, fence), { code: "other_switchover" });
+  await rejects(pair.send(pair.west, fence), { code: "other_cluster" });
   equal(await write(pair.east), "committed");
 });
 
@@ -196,8 +197,8 @@ scenario("a standby that stalls behind the fence is not promoted", {}, async (pa
   await sites.clock.sleep(600);
   await rejects(procedure.switchOver(plan), { code: "behind", message: /primary accepts writes/ });
   deepEqual([await write(east), await write(west)], ["committed", "standby"]);
-  const { id, standbyId } = plan;
-  const promote = { step: "promote", id, standbyId, version: 2 ** 52 } as const;
+  const { id, standby: { clusterId } } = plan;
+  const promote = { step: "promote", id, clusterId, version: 2 ** 52 } as const;
   await rejects(pair.send(west, promote), { code: "behind" });
 });
 
@@ -237,6 +238,23 @@ scenario(
     equal(await write(east), "committed");
   },
 );
+
+scenario("a standby that is promoted after the checks leaves the primary alone", {
+  isLong: true,
+}, async (pair) => {
+  const { east, west } = pair;
+  const plan = await pair.procedure().plan(west.peer, "http://west");
+  await west.insist(({ standby }, options) => (standby ?? fail()).promote(options));
+  await rejects(pair.procedure().switchOver(plan), { code: "promoted" });
+  equal(await write(east), "committed");
+});
+
+scenario("a switchover says why it waits after a restart", { isLong: true }, async (pair) => {
+  await pair.east.restart(100);
+  await rejects(pair.switchOver(), { code: "behind", message: /archiver is waiting/ });
+  await pair.sites.clock.sleep(70_000);
+  await pair.switchOver();
+});
 
 for (const side of ["east", "west"]) {
   scenario(`a switchover waits for the upgrade of ${side}`, {

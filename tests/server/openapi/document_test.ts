@@ -83,7 +83,8 @@ Deno.test("every operation has an example that fits its path and schemas", async
   }
 });
 
-const needsAnotherCluster = /Link$|Standby$|^(startRestore|decideConflict|forgetArchive)$/;
+const needsAnotherCluster =
+  /Link$|Standby$|^(startRestore|runSwitchoverStep|decideConflict|forgetArchive)$/;
 const genericHeader =
   /^(content-.*|date|vary|cache-control|transfer-encoding|x-(content|accel)-.*)$/;
 

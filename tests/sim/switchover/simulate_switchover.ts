@@ -26,9 +26,9 @@ const rarePaths: readonly string[] = ["round_joined", "home_nearby", "round_sett
 const requests: Record<"switch" | "abort", readonly (readonly [string, number])[]> = {
   switch: [
     ["check", 1],
-    ["wait", 2],
+    ["prepare", 1],
     ["fence", 1],
-    ["wait", 3],
+    ["wait", 2],
     ["commit", 1],
     ["promote", 1],
     ["promote", 1],

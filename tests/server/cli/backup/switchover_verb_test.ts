@@ -13,6 +13,12 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
     await withNode(async (run, east) => {
       const onEast = (...args: string[]) => run(args, { environment });
       equal((await onEast("backup", "full")).exitCode, 0);
+      await withNode(async (runOpen, open) => {
+        while (!(await runOpen(["status", "-o", "json"])).stdout.includes('"standby":{')) {
+          await clock.sleep(20);
+        }
+        match((await onEast("switchover", "--to", open.url, "--yes")).stderr, /no_root_token/);
+      }, { follow: archive });
       await withNode(async (runWest, west) => {
         const onWest = (...args: string[]) => runWest([...args, "--token", westToken]);
         while (!(await onWest("status", "-o", "json")).stdout.includes('"standby":{')) {
@@ -38,6 +44,11 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
         for (const change of [["put", "k", "x"], ["quota", "set", "r/", "1MiB"]]) {
           match((await onEast(...change)).stderr, new RegExp(`read-only .*${west.url}`));
         }
+        const stale = await onEast("get", "k");
+        equal(stale.stdout.trim(), "last");
+        match(stale.stderr, /^warning: former_primary: /);
+        const revoked = await onEast("token", "revoke", JSON.parse(created.stdout).id);
+        match(revoked.stderr, /stays valid on its successor/);
         equal(JSON.parse((await onEast(...to, "--yes", "-o", "json")).stdout).pauseMs, null);
         match((await onEast(...to, "--abort")).stderr, /^ankylo: promoted: /);
         const response = await fetch(`${east.url}/v1/admin/switchover`, {
@@ -46,7 +57,7 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
             authorization: `Bearer ${environment.ANKYLO_TOKEN}`,
             "content-type": "application/json",
           },
-          body: JSON.stringify({ step: "abort", id: 1 }),
+          body: JSON.stringify({ step: "abort", clusterId: "", id: 1 }),
         });
         equal((await response.json()).field, "force");
       }, { follow: archive, accessToken: westToken });

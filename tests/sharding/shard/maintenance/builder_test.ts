@@ -105,6 +105,14 @@ Deno.test("A build waits for a lock, and a follower does not build", async () =>
   shard.checkEntries();
 });
 
+Deno.test("A build rests behind the fence of a switchover", async () => {
+  const site = new Site();
+  site.shard.run({ kind: "write_fence", id: 1, successor: "http://west" });
+  equal(await site.run(500), 0);
+  site.shard.run({ kind: "write_fence", id: 1, successor: "" });
+  equal(await site.run(500), 5);
+});
+
 Deno.test("A step that fails is told and repeated", async () => {
   const site = new Site();
   const damage = new StorageError("corruption", "A block is damaged");
