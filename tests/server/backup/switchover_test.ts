@@ -92,7 +92,7 @@ scenario("the old primary refuses every change, and answers repeats and reads", 
     putText("k", "2"),
     acrossShards,
     { kind: "delete", key: "k" },
-    { kind: "delete_range", range: {} },
+    { kind: "delete_range", range: {}, keyCountMax: 100 },
     { kind: "retention", prefix: "k", rule: { kind: "versions", versionCount: 2 } },
   ];
   const checkRefusals = async () => {
