@@ -31,6 +31,7 @@ export {
   peerSupports,
   protocolSince,
   protocolVersionMax,
+  protocolVersionMin,
   versionSupports,
 } from "./peers/protocol.ts";
 export { PeerCallError } from "./peers/calls.ts";

@@ -108,6 +108,8 @@ export const protocolSince = {
   switchover: 16,
   /** A standby can be paused, and a promotion has a target and may be forced. */
   standbyControl: 16,
+  /** Voters are chosen by zone, so a data node may stay a learner (`sharding/placement/voters.ts`). */
+  reserves: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -49,6 +49,8 @@ export {
   type ShardView,
   type Standings,
 } from "../../sharding/cluster/state/member.ts";
+export type { NonVoters, PreviewedCommand } from "../../sharding/cluster/state/member.ts";
+export * from "../../sharding/placement/failure_points.ts";
 export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";
 export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
 export {

@@ -630,6 +630,8 @@ export const examples: Readonly<Record<string, Example>> = {
       metaLeaderSince: "2026-12-27T11:43:09.464Z",
       canWrite: true,
       canLoseCount: 0,
+      cannotLose: [{ kind: "node", name: "node1", metaGroup: true, shards: [1] }],
+      nonVoters: [],
       standby: null,
       nodes: [{
         name: "node1",

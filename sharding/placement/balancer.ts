@@ -191,9 +191,13 @@ export class Balancer {
     if (shardsOf(parts).current.some(({ placement }) => placement?.before)) return;
     if (await this.#move({ extent: "even", why: "the nodes were unbalanced" }, options)) return;
     const { members, settings } = parts.machine.state;
-    const names = dataMembers(members).filter(({ isDraining }) => !isDraining).map(({ name }) =>
-      name
-    );
+    // A reserve leads only placed shards.
+    const canLead = (nodeId: NodeId) =>
+      shardsOf(parts).replicaCount !== undefined ||
+      !parts.metaGroup.membership.learners.includes(nodeId);
+    const names = dataMembers(members)
+      .filter((member) => !member.isDraining && (isThread(member) || canLead(member.nodeId)))
+      .map(({ name }) => name);
     const shards = this.#steady(sampled);
     const moves = planLeaderMoves(shards, names);
     for (const move of moves) await this.#lead(move, options);

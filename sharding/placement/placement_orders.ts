@@ -9,7 +9,12 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import { machineOf, oneOnEach } from "../cluster/state/machines.ts";
 import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/state/member.ts";
-import { applyMeta, memberOfId, memberOfName } from "../cluster/state/meta_state.ts";
+import {
+  applyMeta,
+  memberOfId,
+  memberOfName,
+  type MetaState,
+} from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
 import { whyUnconfirmed } from "../cluster/features.ts";
 import { place } from "./placement.ts";
@@ -41,6 +46,8 @@ export interface PlanOptions {
   readonly replicaCount: number;
   /** `needed` moves only what must. `even` evens the nodes out, and `all` does so with pinned shards too. */
   readonly extent: "needed" | "even" | "all";
+  /** A hypothetical state of the meta group; the current one by default. */
+  readonly state?: MetaState;
   /** Without them, all shards weigh the same. */
   readonly loads?: ShardLoads;
   /** Returns the time for which a member has been away. */
@@ -89,17 +96,18 @@ export function cancelMoves(
 /** Returns the shards that are to be on other nodes than now. */
 export function planMoves(
   parts: ClusterParts,
-  { replicaCount, extent, loads, awayMsOf = () => 0 }: PlanOptions,
+  { replicaCount, extent, loads, awayMsOf = () => 0, state = parts.machine.state }: PlanOptions,
 ): readonly ShardNodes[] {
-  const { machine: { state: { members, settings } }, channel, identity } = parts;
-  const { current, job } = shardsOf(parts);
+  const { channel, identity } = parts;
+  const { members, settings } = state;
+  const { current, job } = state.shards ?? shardsOf(parts);
   const nodes = dataMembers(members).map((member) => {
     const { nodeId, isDraining, isEmptying = false } = member;
     const machine = machineOf(member);
     return {
       nodeId,
       machine,
-      zone: (memberOfName(parts.machine.state, machine) ?? member).zone,
+      zone: (memberOfName(state, machine) ?? member).zone,
       // A node that drains is about to be stopped.
       isAway: isDraining || (nodeId !== identity.nodeId && !channel.isConnected(nodeId)),
       isLeaving: isEmptying || awayMsOf(nodeId) >= (settings.autoReplaceAfterMs || Infinity),
@@ -114,7 +122,7 @@ export function planMoves(
       (extent === "even" && job?.sources.includes(groupId) === true);
     const isLate = (nodeId: NodeId) =>
       placement?.before?.includes(nodeId) === false && awayMsOf(nodeId) >= comingMsMax;
-    const wanted = nodesOf(parts, record);
+    const wanted = nodesOf(state, record);
     // The givers count again: no other node may be there to take the shard.
     const isGivenUp = !isFixed && wanted.some(isLate);
     return {
@@ -129,8 +137,8 @@ export function planMoves(
   });
   return place({ nodes, shards, replicaCount, isEvened: extent !== "needed" })
     .filter(({ nodes }, at) =>
-      nodes.length > 0 && nodes.join() !== nodesOf(parts, current[at]).join() &&
-      nodes.every((id) => memberOfId(parts.machine.state, id))
+      nodes.length > 0 && nodes.join() !== nodesOf(state, current[at]).join() &&
+      nodes.every((id) => memberOfId(state, id))
     );
 }
 
@@ -176,7 +184,7 @@ function planMove(
   if (giver === undefined || taker === undefined) {
     return { code: "unknown_member", reason: `${giver === undefined ? from : to} is not a member` };
   }
-  const nodes = nodesOf(parts, record);
+  const nodes = nodesOf(state, record);
   const refused = (code: string, reason: string) => ({ code, reason });
   if (giver.role !== "data" || taker.role !== "data") {
     return refused("no_target", "Shards can move only between data nodes");
@@ -227,13 +235,13 @@ const notPlaced: ShardsRefusal = {
 };
 
 /** Returns the nodes that are to have a shard now. */
-function nodesOf({ machine }: ClusterParts, { placement }: ShardRecord): readonly NodeId[] {
-  return placement?.nodes ?? firstHolders(machine.state.members);
+function nodesOf({ members }: MetaState, { placement }: ShardRecord): readonly NodeId[] {
+  return placement?.nodes ?? firstHolders(members);
 }
 
 function viewOf(parts: ClusterParts, { groupId, nodes }: ShardNodes): MoveView {
   const record = shardsOf(parts).current.find((other) => other.groupId === groupId);
-  const before = record === undefined ? [] : nodesOf(parts, record);
+  const before = record === undefined ? [] : nodesOf(parts.machine.state, record);
   const namesOf = (some: readonly NodeId[], but: readonly NodeId[]) =>
     some.filter((nodeId) => !but.includes(nodeId))
       .map((nodeId) => memberOfId(parts.machine.state, nodeId)?.name ?? `node ${nodeId}`);

@@ -277,7 +277,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   },
   {
     name: "a learner votes before it has caught up",
-    file: "server/node/admin/keeper.ts",
+    file: "server/node/admin/membership_plan.ts",
     find: "matchIndex + catchUpEntryCount >= lastIndex;",
     replace: "matchIndex >= 0;",
     tests: ["tests/server/node/admin/keeper_test.ts"],
@@ -285,7 +285,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a shard goes back to its place at once, whatever an operator says",
     file: "server/node/admin/keeper.ts",
-    find: "!isReady || wasOrdered(state, clock.wallMicros())",
+    find: "!isReady || recentOrder(state, clock.wallMicros())",
     replace: "!isReady",
     tests: ["tests/server/node/admin/keeper_test.ts"],
   },

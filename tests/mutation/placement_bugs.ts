@@ -13,6 +13,7 @@ const raft = twinOf("consensus/raft/raft_node");
 const state = twinOf("sharding/cluster/state/placement_state");
 const admission = twinOf("sharding/placement/admission");
 const keeper = twinOf("server/node/admin/keeper");
+const plan = { ...keeper, file: "server/node/admin/membership_plan.ts" };
 const placing = twinOf("sharding/placement/placement");
 const orders = twinOf("sharding/placement/placement_orders");
 const recovery = twinOf("sharding/placement/shard_recovery");
@@ -51,7 +52,7 @@ export const placementBugs: readonly PlantedBug[] = [
     filter: "a chain of changes",
   },
   {
-    ...keeper,
+    ...plan,
     name: "two threads of a machine vote during a move",
     find: "swapSiblings({ voters, learners }, input);",
     replace: "",
@@ -244,7 +245,7 @@ export const placementBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...keeper,
+    ...plan,
     name: "a leader adds nodes that were not admitted",
     find: "input.admitted?.includes(nodeId) === false",
     replace: "false",
@@ -263,13 +264,19 @@ export const placementBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
-    ...keeper,
+    ...plan,
+    name: "a voter steps back before its reserve has caught up",
+    find: "const isDemoting = canDemote(input);",
+    replace: "const isDemoting = true;",
+  },
+  {
+    ...plan,
     name: "a giver goes before the taker votes",
     find: "!nodes.every((other) => voters.includes(other)) ||",
     replace: "",
   },
   {
-    ...keeper,
+    ...plan,
     name: "a giver goes while most of the others lag",
     find: " || ready.length * 2 <= nodes.length",
     replace: "",
@@ -383,7 +390,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...recovery,
     name: "a learner that has the last copy gets no other voters",
-    file: "server/node/admin/keeper.ts",
+    file: plan.file,
     find: "(input.placed !== undefined && isStillNeeded(nodeId, input))",
     replace: "false",
   },

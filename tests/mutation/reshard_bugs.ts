@@ -120,6 +120,7 @@ export const reshardBugs: readonly PlantedBug[] = [
   },
   {
     ...twinOf("server/node/admin/keeper"),
+    file: "server/node/admin/membership_plan.ts",
     name: "a replica goes before the one that stays was read",
     find: " || placed.isUnread) return true;",
     replace: ") return true;",

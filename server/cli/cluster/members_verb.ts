@@ -5,10 +5,10 @@
  */
 import { type Command, Option } from "commander";
 import { durationText } from "../../wire/times.ts";
-import { usageError } from "../support/cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { untilEmptied } from "./move_verb.ts";
-import { printJson, printPairs, printTable, sizeText } from "../support/output.ts";
+import { printJson, printPairs, printTable, sizeText, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { shardsOf } from "./split_verb.ts";
 import {
@@ -31,6 +31,7 @@ export interface MemberRow {
   readonly nodeId: number;
   readonly role: string;
   readonly state: string;
+  readonly reserve?: boolean;
   readonly zone: string;
   readonly alive: boolean;
   readonly draining: boolean;
@@ -79,8 +80,14 @@ interface Order {
 interface OrderAnswer {
   readonly nodeId?: number | null;
   readonly changing?: boolean;
+  readonly warnings?: readonly string[];
 }
 
+interface PreviewOptions extends ServerVerbOptions {
+  readonly dryRun?: boolean;
+}
+
+const dryRunHelp = "only show which nodes and zones the cluster could no longer lose";
 const leaderMsMax = 3_000;
 const leaderLookMs = 100;
 const followMs = 500;
@@ -128,7 +135,8 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
       isFurther(member) ? `└ ${member.name}` : member.name,
       String(member.nodeId),
       isFurther(member) ? "thread" : member.role,
-      member.draining ? `${member.state}, draining` : member.state,
+      [member.state, member.reserve && "reserve", member.draining && "draining"].filter(Boolean)
+        .join(", "),
       ...isPlaced ? [heldShards(member)] : [],
       [ledShards([member], shardLeaders), member.name === metaLeader ? "meta" : ""]
         .filter((text) => text !== "").join(", "),
@@ -241,9 +249,10 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
     .command("remove")
     .description("remove a member. It can rejoin only as a new member")
     .argument("<member>", "name of the member")
-    .option("--force", "remove it even if the remaining live members have no quorum");
-  withServer(remove, ["remove node3"]);
-  remove.action((name: string, options: ServerVerbOptions & { force?: boolean }) =>
+    .option("--force", "remove it even if the remaining live members have no quorum")
+    .option("--dry-run", dryRunHelp);
+  withServer(remove, ["remove node3", "remove node3 --dry-run"]);
+  remove.action((name: string, options: PreviewOptions & { force?: boolean }) =>
     run(io, options, {
       verb: "remove",
       body: { name, force: options.force === true },
@@ -347,9 +356,10 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
     .description("move leadership off a member so that it can stop without downtime")
     .argument("<member>", "name of the member")
     .option("--shards", "also move its shard replicas to other nodes, to prepare for removal")
-    .option("--undo", "allow the member to lead and receive shards again");
+    .option("--undo", "allow the member to lead and receive shards again")
+    .addOption(new Option("--dry-run", dryRunHelp).conflicts("undo"));
   withServer(drain, ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
-  drain.action((name: string, options: ServerVerbOptions & { shards?: boolean; undo?: boolean }) =>
+  drain.action((name: string, options: PreviewOptions & { shards?: boolean; undo?: boolean }) =>
     run(io, options, {
       verb: options.undo === true ? "undrain" : "drain",
       body: { name, ...options.shards && !options.undo && { shards: true } },
@@ -359,8 +369,28 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
   );
 }
 
-async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise<void> {
+async function run(io: CliIo, options: PreviewOptions, order: Order): Promise<void> {
   const client = clientOf(io, options);
+  const warned = new Set<string>();
+  const warn = ({ warnings = [] }: OrderAnswer = {}) => {
+    for (const warning of warnings.filter((text) => !warned.has(text))) {
+      warned.add(warning);
+      io.writeError(`warning: ${visible(warning)}\n`);
+    }
+  };
+  if (order.verb === "remove" || order.verb === "drain") {
+    const predicted = await preview(client, order).catch((error) => {
+      // The command itself reports a refusal, and works on a server that cannot predict it.
+      if (options.dryRun === true || !(error instanceof CliError)) throw error;
+      return undefined;
+    });
+    warn(predicted);
+    if (options.dryRun === true) {
+      if (options.output === "json") return await printJson(io, predicted ?? {});
+      const effect = warned.size === 0 ? ", with no new single point of failure" : "";
+      return await io.write(`would ${order.verb} it${effect}\n`);
+    }
+  }
   const answer: OrderAnswer = await client.json(`/v1/admin/cluster/${order.verb}`, {
     method: "POST",
     json: order.body,
@@ -373,6 +403,7 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
     if (leader === undefined) throw error;
     return { done: true, nodeId: leader.nodeId };
   });
+  warn(answer);
   if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
   if (options.output === "json") return await printJson(io, answer);
   const leader = await leaderAfter(client, order, answer);
@@ -380,6 +411,20 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
     ? "; keep the node running until `ankylo members` shows the change"
     : "";
   await io.write(`done${leader}${advice}\n`);
+}
+
+/** Asks for the outcome of a drain or a removal. Releases before 0.3.0 do not know the request. */
+async function preview(client: ServerCalls, { verb, body }: Order): Promise<OrderAnswer> {
+  try {
+    const request = { method: "POST", json: { operation: verb, ...body } };
+    return await client.json("/v1/admin/cluster/preview", request);
+  } catch (cause) {
+    const isUnknown = cause instanceof CliError && cause.code === "not_found" &&
+      (cause.cause as { reason?: string } | undefined)?.reason !== "unknown_member";
+    if (!isUnknown) throw cause;
+    const message = `Cannot preview ${verb}: --dry-run needs a server of version 0.3.0 or later`;
+    throw new CliError("not_found", message, { cause });
+  }
 }
 
 /** Returns the part of the output that names the leaders. Waits while a leadership is on its way. */

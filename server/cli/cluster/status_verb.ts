@@ -8,7 +8,7 @@
  * @module
  */
 import type { Command } from "commander";
-import type { EncryptionView } from "../../node/mod.ts";
+import { type EncryptionView, type FailurePoint, failurePointText } from "../../node/mod.ts";
 import type { AdmissionStatus } from "../../admission/controller.ts";
 import { sizeOf, type ThreadView, type TreeSize } from "../../telemetry/advice.ts";
 import { CliError } from "../support/cli_error.ts";
@@ -54,6 +54,7 @@ interface NodeStatus {
 /** The used part of `/v1/overview`. */
 interface Overview {
   readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
+  readonly cannotLose?: readonly FailurePoint[];
   readonly standby?: { readonly from: string } | null;
 }
 
@@ -92,6 +93,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       url,
       role,
       state,
+      reserve: member.reserve,
       alive,
       draining,
       shardCount,
@@ -110,13 +112,15 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
   }));
-  const { problems, standby }: Overview = await client.json("/v1/overview").catch((error) => {
-    // A node that starts, or was removed, has no overview.
-    if (error instanceof CliError) return {};
-    throw error;
-  });
+  const { problems, standby, cannotLose }: Overview = await client.json("/v1/overview").catch(
+    (error) => {
+      // A node that starts, or was removed, has no overview.
+      if (error instanceof CliError) return {};
+      throw error;
+    },
+  );
   if (options.output === "json") {
-    return await printJson(io, { ...status, nodes, problems: problems ?? null });
+    return await printJson(io, { ...status, nodes, problems: problems ?? null, cannotLose });
   }
   const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
     value === null ? "" : text(value);
@@ -139,7 +143,12 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     ],
     nodes.map((node) => [
       node.name,
-      [node.state, node.draining ? "draining" : "", node.alive ? "" : "unreachable"]
+      [
+        node.state,
+        node.reserve ? "reserve" : "",
+        node.draining ? "draining" : "",
+        node.alive ? "" : "unreachable",
+      ]
         .filter((text) => text !== "").join(", "),
       ...isPlaced ? [heldShards(node)] : [],
       node.leads.join(", "),
@@ -159,6 +168,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     }
     if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
   }
+  for (const point of cannotLose ?? []) await io.write(`${visible(failurePointText(point))}\n`);
   for (const { severity, detail } of problems ?? []) {
     await io.write(`${severity}: ${visible(detail)}\n`);
   }

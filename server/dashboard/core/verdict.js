@@ -8,8 +8,8 @@ import { ago, bytes, count, duration, list, many, percent } from "./words.js";
 const votes = ({ role }) => role === "data" || role === "witness";
 
 /** Returns `{ tone, headline, detail }`; `tone` is `good`, `warning` or `critical`. */
-export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems }) {
-  const voters = nodes.filter(votes);
+export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems, nonVoters }) {
+  const voters = nodes.filter((node) => votes(node) && !nonVoters?.includes(node.name));
   const living = voters.filter(({ alive }) => alive);
   const silent = nodes.filter(({ alive }) => !alive);
   const [worst] = problems;
@@ -114,6 +114,7 @@ const nextSteps = {
   certificate_expired: "Renew it now, because new connections fail. Nodes reload changed files",
   certificate_expiring: "Renew it before that time. Nodes reload changed files",
   certificate_rejected: "Correct the files before the node restarts",
+  single_point_of_failure: "Add a node in another zone, or rebalance with three replicas",
   settings_differ: "Set one value, and restart the nodes in turn as for an upgrade",
 };
 
@@ -140,6 +141,7 @@ const runbooks = {
   certificate_expiring: "certificates",
   certificate_rejected: "certificates",
   settings_differ: "upgrade",
+  single_point_of_failure: "add_a_zone",
 };
 
 /** The runbook of a problem, as the alerts name it: from the root of the repository. */

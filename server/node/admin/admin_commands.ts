@@ -39,6 +39,7 @@ import {
 import { cancelMoves, orderMoves } from "../../../sharding/placement/placement_orders.ts";
 import { giveUp } from "../../../sharding/placement/shard_recovery.ts";
 import { reshard } from "../../../sharding/placement/reshard_order.ts";
+import { expectedMetaVoters, isReachable, reservesOf } from "./voter_choice.ts";
 
 /** Asks the leader of a group to hand over to a node. */
 const transferKind = jsonKind<NodeId, void>("transfer");
@@ -47,6 +48,9 @@ const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
 
 /** Shards whose leadership is transferred at once. */
 const transferCountMax = 32;
+/** Longest wait for a reserve to get its votes. */
+const voteWaitMsMax = 4_000;
+const votePollMs = 50;
 
 /** Dependencies of admin commands. */
 export interface AdminContext {
@@ -128,10 +132,7 @@ async function onMember(
     case "remove": {
       // Looked up before the first wait: the command counts only for this state.
       const behindId = lastRemovedId(parts.machine.state);
-      // In each group that goes on without it, a machine has one vote.
-      const why = idsCalled(parts.machine.state.members, member.name)
-        .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id))
-        .find(Boolean);
+      const why = whyNotRemovable(parts, command);
       if (why !== undefined) return why;
       const reason = command.isForced ? "forced by an operator" : "requested by an operator";
       return await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
@@ -180,6 +181,7 @@ async function transfer(
   const found = memberOfId(machine.state, best);
   const target = (named ?? (found && memberOfName(machine.state, machineOf(found))))?.nodeId ??
     best;
+  const isNoted = await giveVote(parts, { kind: "transfer", nodeId: target }, options);
   // The data first: the meta group follows it anyway.
   const groups = groupsFor(parts, target);
   if (groups.length === 0) return refused("no_voter", `${to} has no shard`);
@@ -195,7 +197,7 @@ async function transfer(
     return refused("no_voter", `${to ?? `Node ${target}`} does not vote in group ${groupId}`);
   }
   // Several shards would go back to their places.
-  if (shardGroupsOf(parts).length > 1) {
+  if (shardGroupsOf(parts).length > 1 && !isNoted) {
     await noteOrder(parts, { kind: "transfer", nodeId: target }, options);
   }
   const move = async ({ group, heir }: typeof moving[number]): Promise<void> => {
@@ -215,6 +217,7 @@ async function failover(
   options: { readonly deadlineMs: number },
 ): Promise<AdminOutcome> {
   const { identity, calls, channel } = parts;
+  const isNoted = await giveVote(parts, { kind: "failover", nodeId }, options);
   const groups = groupsFor(parts, nodeId);
   if (groups.length === 0) return refused("no_voter", `${name} has no shard`);
   const refusing = groups.find(({ group, heir }) => !group.membership.voters.includes(heir));
@@ -224,13 +227,39 @@ async function failover(
   if (nodeId !== identity.nodeId && !channel.isConnected(nodeId)) {
     return refused("no_target", `${name} is not connected`);
   }
-  await noteOrder(parts, { kind: "failover", nodeId }, options);
+  if (!isNoted) await noteOrder(parts, { kind: "failover", nodeId }, options);
   for (const { group, heir } of groups) {
     const own = groupsOf(parts).find(({ groupId }) => groupId === group.groupId);
     if (heir === identity.nodeId) own?.campaign({ isForced: true });
     else await calls.atNode(heir, { kind: campaignKind, group, question: null }, options);
   }
   return { isDone: true, nodeId };
+}
+
+/**
+ * Has a reserve that is to lead take the vote of another node in its zone. The keeper of the meta group prefers the
+ * node that the last order names. This node may lose its own vote, and with it the leadership.
+ *
+ * @returns Whether the order was recorded.
+ */
+async function giveVote(
+  parts: ClusterParts,
+  order: { readonly kind: "transfer" | "failover"; readonly nodeId: NodeId },
+  options: { readonly deadlineMs: number },
+): Promise<boolean> {
+  const { nodeId } = order;
+  const isDue = reservesOf(parts).includes(nodeId) && isReachable(parts, nodeId) &&
+    expectedMetaVoters(parts, nodeId)?.includes(nodeId) === true;
+  if (!isDue) return false;
+  await noteOrder(parts, order, options);
+  const { clock } = parts;
+  const endMs = Math.min(options.deadlineMs, clock.monotonicMs() + voteWaitMsMax);
+  const isSettled = () =>
+    groupsFor(parts, nodeId).every(({ group: { membership, isChanging, leaderId }, heir }) =>
+      membership.voters.includes(heir) && !isChanging && leaderId !== undefined
+    );
+  while (!isSettled() && clock.monotonicMs() < endMs) await clock.sleep(votePollMs);
+  return true;
 }
 
 /**
@@ -269,6 +298,17 @@ export function serveLeadership({ calls }: ClusterParts, group: AdminGroup): voi
     group.campaign({ isForced: true });
     return Promise.resolve();
   });
+}
+
+/** Returns the refusal of a removal, or `undefined`. */
+export function whyNotRemovable(
+  parts: ClusterParts,
+  command: Extract<AdminCommand, { kind: "remove" }>,
+): AdminOutcome | undefined {
+  // In each group that goes on without it, a machine has one vote.
+  return idsCalled(parts.machine.state.members, command.name)
+    .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id))
+    .find(Boolean);
 }
 
 /** Returns the refusal if a member is the last one that votes and holds data, or `undefined`. */

@@ -34,6 +34,7 @@ import type {
   AdminOutcome,
   ClusterAdmin,
   ClusterView,
+  PreviewedCommand,
 } from "../../../sharding/cluster/state/member.ts";
 import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
 import {
@@ -52,6 +53,7 @@ import { serveRoom } from "../../../sharding/placement/reshard_order.ts";
 import { checkMembersTable, writeMembersTable } from "./bootstrap.ts";
 import { serveJoins } from "./joins.ts";
 import { EventRecorder } from "./events.ts";
+import { preview } from "./preview.ts";
 import { ClusterStatus } from "./status.ts";
 
 /** An older program answers null to an order that it does not know. */
@@ -195,6 +197,10 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
 
   view({ deadlineMs }: { readonly deadlineMs: number }): Promise<ClusterView> {
     return clusterView(this.#parts, { deadlineMs, removal: this.removal });
+  }
+
+  preview(command: PreviewedCommand): AdminOutcome {
+    return preview(this.#parts, command);
   }
 
   async run(

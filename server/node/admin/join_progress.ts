@@ -14,10 +14,11 @@ import { memberOfId } from "../../../sharding/cluster/state/meta_state.ts";
 import { type AdminGroup, type ClusterParts, shardsOf } from "../../../sharding/cluster/parts.ts";
 import { dataMembers, keeps } from "../../../sharding/cluster/state/placement_state.ts";
 import type { ShardRecord } from "../../../sharding/cluster/state/shards_state.ts";
+import { reservesOf } from "./voter_choice.ts";
 
 type Parts = Pick<
   ClusterParts,
-  "identity" | "machine" | "metaGroup" | "dataGroups" | "holdsData" | "clock"
+  "identity" | "channel" | "machine" | "metaGroup" | "dataGroups" | "holdsData" | "clock"
 >;
 
 const lagMsMax = 1_000;
@@ -59,11 +60,13 @@ export class JoinProgress {
       if (lack !== undefined) lacks.push(`${groupTitle(groupId, identity)}: ${lack}`);
     };
     const hasVote = own.role === "data" || own.role === "witness";
-    const isMetaVoter = hasVote && own.machine === undefined;
+    const isReserve = reservesOf(this.#parts).includes(own.nodeId);
+    const isMetaVoter = hasVote && own.machine === undefined && !isReserve;
     note(metaGroup.groupId, this.#lackIn(metaGroup, { isVoter: isMetaVoter, isNewest }));
     for (const shard of own.role === "router" ? [] : shardsOf(this.#parts).current) {
+      const isVoter = hasVote && (shard.placement !== undefined || !isReserve);
       const lack = isNeededIn(shard, own)
-        ? this.#lackIn(groups.get(shard.groupId), { isVoter: hasVote, isNewest })
+        ? this.#lackIn(groups.get(shard.groupId), { isVoter, isNewest })
         : undefined;
       const isShort = isNewest && own.role === "data" && this.#isShort(shard);
       note(shard.groupId, lack ?? (isShort ? "a lost replica is not replaced yet" : undefined));

@@ -6,7 +6,8 @@
  * ```
  * every group   changes its membership to that of the table, one step at a time
  *               hands the leadership over if its leader is draining, or has a wrong clock
- * meta group    replaces a dead voter by a learner, if the settings say so
+ * meta group    chooses its voters by zone (`voter_choice.ts`); shards that are not placed follow
+ *               replaces a dead voter by a learner, if the settings say so
  *               one shard: moves its leader to the node that leads the data, so that one node answers
  *               `GET /leader`
  * each shard    several shards: moves its leader to its own place among the voters with data
@@ -18,28 +19,19 @@
  * that comes back gets its shards again. For a minute after an operator has moved the leaders they stay where
  * they are. Placed shards, and those that were too much for a node, have other places (`placement.ts`).
  *
- * A shard that moves between two threads of a machine swaps them in one change: with two votes of four, the loss of
- * that machine would stop it.
- *
  * Invariant: nothing here throws. The next look repeats a failed step.
  *
  * @module
  */
-import {
-  type FollowerStatus,
-  isSameList,
-  type Membership,
-  type MembershipTarget,
-  type NodeId,
-  slowSyncMs,
-} from "../../../consensus/mod.ts";
+import { type NodeId, slowSyncMs } from "../../../consensus/mod.ts";
 import { buggify, PeriodicTask } from "../../../storage/env/mod.ts";
 import { admit, isNewest, tellMoved } from "../../../sharding/placement/admission.ts";
-import { idsCalled, siblingsAmong } from "../../../sharding/cluster/state/machines.ts";
-import type { Member } from "../../../sharding/cluster/state/member.ts";
+import { idsCalled } from "../../../sharding/cluster/state/machines.ts";
+import type { ClusterEvent } from "../../../sharding/cluster/state/member.ts";
 import {
   isLeaderOrder,
   memberOfId,
+  memberOfName,
   type MetaState,
 } from "../../../sharding/cluster/state/meta_state.ts";
 import {
@@ -56,6 +48,8 @@ import type { ShardLoads } from "../../../sharding/placement/shard_loads.ts";
 import { keepRecoveries } from "../../../sharding/placement/shard_recovery.ts";
 import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { isKnownOlder } from "../../../sharding/cluster/features.ts";
+import { isAbreast, isInTheWay, type PlanInput, planMembership } from "./membership_plan.ts";
+import { chooseMetaVoters, expectedMetaVoters, isReachable } from "./voter_choice.ts";
 
 const lookMs = 200;
 const groupsPerLook = 128;
@@ -71,6 +65,8 @@ const spreadPart = 1 / 8;
 const newShardMs = 5_000;
 /** Time for which the leaders stay where an operator has put them. */
 const orderedMicros = 60_000_000;
+/** Time after which a reserve takes the vote of an unreachable node. */
+const voterLostMs = 10_000;
 
 /** More work of the meta group's leader (`balancer.ts`). */
 export interface Balancing {
@@ -176,6 +172,7 @@ export class ClusterKeeper {
     // The replicas that go may be the only ones without damage that nobody has met.
     const isUnread = placement?.before !== undefined &&
       !this.#parts.isScrubbed(group, `move ${placement.revision}`);
+    const chosen = placement === undefined ? this.#chosenIn(group) : undefined;
     const inputOf = (admitted?: readonly NodeId[]): PlanInput => ({
       members,
       removedIds,
@@ -186,6 +183,7 @@ export class ClusterKeeper {
       lastIndex: group.statistics().lastIndex,
       isMeta,
       placed: placement && { nodes: placement.nodes, leaderId: identity.nodeId, isUnread },
+      chosen,
       admitted,
       needed: isMeta ? this.#stillCounted() : [],
     });
@@ -196,12 +194,17 @@ export class ClusterKeeper {
       target = planMembership(inputOf(await admit(this.#parts, { group, state, added })));
     }
     const isShrunk = voters.some((id) => !target?.voters.includes(id) && !removedIds.includes(id));
-    if (target !== undefined && !group.isChanging && placement !== undefined && isShrunk) {
+    const isByList = placement !== undefined || (chosen !== undefined && !isMeta);
+    if (target !== undefined && !group.isChanging && isByList && isShrunk) {
       // By an old list it would take back a move that is done, and leave too few replicas for a while.
       const { term } = group;
       if (!await isNewest(this.#parts, state) || group.term !== term) return;
     }
     if (target !== undefined && !group.isChanging) {
+      // A leader that loses its vote hands over first, which fails no request.
+      const isDemoted = chosen !== undefined && target.learners.includes(identity.nodeId);
+      const heir = isDemoted ? this.bestVoter(group, target.voters) : undefined;
+      if (heir !== undefined) return await group.transfer(heir, { deadlineMs });
       return await group.changeMembership(target, { deadlineMs });
     }
     if (placement?.before !== undefined && !isUnread && isInTheWay(inputOf())) {
@@ -229,6 +232,33 @@ export class ClusterKeeper {
     const isOnly = shardGroupsOf(this.#parts).length === 1;
     if (group === metaGroup && isOnly) await this.#follow(deadlineMs);
     if (group !== metaGroup && !isOnly) await this.#spread(group, deadlineMs);
+  }
+
+  /** Returns the voters that a group of all data nodes is to have, if they are chosen by zone. */
+  #chosenIn(group: AdminGroup): PlanInput["chosen"] {
+    const parts = this.#parts;
+    const { metaGroup, machine: { state }, identity, clock } = parts;
+    const { voters } = metaGroup.membership;
+    let chosen: readonly NodeId[] | undefined;
+    if (group === metaGroup) {
+      const isAvailable = (nodeId: NodeId) =>
+        voters.includes(nodeId)
+          ? clock.monotonicMs() - (this.#lostSinceMs.get(nodeId) ?? Infinity) < voterLostMs
+          : isReachable(parts, nodeId) &&
+            group.followers().some((follower) =>
+              follower.nodeId === nodeId && isAbreast(follower, group.statistics().lastIndex)
+            );
+      const order = recentOrder(state, clock.wallMicros());
+      const preferredId = order && memberOfName(state, order.node)?.nodeId;
+      chosen = chooseMetaVoters(parts, { isAvailable, preferredId });
+    } else if (expectedMetaVoters(parts) !== undefined) {
+      chosen = voters.filter((nodeId) => !state.removedIds.includes(nodeId));
+    }
+    return chosen && {
+      voters: chosen,
+      reachable: chosen.filter((nodeId) => isReachable(parts, nodeId)),
+      leaderId: identity.nodeId,
+    };
   }
 
   /** Returns the removed members that placed shards still count. Without news they might lead one for ever. */
@@ -277,7 +307,10 @@ export class ClusterKeeper {
   }
 
   /** Returns the best next leader: connected, not draining, with a sound clock and the most entries. */
-  bestVoter(group: AdminGroup): NodeId | undefined {
+  bestVoter(
+    group: AdminGroup,
+    among: readonly NodeId[] = group.membership.voters,
+  ): NodeId | undefined {
     const { machine, channel, identity, time } = this.#parts;
     const soundness = (nodeId: NodeId) => time.isSound(nodeId) ? 1 : 0;
     const nodes = this.#placementOf(group)?.nodes ?? [];
@@ -287,7 +320,7 @@ export class ClusterKeeper {
       const member = machine.state.members.find((other) => other.nodeId === nodeId);
       return nodeId !== identity.nodeId && voters.includes(nodeId) && !witnesses.includes(nodeId) &&
         channel.isConnected(nodeId) && member?.isDraining !== true &&
-        member?.role === "data";
+        member?.role === "data" && among.includes(nodeId);
     });
     candidates.sort((left, right) =>
       soundness(right.nodeId) - soundness(left.nodeId) ||
@@ -334,7 +367,7 @@ export class ClusterKeeper {
       group.followers().some((follower) =>
         follower.nodeId === target && !follower.isFull && isAbreast(follower, lastIndex)
       );
-    if (!isReady || wasOrdered(state, clock.wallMicros())) return;
+    if (!isReady || recentOrder(state, clock.wallMicros())) return;
     if (hasSlowDisk(group, target)) return;
     if (this.#spreadCount++ === 0) this.#spreadAtMs = nowMs;
     if (await this.#parts.isSoundAt(group, target)) await group.transfer(target, { deadlineMs });
@@ -363,9 +396,10 @@ export class ClusterKeeper {
       one.role === "data" && !one.isExpected && one.machine === undefined &&
       idsCalled(members, one.name).every(isDead)
     );
-    const spare = members.find(({ nodeId, role, isExpected, isDraining }) =>
+    const spares = members.filter(({ nodeId, role, isExpected, isDraining }) =>
       role === "learner" && !isExpected && !isDraining && channel.isConnected(nodeId)
     );
+    const spare = spares.find(({ zone }) => zone === dead?.zone) ?? spares.at(0);
     if (dead === undefined || spare === undefined) return;
     const seconds = Math.round(autoReplaceAfterMs / 1_000);
     const reason = `${dead.name} was unreachable for ${seconds} s; ${spare.name} replaces it`;
@@ -377,123 +411,6 @@ export class ClusterKeeper {
   }
 }
 
-/** The facts for the next step of a membership. */
-export interface PlanInput {
-  readonly members: readonly Member[];
-  /** Removed ids. An id in neither list is not known yet, and stays. */
-  readonly removedIds: readonly NodeId[];
-  readonly membership: Membership;
-  readonly followers: readonly FollowerStatus[];
-  readonly lastIndex: number;
-  /** True for the meta group: there a witness holds everything, and a router is a learner. */
-  readonly isMeta: boolean;
-  /** Set if only some nodes of the role `data` are to have the shard. */
-  readonly placed?: {
-    readonly nodes: readonly NodeId[];
-    readonly leaderId: NodeId;
-    /** Set until the leader knows that its replica is sound: no voter goes before. */
-    readonly isUnread?: boolean;
-  };
-  /** Nodes that may be added; all by default. */
-  readonly admitted?: readonly NodeId[];
-  /** Removed nodes that stay as learners. */
-  readonly needed?: readonly NodeId[];
-}
-
-/** Entries that a learner may lack when it becomes a voter, and a voter when it becomes the leader. */
-const catchUpEntryCount = 1_000;
-
-/** Returns the next membership, or `undefined` if nothing is to change or a change is running. */
-export function planMembership(input: PlanInput): MembershipTarget | undefined {
-  const { members, membership, removedIds, isMeta } = input;
-  if (membership.votersOutgoing.length > 0 || membership.voters.length === 0) return undefined;
-  const voters = new Set<NodeId>();
-  const learners = new Set<NodeId>();
-  const isKnown = (nodeId: NodeId) => members.some((member) => member.nodeId === nodeId);
-  for (const nodeId of [...membership.voters, ...membership.learners]) {
-    if (input.needed?.includes(nodeId)) learners.add(nodeId);
-    // A member that is not in this node's table yet.
-    if (isKnown(nodeId) || removedIds.includes(nodeId)) continue;
-    (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
-  }
-  const witnesses = new Set(membership.witnesses.filter((nodeId) => voters.has(nodeId)));
-  for (const { nodeId, role, isExpected, machine } of members) {
-    if (isExpected || (role === "router" && !isMeta)) continue;
-    const isMember = membership.voters.includes(nodeId) || membership.learners.includes(nodeId);
-    if (!isMember && input.admitted?.includes(nodeId) === false) continue;
-    if (machine !== undefined && input.placed === undefined) {
-      // If a shard has it all the same, the list here is old.
-      if (isMeta || isMember) (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
-      continue;
-    }
-    if (role === "data" && input.placed?.nodes.includes(nodeId) === false) {
-      if (membership.voters.includes(nodeId) && isStillNeeded(nodeId, input)) voters.add(nodeId);
-      continue;
-    }
-    const isVoter = role === "data" || role === "witness";
-    // A learner votes only in a shard that has gone on from its copy, until others have that.
-    const votes = membership.voters.includes(nodeId)
-      ? isVoter || (input.placed !== undefined && isStillNeeded(nodeId, input))
-      : isVoter && hasCaughtUp(nodeId, input);
-    (votes ? voters : learners).add(nodeId);
-    if (votes && role === "witness" && !isMeta) witnesses.add(nodeId);
-  }
-  swapSiblings({ voters, learners }, input);
-  if (![...voters].some((nodeId) => !witnesses.has(nodeId))) return undefined;
-  const target = {
-    voters: sorted(voters),
-    learners: sorted(learners),
-    witnesses: sorted(witnesses),
-  };
-  const isSame = isSameList(target.voters, membership.voters) &&
-    isSameList(target.learners, membership.learners) &&
-    isSameList(target.witnesses, membership.witnesses);
-  return isSame ? undefined : target;
-}
-
-/** Has each new voter take the place of the other threads of its machine, or wait as a learner. */
-function swapSiblings(
-  { voters, learners }: Record<"voters" | "learners", Set<NodeId>>,
-  { members, membership, placed, removedIds }: PlanInput,
-): void {
-  const nodes = placed?.nodes.filter((nodeId) => !removedIds.includes(nodeId)) ?? [];
-  // The shard is to be on this machine alone.
-  if (placed === undefined || nodes.length === 1) return;
-  for (const nodeId of nodes.filter((id) => voters.has(id) && !membership.voters.includes(id))) {
-    const siblings = siblingsAmong(members, { nodeId, among: [...voters] });
-    if (siblings.some((other) => other === placed.leaderId || placed.isUnread)) {
-      voters.delete(nodeId);
-      learners.add(nodeId);
-    } else for (const other of siblings) voters.delete(other);
-  }
-}
-
-/** Tells whether another thread of the leader's machine is ready to take its place. Another leader has to swap them. */
-function isInTheWay(input: PlanInput): boolean {
-  const { members, placed } = input;
-  return placed !== undefined &&
-    siblingsAmong(members, { nodeId: placed.leaderId, among: placed.nodes })
-      .some((nodeId) => hasCaughtUp(nodeId, input));
-}
-
-/** Tells whether a voter that is to give a shard up has to stay: until the others can do without it. */
-function isStillNeeded(nodeId: NodeId, input: PlanInput): boolean {
-  const { placed, membership: { voters }, removedIds, followers, lastIndex } = input;
-  if (placed === undefined || nodeId === placed.leaderId || placed.isUnread) return true;
-  const nodes = placed.nodes.filter((other) => !removedIds.includes(other));
-  const ready = nodes.filter((other) =>
-    other === placed.leaderId ||
-    followers.some((follower) => follower.nodeId === other && isAbreast(follower, lastIndex))
-  );
-  return !nodes.every((other) => voters.includes(other)) || ready.length * 2 <= nodes.length;
-}
-
-function hasCaughtUp(nodeId: NodeId, { followers, membership, lastIndex }: PlanInput): boolean {
-  if (!membership.learners.includes(nodeId)) return false;
-  const status = followers.find((follower) => follower.nodeId === nodeId);
-  return status !== undefined && isAbreast(status, lastIndex);
-}
-
 /** Tells whether a follower reports slow syncs. Moving a leader there would stop writes for seconds. */
 function hasSlowDisk(group: AdminGroup, target: NodeId): boolean {
   return group.followers().some(({ nodeId, syncMs = 0 }) =>
@@ -501,16 +418,8 @@ function hasSlowDisk(group: AdminGroup, target: NodeId): boolean {
   );
 }
 
-function isAbreast({ state, matchIndex }: FollowerStatus, lastIndex: number): boolean {
-  return state === "replicate" && matchIndex + catchUpEntryCount >= lastIndex;
-}
-
-/** Returns whether an operator has just moved all leaders. */
-function wasOrdered({ events }: MetaState, nowMicros: number): boolean {
+/** Returns the event of an operator who has just moved all leaders. */
+function recentOrder({ events }: MetaState, nowMicros: number): ClusterEvent | undefined {
   const order = events.findLast(isLeaderOrder);
-  return order !== undefined && Math.abs(nowMicros - order.atMicros) < orderedMicros;
-}
-
-function sorted(ids: ReadonlySet<NodeId>): NodeId[] {
-  return [...ids].sort((left, right) => left - right);
+  return order && Math.abs(nowMicros - order.atMicros) < orderedMicros ? order : undefined;
 }

@@ -12,6 +12,7 @@ import type {
   ClusterAdmin,
   ClusterEvent,
   Member,
+  NonVoters,
   ShardView,
   Standings,
 } from "../../../sharding/cluster/state/member.ts";
@@ -29,6 +30,7 @@ import {
 } from "../../../sharding/cluster/state/shards_state.ts";
 import { type CopyReport, shardsView } from "../../../sharding/placement/shards_view.ts";
 import { LagMeter } from "./view.ts";
+import { votingMembers } from "./voter_choice.ts";
 
 /** The read-only part of a {@linkcode ClusterAdmin}. */
 export class ClusterStatus {
@@ -141,6 +143,23 @@ export class ClusterStatus {
 
   members(): readonly Member[] {
     return this.#parts.machine.state.members;
+  }
+
+  nonVoters(): NonVoters {
+    const { metaGroup, dataGroups } = this.#parts;
+    const voting = votingMembers(this.members());
+    const namesOutside = ({ membership: { voters } }: AdminGroup) =>
+      voting.filter(({ nodeId }) => !voters.includes(nodeId)).map(({ name }) => name);
+    const groups = new Map(dataGroups.map((group) => [group.groupId, group]));
+    const unplaced = shardsOf(this.#parts).current.filter(({ placement }) => !placement);
+    return {
+      meta: namesOutside(metaGroup),
+      byShard: new Map(unplaced.map(({ groupId }) => {
+        // A router or a new node does not know the shard's voters, which follow those of the meta group.
+        const own = groups.get(groupId);
+        return [shardIdOf(groupId), namesOutside(own?.membership.voters.length ? own : metaGroup)];
+      })),
+    };
   }
 
   shards({ deadlineMs }: { readonly deadlineMs: number }): Promise<readonly ShardView[]> {

@@ -29,6 +29,8 @@ import {
   shardGroupsOf,
   shardsOf,
 } from "../../../sharding/cluster/parts.ts";
+import { catchUpEntryCount } from "./membership_plan.ts";
+import { reservesOf } from "./voter_choice.ts";
 
 /** Progress of the members of a group. */
 interface Followers {
@@ -66,6 +68,7 @@ export async function clusterView(
     leader: nameOf(leaderId),
     term,
   }));
+  const reserves = reservesOf(parts);
   const leaders = new Set(shards.map(({ leader }) => leader));
   return {
     clusterId: identity.clusterId,
@@ -83,7 +86,7 @@ export async function clusterView(
     ...state.settings.splitSizeBytes === undefined && { isSplitSizeDefault: true },
     ...state.shards?.replicaCount !== undefined && { replicaCount: state.shards.replicaCount },
     members: state.members.map((member) => {
-      const view = memberView(parts, member, lags);
+      const view = memberView(parts, member, { lags, reserves });
       const isGone = removal !== undefined && member.nodeId === identity.nodeId;
       return isGone ? { ...view, state: "removed" } : view;
     }),
@@ -135,13 +138,19 @@ async function lagsIn(
 function memberView(
   parts: ClusterParts,
   member: Member,
-  lags: ReadonlyMap<NodeId, number>,
+  { lags, reserves }: {
+    readonly lags: ReadonlyMap<NodeId, number>;
+    readonly reserves: readonly NodeId[];
+  },
 ): MemberView {
   const { identity, channel } = parts;
   const { nodeId, name, role, zone, peerAddress, apiUrl, isDraining, machine } = member;
   const isAlive = nodeId === identity.nodeId || channel.isConnected(nodeId);
-  const state = stateOf(parts, member);
   const lagEntries = lags.get(nodeId);
+  const isReserve = reserves.includes(nodeId);
+  // Operators wait for the state `voter`, which a reserve has once it could take a vote.
+  const isLoading = isAlive && (lagEntries ?? 0) > catchUpEntryCount;
+  const state = stateOf(parts, member, { isReadyReserve: isReserve && !isLoading });
   return {
     nodeId,
     name,
@@ -153,6 +162,7 @@ function memberView(
     isDraining,
     isAlive,
     state,
+    ...isReserve && { isReserve },
     lagEntries,
     ...countsOf(parts, member, state),
   };
@@ -178,6 +188,7 @@ function countsOf(
 function stateOf(
   parts: ClusterParts,
   { nodeId, role, isExpected, machine }: Member,
+  { isReadyReserve }: { readonly isReadyReserve: boolean },
 ): MemberState {
   if (isExpected) return "expected";
   if (role === "router") return "router";
@@ -187,7 +198,8 @@ function stateOf(
   }
   const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
   const { membership } = isPlaced ? parts.metaGroup : parts.dataGroups.at(0) ?? parts.metaGroup;
-  if (membership.voters.includes(nodeId)) return role === "witness" ? "witness" : "voter";
+  const counts = isReadyReserve && membership.learners.includes(nodeId);
+  if (counts || membership.voters.includes(nodeId)) return role === "witness" ? "witness" : "voter";
   return membership.learners.includes(nodeId) && role === "learner" ? "learner" : "joining";
 }
 

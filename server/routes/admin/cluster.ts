@@ -11,6 +11,7 @@ import {
   groupTitle,
   memberRoles,
   type MemberView,
+  type PreviewedCommand,
   type RecoveryView,
   reshardOutcomeOf,
   sumOf,
@@ -106,6 +107,14 @@ const orders: Readonly<Record<string, Order>> = {
     { ...named, shards: boolean },
     ({ name, shards: isEmptying }) => ({ kind: "drain", name, ...isEmptying && { isEmptying } }),
   ),
+  // Not a `dryRun` field: the first release ignores unknown fields, and would remove the member.
+  preview: order(
+    { operation: required(word("drain", "remove")), ...named, shards: boolean, force: boolean },
+    ({ operation, name, shards: isEmptying, force: isForced = false }) =>
+      operation === "drain"
+        ? { kind: "drain", name, isEmptying }
+        : { kind: "remove", name, isForced },
+  ),
   undrain: order(named, ({ name }) => ({ kind: "undrain", name })),
   split: order(
     { shard: shardId, at: integer(0, 2 ** 32), dryRun: boolean },
@@ -149,6 +158,10 @@ const memberProperties = {
     type: "string",
     enum: ["voter", "learner", "witness", "router", "joining", "expected", "removed"],
   },
+  "reserve?": described(
+    "boolean",
+    "True if, because of its zone, it has no vote in the meta group or in shards that are not placed",
+  ),
   zone: "string",
   alive: described("boolean", "True if the responding node is connected to it"),
   draining: "boolean",
@@ -300,6 +313,10 @@ export const clusterRoutes: readonly Route[] = tagged("Cluster", [
         phase: { type: "string", enum: ["reconciling", "validating", "done"] },
         report: described(listSchema({ type: "string" }), "Repairs, and results of validations"),
       }),
+      "warnings?": described(
+        listSchema({ type: "string" }),
+        "Nodes and zones that the cluster cannot lose after a drain or a removal",
+      ),
       "unreconciled?": described("string", "Reason why recovered shards cannot be reconciled yet"),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
@@ -311,13 +328,18 @@ export const clusterRoutes: readonly Route[] = tagged("Cluster", [
       const { fields, commandOf } = orders[verb];
       const { value } = await exchange.readMessage({ isOptional: true });
       const command = commandOf(readFields(fields, value));
-      const { deadlineMs, context } = exchange;
-      const outcome = await context.cluster.run(command, { deadlineMs });
+      const { deadlineMs, context: { cluster } } = exchange;
+      const predicted = isPreviewed(command) ? cluster.preview(command) : undefined;
+      const warnings = predicted?.isDone ? predicted.warnings ?? [] : [];
+      const outcome = predicted !== undefined && verb === "preview"
+        ? predicted
+        : await cluster.run(command, { deadlineMs });
       if (outcome.isDone) {
         const { nodeId = null, isChanging, ranges, moves, recoveries } = outcome;
         const { reconciliation, whyUnreconciled } = outcome;
         const more = {
           ...isChanging && { changing: true },
+          ...warnings.length > 0 && { warnings },
           ...ranges && { ranges },
           ...moves && { moves },
           ...recoveries && { recoveries: recoveries.map(recoveryObject) },
@@ -337,6 +359,10 @@ export const clusterRoutes: readonly Route[] = tagged("Cluster", [
     },
   }),
 ]);
+
+function isPreviewed(command: AdminCommand): command is PreviewedCommand {
+  return command.kind === "remove" || command.kind === "drain";
+}
 
 function clusterObject(
   view: ClusterView,
@@ -380,6 +406,7 @@ function memberObject(member: MemberView) {
     nodeId: member.nodeId,
     role: member.role,
     state: member.state,
+    ...member.isReserve && { reserve: true },
     zone: member.zone,
     alive: member.isAlive,
     draining: member.isDraining,

@@ -23,6 +23,7 @@ import { memberVersion, memberVersionProperties } from "../admin/member_versions
 import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
 import { shardsWithoutOracle } from "./overview_peers.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
+import { failurePointsSchema, toleranceOf } from "./overview_tolerance.ts";
 
 type Member = ReturnType<ClusterAdmin["members"]>[number];
 
@@ -133,6 +134,11 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
         canLoseCount: described(
           "integer",
           "Number of additional node failures that the cluster can tolerate",
+        ),
+        cannotLose: failurePointsSchema,
+        nonVoters: described(
+          listSchema({ type: "string" }),
+          "Data nodes and witnesses without a vote in the meta group: reserves and new members",
         ),
         standby: described(
           nullable(standbySchema),
@@ -261,23 +267,9 @@ function overviewOf(
       { phase: "silent" as const, protected: null, rpoMs: null, waiting: null, lastDrill: null }),
     ...!isOperator && { waiting: null },
   }));
-  const voters = nodes.filter(({ role }) => role === "data" || role === "witness");
-  const shardVoters = shards.map(({ replicas }) =>
-    voters.filter(({ name, role }) =>
-      role === "witness" ||
-      replicas.some(({ node, machine = node, move }) => machine === name && move !== "coming")
-    )
-  );
-  const cannotStore = (name: string) => told.get(name)?.cannotStore === true;
-  const spareCounts = [voters, ...shardVoters].map((group, place) => {
-    // The first group is the meta group. A shard may be on a further thread, which has its own files.
-    const replicas = place === 0 ? [] : shards[place - 1].replicas;
-    const threadOn = (name: string) =>
-      replicas.find(({ machine, move }) => machine === name && move !== "coming")?.node ?? name;
-    const counted = group.filter(({ name, alive }) => alive && !cannotStore(threadOn(name)));
-    return counted.length - Math.floor(group.length / 2) - 1;
-  });
-  const isBlocked = figures.some((one) => one.cannotStore) && Math.min(...spareCounts) < 0;
+  const nonVoters = cluster.nonVoters();
+  const tolerance = toleranceOf({ nodes, shards, told, nonVoters });
+  const isBlocked = figures.some((one) => one.cannotStore) && tolerance.spareCount < 0;
   const canWrite = !isBlocked && shards.every(({ leader }) => leader !== undefined) &&
     shardsWithoutOracle({ shards, told }).length === 0;
   const leads = cluster.events({ limit: 1_000 })
@@ -316,7 +308,9 @@ function overviewOf(
     metaLeader,
     metaLeaderSince: led === undefined ? null : new Date(led.atMicros / 1_000).toISOString(),
     canWrite,
-    canLoseCount: Math.max(0, Math.min(...spareCounts)),
+    canLoseCount: Math.max(0, tolerance.spareCount),
+    cannotLose: tolerance.cannotLose,
+    nonVoters: nonVoters.meta,
     standby: standbyObject(context),
     nodes,
     shards: {
@@ -328,7 +322,7 @@ function overviewOf(
       latest: latest === undefined ? null : { ...latest, lagMs: Math.round(latest.lagMs) },
     },
     archives,
-    problems: findProblems({ ...facts, ...certificateFacts(context) }),
+    problems: findProblems({ ...facts, tolerance, ...certificateFacts(context) }),
   };
 }
 

@@ -9,6 +9,7 @@ import { expiryProblem } from "../../config/certificate_health.ts";
 import { withTimes } from "../../wire/errors.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
+import type { Tolerance } from "./overview_tolerance.ts";
 
 /** Codes of the problems. */
 export const problemCodes = [
@@ -30,6 +31,7 @@ export const problemCodes = [
   "certificate_rejected",
   "certificate_expiring",
   "settings_differ",
+  "single_point_of_failure",
 ] as const;
 
 /** A problem, with the nodes that have it. */
@@ -46,6 +48,7 @@ export interface ClusterFacts {
   readonly nodes: readonly { readonly name: string; readonly alive: boolean }[];
   readonly shards: readonly ShardView[];
   readonly archives: readonly ArchiveFigures[];
+  readonly tolerance?: Tolerance;
   /** Undefined if they were not told in time. */
   readonly links?: readonly LinkView[];
   /** Figures by the name of the node, as far as it has told them. */
@@ -173,6 +176,9 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
       configured.map(([name]) => name).sort(),
       `--query-plus differs between nodes: ${values.join(", ")}`,
     );
+  }
+  for (const { nodes, detail } of facts.tolerance?.avoidable ?? []) {
+    add("single_point_of_failure", nodes, detail);
   }
   const rankOf = ({ code }: ClusterProblem) => problemCodes.indexOf(code);
   return found.sort((left, right) => rankOf(left) - rankOf(right));

@@ -66,6 +66,8 @@ export type MemberState =
 /** The operators' view of a member. */
 export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd"> {
   readonly state: MemberState;
+  /** Set if it has no vote in the meta group or in unplaced shards, until another node gives one up. */
+  readonly isReserve?: boolean;
   /** Set while the answering node hears from it. */
   readonly isAlive: boolean;
   /** Entries of the data group that it still lacks, if known. */
@@ -297,6 +299,18 @@ export type AdminCommand =
   /** Gives up the split or the merge that is under way, or else all moves. */
   | { readonly kind: "cancel"; readonly only?: "split" | "moves" };
 
+/** A command whose effect on fault tolerance can be predicted. */
+export type PreviewedCommand =
+  | Extract<AdminCommand, { kind: "remove" }>
+  | { readonly kind: "drain"; readonly name: string; readonly isEmptying?: boolean };
+
+/** The names of the data nodes and witnesses that do not vote: reserves, and nodes that are still joining. */
+export interface NonVoters {
+  readonly meta: readonly string[];
+  /** By shard number. Placed shards are absent: their voters follow from their replicas. */
+  readonly byShard: ReadonlyMap<number, readonly string[]>;
+}
+
 /** The result of an {@linkcode AdminCommand}. */
 export type AdminOutcome =
   | {
@@ -314,6 +328,8 @@ export type AdminOutcome =
     readonly reconciliation?: ReconciliationView;
     /** The reason why recovered shards cannot be reconciled yet. */
     readonly whyUnreconciled?: string;
+    /** Of a preview: the failure points that the command creates. */
+    readonly warnings?: readonly string[];
   }
   /** Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… */
   | { readonly isDone: false; readonly code: string; readonly reason: string };
@@ -374,6 +390,10 @@ export interface ClusterAdmin {
   members(): readonly Member[];
   /** Returns events after a sequence number, oldest first. */
   events(options: { readonly limit: number; readonly after?: number }): readonly ClusterEvent[];
+  /** Returns the members that lack a vote, without asking other nodes. */
+  nonVoters(): NonVoters;
+  /** Predicts the outcome of a command from what this node knows. Changes nothing. */
+  preview(command: PreviewedCommand): AdminOutcome;
   /** Runs an order at the meta leader. @throws {ShardError} `no_leader`, `outcome_unknown`. */
   run(command: AdminCommand, options: { readonly deadlineMs: number }): Promise<AdminOutcome>;
 }

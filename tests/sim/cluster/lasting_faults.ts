@@ -58,6 +58,19 @@ export function killMinority(stage: LastingStage, count: number): void {
   for (const member of row.slice(0, count)) member.kill();
 }
 
+/** Kills every member of a zone. */
+export function killZone({ members }: Pick<LastingStage, "members">, zone: string): void {
+  for (const member of members) if (member.zone === zone) member.kill();
+}
+
+/** Returns the zones and nodes that a member's overview says the cluster cannot lose, such as `zone a`. */
+export async function failurePointsAt({ door }: SimMember): Promise<string[] | undefined> {
+  const response = await door?.(new Request("http://localhost/v1/overview"));
+  const { cannotLose }: { cannotLose?: { kind: string; name: string }[] } =
+    await response?.json() ?? {};
+  return cannotLose?.map(({ kind, name }) => `${kind} ${name}`);
+}
+
 /**
  * Resolves once each running data node has written to every shard, committed a transaction across all of them, and
  * listed them linearizably.

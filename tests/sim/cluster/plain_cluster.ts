@@ -20,6 +20,8 @@ export interface PlainLayout extends
   readonly roles: readonly MemberRole[];
   /** Of members that join them. */
   readonly joining?: readonly MemberRole[];
+  /** Of all members, in order. */
+  readonly zones?: readonly string[];
 }
 
 /** Without a layout, three or five nodes with one or three shards, depending on the seed. */
@@ -35,8 +37,12 @@ export class PlainCluster {
     const random = new SeededRandom(seed);
     this.#random = new SeededRandom(seed);
     this.network = new SimNetwork(this.scheduler, random.fork("network"));
-    const { roles = Array<MemberRole>(seed % 4 < 2 ? 3 : 5).fill("data"), joining = [], ...fixed } =
-      layout ?? {};
+    const {
+      roles = Array<MemberRole>(seed % 4 < 2 ? 3 : 5).fill("data"),
+      joining = [],
+      zones = [],
+      ...fixed
+    } = layout ?? {};
     const founders = roles.map((_, index) => ({
       name: `n${index + 1}`,
       address: `n${index + 1}:4513`,
@@ -58,7 +64,13 @@ export class PlainCluster {
     };
     this.members = [...roles, ...joining].map((role, index) => {
       const join = index < roles.length ? undefined : () => founders[0].address;
-      return new SimMember(world, { name: `n${index + 1}`, role, join, rate: 1 });
+      return new SimMember(world, {
+        name: `n${index + 1}`,
+        role,
+        zone: zones[index],
+        join,
+        rate: 1,
+      });
     });
     for (const member of this.members) member.start();
   }

@@ -65,6 +65,8 @@ export interface MemberSetting {
   readonly role: MemberRole;
   /** Set for a further thread. */
   readonly machine?: string;
+  /** The zone of its first start; none by default. */
+  readonly zone?: string;
   /** Says whom to join through; a founder has none. */
   readonly join?: () => string;
   /** Speed of its clock. */
@@ -73,7 +75,7 @@ export interface MemberSetting {
 
 const oldShare = 6;
 /** The protocols from which a rolling upgrade must work. */
-const releasedProtocols: readonly number[] = [14, 13];
+const releasedProtocols: readonly number[] = [14, 13, 15];
 
 /** Draws the `previousProtocol` of a run. One run in four has one. */
 export function drawPreviousProtocol(random: Random): number | undefined {
@@ -107,6 +109,8 @@ export class SimMember {
   latencyMs: number;
   /** Port for its peers from its next start on. */
   port = 4_513;
+  /** Its zone from its next start on; empty for none. */
+  zone: string;
   /** Options of its last start. */
   options: Partial<NodeOptions> = {};
   /** The largest log segment size of any start. */
@@ -131,6 +135,7 @@ export class SimMember {
   constructor(world: MemberWorld, setting: MemberSetting) {
     this.world = world;
     this.setting = setting;
+    this.zone = setting.zone ?? "";
     this.latencyMs = world.latencyMs;
     this.#random = world.random.fork(`member ${setting.name}`);
   }
@@ -212,6 +217,7 @@ export class SimMember {
       (this.isOld ? protocolVersionMin : this.#drawProtocol());
     if (protocolVersion < protocolVersionMax) {
       this.world.note(this.name, "speaks an older protocol", { protocolVersion });
+      coverageMark("member of protocol 15", protocolVersion === 15);
       coverageMark("member of protocol 14", protocolVersion === 14);
       coverageMark("member of protocol 13", protocolVersion === 13);
     }
@@ -288,6 +294,7 @@ export class SimMember {
   async #open(process: Process): Promise<void> {
     const { name, role, join, machine } = this.setting;
     const { disk, clock, transport } = process;
+    const { zone } = this;
     // Whoever starts a new one knows where the others are; a restart goes by what it was given once.
     const founders = this.world.founders.map((founder) => ({
       ...founder,
@@ -324,7 +331,7 @@ export class SimMember {
         transport,
         founders: join === undefined ? founders : undefined,
         join: join?.(),
-        introduction: () => ({ role, zone: "", peerAddress: this.address, apiUrl: "", machine }),
+        introduction: () => ({ role, zone, peerAddress: this.address, apiUrl: "", machine }),
       },
       onFatal,
     });

@@ -4,7 +4,8 @@
  *
  * 1. **Safety**: faults strike while clients ask. `cluster_observer.ts` looks on.
  * 2. **Liveness**: everything is mended. Within a bounded time every node answers and takes writes, and
- *    has what the others have. In some runs it must then do so during a lasting partial fault as well.
+ *    has what the others have. In some runs it must then do so during a lasting partial fault as well,
+ *    or without one of its zones (`zone_loss.ts`).
  * 3. **Judgement**: what clients were told fits one order of real time, nothing acknowledged is lost, and
  *    replicas and logs are the same. With a witness, and in some other runs, logs must also stay near their
  *    bound while only one key is written.
@@ -79,6 +80,7 @@ import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
 import { runWaitingRequests } from "./waiting_requests.ts";
+import { drawZones, outlastZoneLoss, removeZones } from "./zone_loss.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {
@@ -225,6 +227,13 @@ async function simulateBusy(
   }
   easing.cancel();
   await outlastPartialFault(run, rareWays);
+  if (kind.quietMsMax < Infinity && nemesis.members.some(({ zone }) => zone !== "")) {
+    await upgrade(run, rareWays);
+    rareWays[Symbol.dispose]();
+    await outlastZoneLoss(nemesis);
+    await scheduler.until(serving(run), mendedMsMax);
+    if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
+  }
   stage.isOver = true;
   await scheduler.until(Promise.all(clients), mendedMsMax);
   const watchers = await scheduler.until(Promise.all(watching), mendedMsMax);
@@ -266,6 +275,10 @@ async function simulateBusy(
   if ((judge.node?.cluster.shardMap.count ?? 1) > 1 && kind.quietMsMax < Infinity) {
     // If every third proposal is refused, few declarations get through all shards.
     rareWays[Symbol.dispose]();
+    // With five data nodes it gives two up, and needs the others to be a majority of the meta group.
+    if (nemesis.members.filter(({ node }) => node?.cluster.holdsData).length >= 5) {
+      await scheduler.until(removeZones(nemesis), mendedMsMax);
+    }
     await scheduler.until(new ForcedRecovery(nemesis).run(), recoveredMsMax);
     deepEqual(notes.wrongs, []);
   }
@@ -356,11 +369,13 @@ function begin(
       });
     },
   };
+  const zoneOf = drawZones(random.fork("zones"), founderCount);
   const add = (role: MemberRole, join?: () => string) => {
     const name = `n${++nameCount}`;
     const member = new SimMember(world, {
       name,
       role,
+      zone: zoneOf(nameCount - 1),
       join,
       rate: rates[random.below(rates.length)],
     });
@@ -375,6 +390,8 @@ function begin(
   }
   const join = () => running(members, random).address;
   if (random.below(3) === 0) add("router", join);
+  // Three founders in three zones get a fourth node, so that one of them is a reserve.
+  if (founderCount === 3 && zoneOf(0) !== "" && kind.quietMsMax < Infinity) add("data", join);
   const nemesis: ClusterNemesis = {
     scheduler,
     random: random.fork("nemesis"),

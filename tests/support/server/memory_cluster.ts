@@ -81,6 +81,9 @@ export class MemoryCluster implements ClusterAdmin {
   /** Commands that were run. */
   readonly commands: AdminCommand[] = [];
 
+  nonVoters: ClusterAdmin["nonVoters"] = () => ({ meta: [], byShard: new Map() });
+  preview: ClusterAdmin["preview"] = () => ({ isDone: true });
+
   /** Another node leads the data from now on. */
   lead(leaderId: number | undefined): void {
     this.leader.leaderId = leaderId;

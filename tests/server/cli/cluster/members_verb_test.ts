@@ -118,6 +118,13 @@ Deno.test("a lone node is a cluster of one, which leads itself", async () => {
     equal(shown.members[0].state, "voter");
     const removed = await run(["remove", "n7"]);
     deepEqual([removed.exitCode, removed.stdout], [1, ""]);
+    match((await run(["remove", "n7", "--dry-run"])).stderr, /refused: .*last voter/);
+    match((await run(["remove", "n8", "--dry-run"])).stderr, /not_found: .*n8 is not a member/);
+    match((await run(["drain", "n7", "--dry-run"])).stderr, /^warning: .*losing node n7/);
+    match(
+      (await run(["status"])).stdout,
+      /^losing node n7 would stop the meta group and shard 1$/m,
+    );
   }, { name: "n7" });
 });
 
@@ -153,11 +160,13 @@ for (const [args, verb, body] of verbs) {
     await withStub(ordered({ done: true, nodeId: null }), async (run, sent) => {
       const { exitCode, stdout } = await run(args);
       deepEqual([exitCode, stdout], [0, "done\n"]);
-      const [{ method, path, headers }] = sent;
+      const [{ method, path, headers, body: text }] = sent.slice(
+        /^(drain|remove)/.test(verb) ? 1 : 0,
+      );
       deepEqual([method, path], ["POST", `/v1/admin/cluster/${verb}`]);
       // Nobody sits for longer than the default where nobody leads.
       equal(headers.get("ankylo-timeout"), null);
-      deepEqual(JSON.parse(sent[0].body), body);
+      deepEqual(JSON.parse(text), body);
       const json = await run([...args, "-o", "json"]);
       deepEqual(JSON.parse(json.stdout), { done: true, nodeId: null });
     });
@@ -185,6 +194,35 @@ Deno.test("ankylo remove says where the member is needed still", async () => {
       (await run(["remove", "n3"])).stdout,
       "done; keep the node running until `ankylo members` shows the change\n",
     );
+  });
+});
+
+Deno.test("drain and remove print warnings once, and --dry-run changes nothing", async () => {
+  for (const verb of ["drain", "remove"]) {
+    await withStub(ordered({ done: true, warnings: ["zone a"] }), async (run, sent) => {
+      const posted = () =>
+        sent.splice(0).filter(({ method }) => method === "POST").map(({ path }) => path.slice(18));
+      const done = await run([verb, "n1"]);
+      deepEqual([done.exitCode, done.stdout, done.stderr], [0, "done\n", "warning: zone a\n"]);
+      equal(JSON.parse(sent[0].body).operation, verb);
+      deepEqual(posted(), ["preview", verb]);
+      const dry = await run([verb, "n1", "--dry-run"]);
+      deepEqual([dry.exitCode, dry.stderr, posted()], [0, "warning: zone a\n", ["preview"]]);
+    });
+  }
+});
+
+Deno.test("remove works on a server without previews, where --dry-run fails", async () => {
+  const answer = (request: { method: string; path: string }) =>
+    request.path.endsWith("/preview")
+      ? Response.json({ code: "not_found", detail: "Unknown cluster operation" }, { status: 404 })
+      : ordered({ done: true })(request);
+  await withStub(answer, async (run, sent) => {
+    const dry = await run(["remove", "n1", "--dry-run"]);
+    deepEqual([dry.exitCode, sent.length], [1, 1]);
+    match(dry.stderr, /not_found: .*0\.3\.0/);
+    const { exitCode, stderr } = await run(["remove", "n1"]);
+    deepEqual([exitCode, stderr], [0, ""]);
   });
 });
 

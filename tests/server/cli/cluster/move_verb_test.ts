@@ -90,7 +90,7 @@ Deno.test("drain --shards waits until the node has none", async () => {
     request.path === "/v1/cluster" ? Response.json({ removed: "" }) : shown(request);
   await withStub(answer, async (run, sent) => {
     equal((await run(["drain", "n1", "--shards"])).stdout, "done\n");
-    deepEqual(JSON.parse(sent[0].body), { name: "n1", shards: true });
+    deepEqual(JSON.parse(sent[1].body), { name: "n1", shards: true });
     equal(sent.filter(({ path }) => path === "/v1/shards").length, 57);
   });
 });

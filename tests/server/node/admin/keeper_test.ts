@@ -1,10 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { ConsensusError, type FollowerStatus, type Membership } from "../../../../consensus/mod.ts";
-import {
-  ClusterKeeper,
-  type PlanInput,
-  planMembership,
-} from "../../../../server/node/admin/keeper.ts";
+import { ClusterKeeper } from "../../../../server/node/admin/keeper.ts";
+import { type PlanInput, planMembership } from "../../../../server/node/admin/membership_plan.ts";
 import { memberOfId } from "../../../../sharding/cluster/state/meta_state.ts";
 import { openFilled, rot } from "../filled_members.ts";
 import { FakeCluster } from "../../../sharding/cluster/admin_fixture.ts";
@@ -243,8 +240,33 @@ const toFourth = {
 };
 const voting = { membership: membership({ voters: [1, 2, 3, 4] }) };
 
+const choosing = {
+  members: four,
+  chosen: { voters: [1, 2, 4], reachable: [1, 2, 4], leaderId: 1 },
+};
+
 const rows: readonly [string, Partial<PlanInput>, ReturnType<typeof planMembership>][] = [
   ["nothing to do", {}, undefined],
+  [
+    "a chosen reserve takes a vote in one change",
+    { ...choosing, membership: learning, followers: [follower(4)] },
+    { voters: [1, 2, 4], learners: [3], witnesses: [] },
+  ],
+  [
+    "no voter steps back before the chosen reserve has caught up",
+    { ...choosing, membership: learning, followers: [follower(2)] },
+    undefined,
+  ],
+  [
+    "no voter steps back while most of the chosen ones are unreachable",
+    {
+      ...voting,
+      members: four,
+      followers: [follower(2), follower(4)],
+      chosen: { ...choosing.chosen, reachable: [1] },
+    },
+    undefined,
+  ],
   ["no membership yet", { membership: membership({}) }, undefined],
   [
     "nothing while a joint change is under way",

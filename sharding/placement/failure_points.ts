@@ -1,0 +1,104 @@
+/**
+ * Finds the nodes and zones that a cluster cannot lose, as pure functions.
+ *
+ * A group works while a majority of its voters is up, one of them with data. A node stands for a machine with all of
+ * its threads.
+ *
+ * @module
+ */
+
+/** A voter of a group. */
+export interface GroupVoter {
+  /** The name of its machine. */
+  readonly name: string;
+  /** Empty for none. */
+  readonly zone: string;
+  /** True if it lacks the group's data. A witness has all data of the meta group. */
+  readonly isWitness: boolean;
+  readonly isUp: boolean;
+}
+
+/** The voters of a shard or of the meta group. */
+export interface VotingGroup {
+  /** Absent for the meta group. */
+  readonly shard?: number;
+  readonly voters: readonly GroupVoter[];
+}
+
+/** A node or zone whose loss would stop groups that work now. */
+export interface FailurePoint {
+  readonly kind: "node" | "zone";
+  readonly name: string;
+  readonly metaGroup: boolean;
+  readonly shards: readonly number[];
+}
+
+const namedShardCountMax = 8;
+
+/** Returns the number of further node failures that a group survives; negative if it has stopped. */
+export function spareCountOf({ voters }: VotingGroup): number {
+  const up = voters.filter(({ isUp }) => isUp);
+  const dataCount = up.filter(({ isWitness }) => !isWitness).length;
+  return Math.min(up.length - Math.floor(voters.length / 2), dataCount) - 1;
+}
+
+/** Returns the failure points: zones first, then by name. Groups that have already stopped are ignored. */
+export function findFailurePoints(groups: readonly VotingGroup[]): FailurePoint[] {
+  const working = groups.filter((group) => spareCountOf(group) >= 0);
+  return (["zone", "node"] as const).flatMap((kind) => {
+    const domainOf = ({ name, zone }: GroupVoter) => kind === "node" ? name : zone;
+    const stops = working.flatMap(({ shard, voters }) =>
+      [...new Set(voters.map(domainOf))].filter((name) => {
+        const left = voters.map((one) => domainOf(one) === name ? { ...one, isUp: false } : one);
+        return name !== "" && spareCountOf({ voters: left }) < 0;
+      }).map((name) => ({ name, shard }))
+    );
+    return [...Map.groupBy(stops, ({ name }) => name)]
+      .sort(([left], [right]) => left < right ? -1 : 1)
+      .map(([name, stopped]) => ({
+        kind,
+        name,
+        metaGroup: stopped.some(({ shard }) => shard === undefined),
+        shards: stopped.flatMap(({ shard }) => shard ?? []),
+      }));
+  });
+}
+
+/**
+ * Returns the failure points that remain with every node up, although the cluster is large enough to have none of
+ * their kind: nodes among three or more, and zones among three or more.
+ *
+ * @param nodes All data nodes and witnesses. One without a zone counts as a zone.
+ */
+export function findAvoidablePoints(
+  groups: readonly VotingGroup[],
+  nodes: readonly Pick<GroupVoter, "name" | "zone">[],
+): FailurePoint[] {
+  const counts = { node: nodes.length, zone: new Set(nodes.map((one) => one.zone || one)).size };
+  const healthy = groups.map((group) => ({
+    ...group,
+    voters: group.voters.map((voter) => ({ ...voter, isUp: true })),
+  }));
+  return findFailurePoints(healthy).filter(({ kind }) => counts[kind] >= 3);
+}
+
+/** Returns the points that a change creates, or that stop further groups after it. */
+export function addedPoints(
+  before: readonly FailurePoint[],
+  after: readonly FailurePoint[],
+): FailurePoint[] {
+  return after.filter(({ kind, name, metaGroup, shards }) => {
+    const known = before.find((point) => point.kind === kind && point.name === name);
+    return known === undefined || (metaGroup && !known.metaGroup) ||
+      shards.some((shard) => !known.shards.includes(shard));
+  });
+}
+
+/** Returns a clause such as `losing zone a would stop the meta group and shards 1, 2`. */
+export function failurePointText({ kind, name, metaGroup, shards }: FailurePoint): string {
+  const shardsText = shards.length > namedShardCountMax
+    ? `${shards.length} shards`
+    : `${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`;
+  const groups = [...metaGroup ? ["the meta group"] : [], ...shards.length > 0 ? [shardsText] : []];
+  return `losing ${kind} ${name} would stop ${groups.join(" and ")}`;
+}
