@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { SetWriteFence } from "../../../sharding/shard/commands/write_fence.ts";
 import { asClientResult } from "../../../sharding/shard/model/command_result.ts";
 import type {
   ImportCommand,
@@ -90,7 +91,9 @@ export class DrivenReplica {
   }
 
   /** Closes a batch and has it applied. */
-  run(...commands: readonly (Command | UpkeepCommand | ImportCommand)[]): CommandResult[] {
+  run(
+    ...commands: readonly (Command | UpkeepCommand | ImportCommand | SetWriteFence)[]
+  ): CommandResult[] {
     return this.apply(this.seal(...commands));
   }
 
