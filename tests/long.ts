@@ -11,6 +11,7 @@ import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { crc32 } from "node:zlib";
+import { locked } from "./support/lockfile.ts";
 import { sh } from "./support/programs.ts";
 import {
   environmentOf,
@@ -25,6 +26,7 @@ const encoder = new TextEncoder();
 
 /** These run first, slowest first. If one ran late, the other cores would idle while it ends. */
 const slowFiles = [
+  "tests/deploy/docker_test.ts",
   "tests/server/threads/front_test.ts",
   "tests/deploy/install_test.ts",
   "tests/mutation/restore_bugs_test.ts",
@@ -36,7 +38,6 @@ const slowFiles = [
   "tests/datasets/cities_shards_test.ts",
   "tests/cluster/data_threads_test.ts",
   "tests/deploy/manual_test.ts",
-  "tests/deploy/compose_test.ts",
   "tests/cluster/encryption_test.ts",
   "tests/datasets/plans_test.ts",
   "tests/datasets/cities_time_test.ts",
@@ -65,8 +66,7 @@ async function runFile(path: string, settings: RunSettings, reports?: string): P
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: [
       "test",
-      "--lock=deno.lock",
-      "--frozen",
+      ...locked,
       "-A",
       "--no-check",
       "--no-prompt",
@@ -112,6 +112,8 @@ if (import.meta.main) {
   }
   print(`long: ${results.length} files with ${variables}`);
   const failed = results.filter(({ succeeded }) => !succeeded);
-  for (const { path } of failed) print(`FAILED ${path}. Again: ${variables} deno test -A ${path}`);
+  for (const { path } of failed) {
+    print(`FAILED ${path}. Again: ${variables} deno test -A --lock=deno.lock ${path}`);
+  }
   if (failed.length > 0) Deno.exit(1);
 }

@@ -15,6 +15,7 @@
 import { Command, Option } from "commander";
 import { dirname, resolve } from "node:path";
 import { wholeNumber } from "../../server/cli/support/verb_options.ts";
+import { locked } from "../support/lockfile.ts";
 import { canRunApart, isApart, runApart } from "../support/programs.ts";
 import { runChaos } from "./chaos.ts";
 import { faults } from "./chaos_nemesis.ts";
@@ -69,7 +70,7 @@ async function main(): Promise<number> {
   if (!(minutes > 0)) program.error("Cannot use --minutes: it is a number above 0");
   if (network !== "loopback" && !isApart) {
     if (!await canRunApart()) program.error("Cannot make a network namespace: that takes root");
-    return await runApart(["run", "-A", "--no-prompt", import.meta.url, ...Deno.args]);
+    return await runApart(["run", ...locked, "-A", "--no-prompt", import.meta.url, ...Deno.args]);
   }
   await using _engine = network === "docker" ? await startDocker() : undefined;
   const machines = network === "loopback" ? undefined : await Machines.open(network);

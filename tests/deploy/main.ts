@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { locked } from "../support/lockfile.ts";
 import { canRunApart, runApart } from "../support/programs.ts";
 
 const folder = new URL("./", import.meta.url).pathname;
@@ -19,7 +20,8 @@ async function outcomeOf(name: string): Promise<string> {
   if (run === runApart && !await canRunApart()) {
     return "left out: namespaces take root, and iproute2";
   }
-  const code = await runHere(["cache", path]) || await run(["test", "-A", "--no-check", path]);
+  const code = await runHere(["cache", ...locked, path]) ||
+    await run(["test", ...locked, "-A", "--no-check", path]);
   return code === 0 ? "ok" : "FAILED";
 }
 
