@@ -8,6 +8,7 @@
  */
 import { unprovenGuarantees } from "./lint/guarantee_rules.ts";
 import { readTree } from "./lint/tree.ts";
+import { locked } from "./support/lockfile.ts";
 import { readResults } from "./support/test_results.ts";
 
 /** A step of the gate. */
@@ -23,12 +24,21 @@ const rooms = ["storage", "consensus", "sharding", "server", "client"];
 const stepsOf = (reports: string): readonly Step[] => [
   { name: "format", arguments: ["fmt", "--check"] },
   { name: "lint", arguments: ["lint"] },
-  { name: "types", arguments: ["check", "--lock=deno.lock", "--frozen", "."] },
+  { name: "types", arguments: ["check", ...locked, "."] },
   { name: "dashboard types", arguments: ["task", "check:dashboard"] },
-  { name: "docs", arguments: ["check", "--doc-only", "."] },
+  { name: "docs", arguments: ["check", ...locked, "--doc-only", "."] },
   {
     name: "examples",
-    arguments: ["test", "--doc", "-A", "--no-prompt", "--permit-no-files", "mod.ts", ...rooms],
+    arguments: [
+      "test",
+      ...locked,
+      "--doc",
+      "-A",
+      "--no-prompt",
+      "--permit-no-files",
+      "mod.ts",
+      ...rooms,
+    ],
   },
   { name: "long tests", arguments: ["task", "long", "--tier", "ci", "--reports", reports] },
   // The test command of the README.

@@ -5,6 +5,7 @@ import { silentLogger } from "../storage/env/mod.ts";
 import { freePorts } from "./support/free_ports.ts";
 import { smallNode } from "./server/cli/harness.ts";
 import { withFolder } from "./server/cli/serve_process.ts";
+import { locked } from "./support/lockfile.ts";
 
 const root = new URL("../", import.meta.url);
 
@@ -19,7 +20,7 @@ Deno.test("openServer() runs and merges with no permission but for its folder, a
     const config = new URL("deno.json", root).pathname;
     const flags = ["--no-prompt", "--no-check", `--config=${config}`];
     const allowed = [`--allow-read=${dataDir}`, `--allow-write=${dataDir}`];
-    const args = ["run", ...flags, ...allowed, `${folder}/main.ts`];
+    const args = ["run", ...locked, ...flags, ...allowed, `${folder}/main.ts`];
     for (const text of ["1 30\n", "2 30\n"]) {
       const { stdout, stderr } = await new Deno.Command(Deno.execPath(), { args }).output();
       equal(new TextDecoder().decode(stderr), "");

@@ -17,6 +17,7 @@ import type { StoreName } from "./lookup_server.ts";
 import { isInstalled, type Peer, peerOf } from "./peers.ts";
 import { type Postgres, startPostgres } from "./postgres.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { locked } from "../support/lockfile.ts";
 
 type Entry = Pick<Place, "key" | "value">;
 
@@ -128,7 +129,7 @@ function fillPostgres(postgres: Postgres, all: readonly Entry[]): void {
 function startStore(name: StoreName, file: string): Promise<Peer> {
   const [port] = freePorts(1);
   const program = new URL("./lookup_server.ts", import.meta.url).pathname;
-  const given = ["run", "-A", "--no-check", program, name, file, `${port}`];
+  const given = ["run", ...locked, "-A", "--no-check", program, name, file, `${port}`];
   return peerOf(spawn(Deno.execPath(), given, { stdio: "ignore" }), { name: "bare", port });
 }
 

@@ -6,6 +6,7 @@
 import type { RunSettings, Samples } from "./samples.ts";
 import { runRocksDb } from "./tree_rocksdb.ts";
 import type { TreeResult } from "./tree_workload.ts";
+import { locked } from "../support/lockfile.ts";
 
 /** Runs our tree, LevelDB and, where it is installed, RocksDB. */
 export async function runTreesPart(settings: RunSettings, samples: Samples): Promise<void> {
@@ -43,7 +44,7 @@ async function runTree(
 export async function runProgram(program: string, given: readonly string[]): Promise<TreeResult> {
   const path = new URL(`./${program}`, import.meta.url).pathname;
   const { success, stdout } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "-A", "--no-check", path, ...given],
+    args: ["run", ...locked, "-A", "--no-check", path, ...given],
     stderr: "inherit",
   }).output();
   if (!success) throw new Error(`Cannot run ${program}: it failed`);

@@ -2,18 +2,18 @@
  * Runs a test file that needs packages of others: test suites and the programs behind the adapters.
  *
  * They bring hundreds of packages of their own, which `deno.lock` does not hold. So the file runs in a
- * process that has a lock of its own, and may do nothing but read.
+ * process with the lockfile `tests/packages.lock`, and may do nothing but read.
  *
  * @module
  */
 import { ok } from "node:assert/strict";
+import { lockedSeparately } from "../support/lockfile.ts";
 
 /** Runs a file beside this one. Without its packages it is left out, and says so. */
 export async function runWithPackages(name: string): Promise<void> {
   const path = new URL(name, import.meta.url).pathname;
   const flags = [
-    "--no-lock",
-    "--no-config",
+    ...lockedSeparately,
     "--no-check",
     "--no-prompt",
     "--allow-env",

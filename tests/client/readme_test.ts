@@ -7,6 +7,7 @@
 import { deepEqual, ok } from "node:assert/strict";
 import { withServers } from "../support/server_process.ts";
 import { isLongRun } from "../support/share.ts";
+import { locked } from "../support/lockfile.ts";
 
 const root = new URL("../../", import.meta.url);
 
@@ -24,7 +25,7 @@ Deno.test("the examples of docs/clients.md print what they show", async () => {
       await Deno.writeTextFile(path, program.replaceAll("http://127.0.0.1:4512", url));
       const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
         args: [
-          ...["run", "--no-prompt", "--config", new URL("deno.json", root).pathname],
+          ...["run", ...locked, "--no-prompt", "--config", new URL("deno.json", root).pathname],
           // The embedding example imports the whole server, which is slow to type-check.
           isLongRun ? "--check" : "--no-check",
           ...["--allow-net=127.0.0.1", "--allow-env", "--allow-read=.", "--allow-write=.", path],

@@ -18,6 +18,7 @@ import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { fakeIo } from "../server/cli/harness.ts";
 import { harness } from "../support/server/harness.ts";
 import { readTree } from "../lint/tree.ts";
+import { locked } from "../support/lockfile.ts";
 
 const root = new URL("../../", import.meta.url);
 const listUrl = new URL("surface.txt", import.meta.url);
@@ -65,7 +66,7 @@ export async function currentSurface(): Promise<Set<string>> {
 }
 
 async function* exportEntries(): AsyncGenerator<string> {
-  const args = ["doc", "--json", ...Object.values(manifest.exports)];
+  const args = ["doc", ...locked, "--json", ...Object.values(manifest.exports)];
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), { args, cwd: root })
     .output();
   ok(success, new TextDecoder().decode(stderr));

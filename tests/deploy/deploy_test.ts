@@ -15,6 +15,7 @@ import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { printed, secrets } from "../server/cli/printed_command.ts";
 import { brokenLinks } from "../lint/document_rules.ts";
+import { locked } from "../support/lockfile.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 const manual: readonly string[] = ["operations", "scaling", "backup", "replication", "security"]
@@ -139,7 +140,7 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
       `the image caches the packages of ${entry}`,
     );
     const { stdout } = await new Deno.Command(Deno.execPath(), {
-      args: ["info", "--json", entry],
+      args: ["info", ...locked, "--json", entry],
       cwd: root,
       stderr: "null",
     }).output();

@@ -92,8 +92,13 @@ Deno.test("every task that loads packages enforces the lockfile", () => {
   const isLocked = /--lock=deno\.lock --frozen| server\/main\.ts/;
   const hasNoPackages = /server\/runtime_check\.ts|deploy\/(sbom|install)\.ts/;
   const commands = Object.values(project.tasks).flatMap((task) => task.split(" && "))
-    .filter((command) => /deno (run|test|install) /.test(command) && !hasNoPackages.test(command));
-  deepEqual(commands.filter((command) => !isLocked.test(command) || /--config/.test(command)), []);
+    .filter((command) =>
+      /deno (run|test|install|cache|check) /.test(command) && !hasNoPackages.test(command)
+    );
+  deepEqual(
+    commands.filter((command) => !isLocked.test(command) || /run .*--config/.test(command)),
+    [],
+  );
 });
 
 Deno.test(

@@ -8,17 +8,19 @@ import { parseAllDocuments } from "npm:yaml@2.9.1";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { root, tell, trial } from "./trials.ts";
+import { lockedSeparately } from "../support/lockfile.ts";
 
-trial("the objects for Kubernetes fit its schema", ["npm"], async ({ folder }) => {
-  await sh("npm init -y && npm install --ignore-scripts kubernetes-models@5.1.0", { cwd: folder });
+trial("the objects for Kubernetes fit its schema", [], async ({ folder }) => {
   const validate = (text: string) => {
     const objects = parseAllDocuments(text, { merge: true }).map((document) => document.toJS());
     const lines = objects.map((object) =>
-      `new (await import("kubernetes-models/${object.apiVersion}/${object.kind}")).${object.kind}` +
+      `new (await import("npm:kubernetes-models@5.1.0/${object.apiVersion}/${object.kind}")).${object.kind}` +
       `(${JSON.stringify(object)}).validate();`
     );
     Deno.writeTextFileSync(`${folder}/check.mjs`, lines.join("\n"));
-    return sh("node check.mjs", { cwd: folder });
+    return sh(`"${Deno.execPath()}" run '${lockedSeparately.join("' '")}' check.mjs`, {
+      cwd: folder,
+    });
   };
   const text = Deno.readTextFileSync(`${root}deploy/kubernetes/ankylo.yaml`);
   await validate(text);

@@ -102,7 +102,16 @@ async function plant(root: string, bug: PlantedBug): Promise<MutantResult> {
   const filter = bug.filter === undefined ? [] : ["--filter", bug.filter];
   const startMs = performance.now();
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["test", "-A", "--no-check", "--fail-fast", ...filter, ...bug.tests],
+    args: [
+      "test",
+      "--lock=deno.lock",
+      "--frozen",
+      "-A",
+      "--no-check",
+      "--fail-fast",
+      ...filter,
+      ...bug.tests,
+    ],
     cwd: root,
     // With a fixed seed, a bug is caught in every run or in none.
     env: { NO_COLOR: "1", ...environmentOf({ tier: "whole", seed: defaultSeed, caseNumber: 0 }) },

@@ -5,6 +5,7 @@ import { fewOf, isLongRun } from "../../support/share.ts";
 import { mockProxy } from "../wire/mock_proxy.ts";
 import { withFolder } from "../cli/serve_process.ts";
 import { printed } from "../cli/printed_command.ts";
+import { locked } from "../../support/lockfile.ts";
 
 type Variables = Record<string, string>;
 
@@ -68,7 +69,7 @@ async function writeTwice(
     const inherited = Object.entries(Deno.env.toObject())
       .filter(([name]) => !/^AWS_|_proxy$/i.test(name));
     const { stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["run", "--no-prompt", ...flags, probe, archive, folder],
+      args: ["run", ...locked, "--no-prompt", ...flags, probe, archive, folder],
       clearEnv: true,
       // Deno finds its cache through HOME, so the probe replaces it after the start.
       env: { ...variables, ...Object.fromEntries(inherited) },

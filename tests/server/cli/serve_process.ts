@@ -4,6 +4,7 @@
  * @module
  */
 import { limitedCommand } from "../../support/limited_process.ts";
+import { locked } from "../../support/lockfile.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
 
@@ -73,7 +74,7 @@ export async function spawnFailing(folder: string, brokenPath: string): Promise<
   const script = new URL("./failing_serve.ts", import.meta.url).pathname;
   return await untilReady(
     new Deno.Command(Deno.execPath(), {
-      args: ["run", "-A", "--no-prompt", script, `${folder}/data`, brokenPath],
+      args: ["run", ...locked, "-A", "--no-prompt", script, `${folder}/data`, brokenPath],
       cwd: root,
       stdin: "null",
       stdout: "piped",

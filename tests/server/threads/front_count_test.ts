@@ -4,6 +4,7 @@ import { frontCountOf } from "../../../server/threads/front_count.ts";
 import { sh } from "../../support/programs.ts";
 import { isLongRun } from "../../support/share.ts";
 import { withFolder } from "../cli/serve_process.ts";
+import { locked } from "../../support/lockfile.ts";
 
 const ignore = Deno.build.os !== "linux";
 
@@ -31,7 +32,7 @@ Deno.test("an embedded node on an old Deno says why it has no HTTP workers", {
       const options = { dataDir: "${folder}/data", listen: "127.0.0.1:0" };
       await openServer({ ...options, fronts: "2" }).catch(({ code }) => console.log(code));
       await using db = await openServer({ ...options, fronts: "auto" });`;
-    const output = await sh(`"${Deno.execPath()}" eval "$PROGRAM" 2>&1`, {
+    const output = await sh(`"${Deno.execPath()}" eval '${locked.join("' '")}' "$PROGRAM" 2>&1`, {
       env: { PROGRAM: program },
     });
     match(output, /invalid_config[^]*http_workers_unavailable.*Deno 2\.9\.3/);

@@ -12,6 +12,7 @@ import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem, put } from "../../support/server/harness.ts";
 import { ManualClock } from "../../support/server/manual_clock.ts";
+import { locked } from "../../support/lockfile.ts";
 
 const tokens = [{ name: "root", token: "root" }];
 const root = { authorization: "Bearer root" };
@@ -170,7 +171,7 @@ Deno.test(
 async function passWithFronts(count: number, paths: readonly string[]): Promise<void> {
   const settings = { tier: "default", seed: testSeed, caseNumber: 0 } as const;
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["test", "-A", "--no-check", "--no-prompt", ...paths],
+    args: ["test", ...locked, "-A", "--no-check", "--no-prompt", ...paths],
     cwd: new URL("../../../", import.meta.url),
     env: {
       ANKYLO_FRONTS: String(count),

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { completionsOf, wordsOf } from "../../../../server/cli/tools/shell_verb.ts";
 import { cli, withNode } from "../harness.ts";
+import { locked } from "../../../support/lockfile.ts";
 
 Deno.test("ankylo shell runs the verbs of a script, and ends with the code of the last failure", () =>
   withNode(async (_run, { url }) => {
@@ -34,7 +35,7 @@ Deno.test("ankylo shell brings back the lines of an earlier run with the arrow u
     const history = `${folder}/.ankylo_history`;
     await Deno.writeTextFile(history, "get a\nexit");
     const shell = new Deno.Command(Deno.execPath(), {
-      args: ["eval", "--config", config, program],
+      args: ["eval", ...locked, "--config", config, program],
       stdin: "piped",
       stdout: "null",
     }).spawn();
