@@ -54,8 +54,11 @@ async function request(url: string, init?: RequestInit): Promise<string> {
   return body;
 }
 
-for (const release of ["ca9cb042", "bf0fbaca"]) {
-  Deno.test(`a command printed by ${release} serves through an HTTP worker`, () =>
+for (const release of ["ca9cb042", "bf0fbaca", "1197e045"]) {
+  Deno.test(`a command printed by ${release} serves through an HTTP worker`, {
+    // Its permissions are those of bf0fbaca.
+    ignore: !isLongRun && release === "1197e045",
+  }, () =>
     withSavedCommand(`${release}_http_worker`, async (url) => {
       await untilHolds(async () =>
         match(await request(`${url}/metrics`), /^ankylo_thread_requests_total\{.*front.*\} [1-9]/m)

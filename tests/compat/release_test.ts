@@ -1,0 +1,94 @@
+/**
+ * The leases, patches, compound unique indexes and jobs of a release work after an upgrade, and after a restore.
+ *
+ * @module
+ */
+import { equal } from "node:assert/strict";
+import { dirname } from "node:path";
+import { gunzipSync } from "node:zlib";
+import { createServer, readConfig } from "../../server/mod.ts";
+import { restoreFolder } from "../../server/node/mod.ts";
+import { openStore } from "../../server/archive/open_store.ts";
+import { findMoment } from "../../server/cli/backup/archive_moment.ts";
+import { readKeyRing } from "../../server/config/key_file.ts";
+import { DenoDisk, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
+import { cli, smallNode } from "../server/cli/harness.ts";
+import { withFolder } from "../server/cli/serve_process.ts";
+import { isLongRun } from "../support/share.ts";
+import { ShiftedClock } from "../support/sharding/test_node.ts";
+import { checkFeatures } from "./features.ts";
+import type { KeptRelease } from "./write_release.ts";
+
+/** A release's files in a temporary folder. */
+interface Unpacked extends KeptRelease {
+  readonly folder: string;
+  readonly encryptionKeyFile: string | undefined;
+  /** Starts where the writer's stopped, so that delays and TTLs have not run out. */
+  readonly clock: ShiftedClock;
+}
+
+const releases = new URL("releases/", import.meta.url);
+
+function withRelease(name: string, test: (release: Unpacked) => Promise<void>): Promise<void> {
+  const kept: KeptRelease = JSON.parse(
+    gunzipSync(Deno.readFileSync(new URL(name, releases))).toString(),
+  );
+  return withFolder((folder) => {
+    for (const [path, { base64, sizeBytes }] of Object.entries(kept.files)) {
+      Deno.mkdirSync(dirname(`${folder}/${path}`), { recursive: true });
+      Deno.writeFileSync(`${folder}/${path}`, Uint8Array.fromBase64(base64));
+      Deno.truncateSync(`${folder}/${path}`, sizeBytes);
+    }
+    const clock = new ShiftedClock();
+    clock.jumpMicros = kept.writtenAtMicros - clock.wallMicros();
+    const encryptionKeyFile = "keys" in kept.files ? `${folder}/keys` : undefined;
+    return test({ ...kept, folder, encryptionKeyFile, clock });
+  });
+}
+
+async function checkDirectory(dataDir: string, release: Unpacked): Promise<void> {
+  const { encryptionKeyFile, clock } = release;
+  const flags = { ...smallNode, dataDir, encryptionKeyFile, listen: "127.0.0.1:0" };
+  const parts = { clock, logger: silentLogger };
+  const server = createServer({ config: readConfig({ flags }), parts });
+  await server.start();
+  try {
+    await checkFeatures(server.url, release, (ms) => clock.pass(ms * 1_000));
+  } finally {
+    await server.stop();
+  }
+}
+
+for (const { name } of Deno.readDirSync(releases)) {
+  // Guarantee: DUR-7
+  Deno.test(`every feature works in the data directory of ${name}`, {
+    ignore: !isLongRun,
+  }, () => withRelease(name, (release) => checkDirectory(`${release.folder}/data`, release)));
+
+  Deno.test(`every feature works after a restore of the archive of ${name}`, {
+    ignore: !isLongRun,
+  }, () =>
+    withRelease(name, async (release) => {
+      const { folder, encryptionKeyFile, clock } = release;
+      const url = `file://${folder}/archive`;
+      const keys = encryptionKeyFile ? ["--encryption-key-file", encryptionKeyFile] : [];
+      const { exitCode, stderr } = await cli(["backup", "verify", "--from", url, ...keys]);
+      equal(exitCode, 0, stderr);
+      // The command would start the new cluster at today's time.
+      const archive = openStore(url, { environment: () => undefined, encryptionKeyFile });
+      const { past, version } = await findMoment(archive, "end");
+      const dataDirectory = `${folder}/restored`;
+      await restoreFolder({
+        store: archive.store,
+        folder: past.folder,
+        to: version,
+        disk: new DenoDisk(undefined, readKeyRing(encryptionKeyFile)),
+        clock,
+        random: new SeededRandom(1),
+        logger: silentLogger,
+        dataDirectory,
+        nodeName: "node1",
+      });
+      await checkDirectory(dataDirectory, release);
+    }));
+}
