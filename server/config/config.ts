@@ -55,6 +55,8 @@ export interface Setting {
   readonly source: string;
   /** Set if the value is not quite what was given: the reason, which a node logs. */
   readonly notice?: string;
+  /** Set on `dataDir` by `withAbsolutePaths`, so that it reaches worker threads with the settings. */
+  readonly workingDirectory?: string;
 }
 
 /** The sources of a configuration. */
@@ -80,6 +82,11 @@ export class ServerConfig {
   /** All fields with their values, in the order of the table. */
   get settings(): readonly Setting[] {
     return [...this.#settings.values()];
+  }
+
+  /** The directory in which relative `file:` URLs are resolved, once a server has fixed it. */
+  get workingDirectory(): string | undefined {
+    return this.#settings.get("dataDir")?.workingDirectory;
   }
 
   /** Returns the value of a field as text, or `undefined` if it has none. */

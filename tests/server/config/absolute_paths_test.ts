@@ -1,0 +1,40 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { withAbsolutePaths } from "../../../server/config/absolute_paths.ts";
+import { readConfig } from "../../../server/config/config.ts";
+import { configFields } from "../../../server/config/fields.ts";
+import { isLongRun } from "../../support/share.ts";
+import { withFolder } from "../cli/serve_process.ts";
+
+Deno.test("withAbsolutePaths() resolves every file and directory, and the default", () => {
+  const files = configFields.filter(({ shape }) => shape === "FILE").map(({ name }) => name);
+  const flags = Object.fromEntries(files.map((name) => [name, `./${name}`]));
+  const config = withAbsolutePaths(readConfig({ flags }));
+  for (const name of files) equal(config.text(name), `${Deno.cwd()}/${name}`);
+  deepEqual([config.text("dataDir"), config.source("dataDir")], [`${Deno.cwd()}/data`, "default"]);
+  equal(config.workingDirectory, Deno.cwd());
+});
+
+Deno.test("withAbsolutePaths() changes the meaning of no setting", () => {
+  const flags = { archiveKeyFile: "none", follow: "file:archive", dataDir: "link/../data" };
+  const config = withAbsolutePaths(readConfig({ flags }));
+  deepEqual(Object.keys(flags).map((name) => config.text(name)), [
+    "none",
+    "file:archive",
+    `${Deno.cwd()}/link/../data`,
+  ]);
+});
+
+Deno.test("an embedded node keeps its files when the program changes its directory", {
+  ignore: !isLongRun,
+}, async () => {
+  await withFolder(async (folder) => {
+    // The working directory belongs to the process, so this cannot run beside other tests.
+    const program = new URL("changing_directory.ts", import.meta.url).pathname;
+    const { code, stderr } = await new Deno.Command(Deno.execPath(), {
+      args: ["run", "-A", "--no-check", program],
+      cwd: folder,
+    }).output();
+    equal(code, 0, new TextDecoder().decode(stderr));
+    deepEqual([...Deno.readDirSync(`${folder}/other`)], []);
+  });
+});
