@@ -61,7 +61,7 @@ import type { Keeping } from "../../sharding/shard/model/catalog_journal.ts";
 import { carriedKeyOf, treeKeyOf, userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 import { encodeMachineState } from "../../sharding/shard/replica/machine_state.ts";
 import { type PartitionKeyRule, ShardMap } from "../../sharding/shard/model/shard_map.ts";
-import { expiryFlag, withLaterExpiry } from "../../sharding/shard/model/value.ts";
+import { expiryFlag, leaseOf, withLaterExpiry } from "../../sharding/shard/model/value.ts";
 import { isRestoring, removeUnfinished, restoreScratchName } from "./restore_target.ts";
 import { indexWarnings, RestoredCatalog } from "./restored_catalog.ts";
 import type { ArchiveReading } from "./archived_keys.ts";
@@ -70,7 +70,7 @@ import type { ArchiveReading } from "./archived_keys.ts";
 export interface RestoreRequest extends Omit<ArchiveReading, "scratchDirectory"> {
   /** The version that comes back, itself included. */
   readonly to: number;
-  /** Restores only keys that begin so, one character a byte. */
+  /** Restores only keys that begin so, one character a byte. Those attached to leases are left out. */
   readonly prefix?: string;
   /** Restores only the key that equals `prefix`. */
   readonly isExactKey?: boolean;
@@ -101,6 +101,8 @@ export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
   readonly paused: readonly Keeping[];
   /** Derived state that does not fit the restored keys. */
   readonly warnings: readonly string[];
+  /** Keys of the prefix that were left out because they were attached to leases. */
+  readonly leasedCount: number;
 }
 
 const clusterIdSizeBytes = 16;
@@ -161,6 +163,13 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   const clusterId = random.bytes(clusterIdSizeBytes).toHex();
   const renewed = (envelope: Uint8Array, treeKey: string) =>
     declared.mayRenew(treeKey) ? withLaterExpiry(envelope, renewedAt - to) : envelope;
+  let leasedCount = 0;
+  // Leases are stored outside every prefix, and a key without its lease would never be deleted.
+  const isLeased = (envelope: Uint8Array) => {
+    if (leaseOf(envelope) === undefined) return false;
+    leasedCount++;
+    return true;
+  };
   const built = await buildTrees({
     ...request,
     prefix,
@@ -169,6 +178,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     treeOf: (treeKey) =>
       map.shardOf((treeKey[0] === indexSpace ? indexedKeyOf : carriedKeyOf)(treeKey)),
     indexKeyOf: (due, treeKey) => expiryTreeKey(due, userKeyOf(treeKey)),
+    isOmitted: prefix === undefined ? undefined : isLeased,
     envelopeOf: renewsTtl ? renewed : undefined,
     derive: (changes) => declared.begin(changes, { clusterId, isPartial: prefix !== undefined }),
     storedKeyOf: (sortKey) => declared.storedKeyOf(sortKey),
@@ -202,6 +212,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     abandoned: drawn(),
     paused,
     warnings,
+    leasedCount,
     entryCount,
     sizeBytes,
     leftOut,

@@ -21,6 +21,13 @@ import { shellWord } from "../support/output.ts";
 
 const quietMicros = 120_000_000;
 
+/** The archive does not reach a recovery target, as opposed to having several meanings for it. */
+export class UncoveredError extends CliError {
+  constructor(message: string) {
+    super("not_covered", message);
+  }
+}
+
 /** An open archive. */
 export interface OpenArchive {
   readonly store: ObjectStore;
@@ -72,7 +79,7 @@ export async function findMoment(
     await readPasts(store);
     const place = archive.past ?? "it";
     const message = `Cannot restore from ${target}: there is no complete full backup in ${place}`;
-    throw new CliError("not_covered", message);
+    throw new UncoveredError(message);
   }
   if (asked.kind === "version" && asked.name !== undefined) {
     const { name } = asked;
@@ -117,8 +124,7 @@ export async function findMoment(
     return best;
   }
   const { version: missing = version, clockNote } = placed.at(-1) ?? {};
-  throw new CliError(
-    "not_covered",
+  throw new UncoveredError(
     `Cannot restore to ${localTimeText(version)}: the archive has no such recovery point; ` +
       nearestText(among, missing) + (clockNote === undefined ? "" : `; ${clockNote}`),
   );

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { archivedKeys, planArchived } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
@@ -14,6 +15,7 @@ import { prefixText } from "../support/key_argument.ts";
 import { localTimeText } from "../support/moment_argument.ts";
 import {
   ageText,
+  counted,
   grouped,
   type OutputForm,
   printJson,
@@ -22,6 +24,7 @@ import {
   sizeText,
 } from "../support/output.ts";
 import { diskOf, type KeyOptions } from "../support/verb_options.ts";
+import type { PastKeys } from "./past_keys.ts";
 
 /** Bytes of the archive that are read at most. */
 const readBytesMax = 1_073_741_824;
@@ -56,6 +59,7 @@ export async function showPlan(
   let readBytes = 0;
   let keyCount = 0;
   let expiredCount = 0;
+  let leasedCount = 0;
   try {
     const reading = {
       store: archive.store,
@@ -70,9 +74,10 @@ export async function showPlan(
         if (readBytes >= readBytesMax && readBytes < totalBytes) enough.abort();
       },
     };
-    for await (const { expiresAt = Infinity } of archivedKeys(reading, state)) {
+    for await (const { expiresAt = Infinity, lease } of archivedKeys(reading, state)) {
       keyCount++;
-      if (expiresAt <= nowMicros) expiredCount++;
+      if (lease !== undefined && state.prefix !== "") leasedCount++;
+      else if (expiresAt <= nowMicros) expiredCount++;
     }
   } catch (error) {
     if (!enough.signal.aborted) throw error;
@@ -83,7 +88,7 @@ export async function showPlan(
   const isWhole = !enough.signal.aborted;
   const tookMs = performance.now() - startMs;
   const expectedMs = Math.round(isWhole ? tookMs : tookMs * totalBytes / readBytes);
-  const counts = isWhole ? { keyCount, expiredCount } : {};
+  const counts = isWhole ? { keyCount, expiredCount, ...leasedCount > 0 && { leasedCount } } : {};
   if (options.output === "json") {
     const plan = { folder, to, pieceCount, totalBytes, shardCount, expectedMs, ...counts };
     return await printJson(io, plan);
@@ -100,6 +105,47 @@ export async function showPlan(
     ["keys at target", isWhole ? grouped(keyCount) : unknown],
     ["expired since", isWhole ? grouped(expiredCount) : unknown],
   ]);
+  adviseOn(io, { expiredCount, leasedCount });
+}
+
+/** Shows the plan of a restore from retained versions. @param source.startMs When their reading began. */
+export async function showRetainedPlan(
+  io: CliIo,
+  options: { readonly output: OutputForm },
+  { past, startMs }: { readonly past: PastKeys; readonly startMs: number },
+): Promise<void> {
+  const nowMicros = Date.now() * 1_000;
+  const counts = { keyCount: 0, expiredCount: 0, leasedCount: 0 };
+  let totalBytes = 0;
+  for await (const { key, valueBase64, expiresAt = Infinity, isLeased } of past.entries()) {
+    counts.keyCount++;
+    totalBytes += key.length + Buffer.byteLength(valueBase64, "base64");
+    if (isLeased) counts.leasedCount++;
+    else if (expiresAt <= nowMicros) counts.expiredCount++;
+  }
+  const expectedMs = Math.round(performance.now() - startMs);
+  if (options.output === "json") {
+    const plan = { source: past.origin, to: past.version, pieceCount: 0, totalBytes, expectedMs };
+    return await printJson(io, { ...plan, ...counts });
+  }
+  await printPairs(io, [
+    ["recovery target", localTimeText(past.version)],
+    ["source", "retained versions"],
+    ["bytes to read", sizeText(totalBytes)],
+    ["estimated duration", ageText(expectedMs)],
+    ["keys at target", grouped(counts.keyCount)],
+    ["expired since", grouped(counts.expiredCount)],
+  ]);
+  adviseOn(io, counts);
+}
+
+function adviseOn(
+  io: CliIo,
+  { expiredCount, leasedCount }: { readonly expiredCount: number; readonly leasedCount: number },
+): void {
+  if (leasedCount > 0) {
+    io.writeError(`${counted(leasedCount, "key")} attached to leases would be skipped\n`);
+  }
   if (expiredCount > 0) {
     io.writeError(
       "use --renew-ttl to restore expired keys with the TTL they had left at the " +

@@ -2,7 +2,7 @@
  * `ankylo restore --prefix` into the running cluster: what had a prefix then, against what has it now.
  *
  * ```
- * archive at T ─┐
+ * keys at T ────┐
  *               ├─▶ differences ─▶ a file ─▶ shown ─▶ written, each if its key has not changed since
  * snapshot now ─┘
  * ```
@@ -12,26 +12,19 @@
  *
  * @module
  */
-import { archivedKeys, type StoredEntry } from "../../node/mod.ts";
-import { latin1Bytes, SystemClock } from "../../../storage/env/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { keyDetails } from "../../wire/keys.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
-import { durationText, parseTime, timeText, versionstampText } from "../../wire/times.ts";
-import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
+import { durationText, timeText } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
-import { type CliIo, readLines } from "../cli_io.ts";
+import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
-import { readImportLine } from "../import/import_line.ts";
-import { keyBehind, type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
+import { type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
 import { counted, grouped, printJson, printTable, Progress, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import {
-  clientOf,
-  diskOf,
-  type KeyOptions,
-  type ServerVerbOptions,
-} from "../support/verb_options.ts";
-import { withoutLease } from "../support/entry_text.ts";
+import { clientOf, type KeyOptions, type ServerVerbOptions } from "../support/verb_options.ts";
+import { exactEntries, type ExactEntry } from "./exact_entries.ts";
+import { linesOf, type PastKeys, rangeOf, writeLines } from "./past_keys.ts";
 
 /** Options of a restore into the running cluster. */
 export interface PrefixOptions extends KeyOptions, ServerVerbOptions, KeyFormOptions {
@@ -66,18 +59,12 @@ interface Difference {
   readonly value?: { readonly valueBase64: string; readonly contentType: string };
   /** The version at which the value expires, or does again. */
   readonly expiresAt?: number;
+  /** Set if the key was or is attached to a lease. It then belongs to the holder: a restored copy would stay forever. */
+  readonly isLeased?: true;
 }
 
-/** An entry of the running cluster. */
-interface CurrentEntry {
-  readonly key: string;
-  readonly versionstamp: string;
-  readonly valueBase64: string;
-  readonly contentType: string;
-  /** The version at which the value expires; `Infinity` if it does not. */
-  readonly expiresAt: number;
-  readonly isLeased: boolean;
-}
+/** The numbers of differences, and of the keys among them that are skipped because of a lease. */
+type Counts = Record<ChangeKind | "leased", number>;
 
 const shownCountMax = 50;
 /** A value that was brought back lives a moment longer than it did. */
@@ -88,106 +75,99 @@ const exactMsMax = 999_999_999;
 /** Above every key, which has one character a byte. */
 const behindAll = "\u0100";
 
-/** Shows how a prefix has changed since a moment and, unless `--diff` is given, brings it back. */
+/**
+ * Shows how a prefix has changed since a moment and, unless `--diff` is given, brings it back.
+ *
+ * @param source.folder A temporary directory, which the caller removes.
+ */
 export async function restorePrefix(
   io: CliIo,
-  options: PrefixOptions & { readonly prefix: string },
-  { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
+  options: PrefixOptions,
+  { past, folder }: { readonly past: PastKeys; readonly folder: string },
 ): Promise<void> {
   const client = clientOf(io, options).retryOverload(io);
-  const folder = await Deno.makeTempDir({ prefix: "ankylo_restore_" });
-  try {
-    const path = `${folder}/differences`;
-    const counts = await writeDifferences(io, path, { archive, moment, client, options, folder });
-    await showDifferences(io, path, { counts, options });
-    const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
-      "deleted",
-      "changed",
-      ...(options.deleteNew === true ? ["new" as const] : []),
-      ...(options.renewTtl === true ? ["expired" as const] : []),
-    ]);
-    const total = [...wanted].reduce((sum, kind) => sum + counts[kind], 0);
-    if (options.diff === true) return;
-    if (total === 0) return io.writeError("nothing to restore\n");
-    if (
-      options.yes !== true && io.isInputTerminal && !io.confirm(`Write ${counted(total, "key")}?`)
-    ) {
-      throw new CliError("cancelled", "Restore cancelled");
-    }
-    const { writtenCount, left, versionstamp } = await writeBack(io, path, {
-      client,
-      wanted,
-      total,
-      label: `restore to ${timeText(moment.version)}`,
-    });
-    if (options.output === "json") {
-      return await printJson(io, { restored: writtenCount, left, versionstamp });
-    }
-    await io.write(`restored ${counted(writtenCount, "key")}\n`);
-    if (left.length === 0) return;
-    await io.write(`skipped ${grouped(left.length)} that changed during the restore:\n`);
-    for (const key of left.slice(0, shownCountMax)) await io.write(`  ${visible(key)}\n`);
-  } finally {
-    await Deno.remove(folder, { recursive: true });
+  const path = `${folder}/differences`;
+  const { leased, ...counts } = await writeDifferences(path, { past, client, options });
+  await showDifferences(io, path, { counts, options, origin: past.origin });
+  if (leased > 0) io.writeError(`${leasedText(leased)}\n`);
+  const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
+    "deleted",
+    "changed",
+    ...(options.deleteNew === true ? ["new" as const] : []),
+    ...(options.renewTtl === true ? ["expired" as const] : []),
+  ]);
+  const total = [...wanted].reduce((sum, kind) => sum + counts[kind], 0);
+  if (options.diff === true) return;
+  if (total === 0) return io.writeError("nothing to restore\n");
+  if (
+    options.yes !== true && io.isInputTerminal && !io.confirm(`Write ${counted(total, "key")}?`)
+  ) {
+    throw new CliError("cancelled", "Restore cancelled");
   }
+  const { writtenCount, left, versionstamp } = await writeBack(io, path, {
+    client,
+    wanted,
+    total,
+    label: `restore to ${timeText(past.version)}`,
+  });
+  if (options.output === "json") {
+    const skipped = leased > 0 && { leased };
+    return await printJson(io, { restored: writtenCount, left, versionstamp, ...skipped });
+  }
+  await io.write(`restored ${counted(writtenCount, "key")}\n`);
+  if (left.length === 0) return;
+  await io.write(`skipped ${grouped(left.length)} that changed during the restore:\n`);
+  for (const key of left.slice(0, shownCountMax)) await io.write(`  ${visible(key)}\n`);
+}
+
+/** Reports the keys that a partial restore leaves out. */
+export function leasedText(count: number): string {
+  return `skipped ${
+    counted(count, "key")
+  } attached to leases, which only a full restore brings back`;
 }
 
 /** Compares then and now, and writes each difference as a line. Returns their numbers. */
 async function writeDifferences(
-  io: CliIo,
   path: string,
-  { archive, moment, client, options, folder }: {
-    readonly archive: OpenArchive;
-    readonly moment: FoundMoment;
+  { past, client, options }: {
+    readonly past: PastKeys;
     readonly client: ServerCalls;
     readonly options: PrefixOptions;
-    readonly folder: string;
   },
-): Promise<Record<ChangeKind, number>> {
-  const { keyBase64, isExactKey = false } = options;
+): Promise<Counts> {
+  const { keyBase64, isExactKey } = options;
   const prefix = prefixText(options.prefix, keyBase64);
   const target = options.intoPrefix === undefined
     ? prefix
     : prefixText(options.intoPrefix, keyBase64);
-  const counts = { deleted: 0, changed: 0, new: 0, expired: 0 };
-  const progress = new Progress(io, { unit: "bytes", total: 1 });
-  const reading = {
-    store: archive.store,
-    folder: moment.past.folder,
-    disk: diskOf(io, options),
-    clock: new SystemClock(),
-    scratchDirectory: `${folder}/pieces`,
-    onProgress: (done: { readBytes: number; totalBytes: number }) =>
-      progress.update(done.readBytes, done.totalBytes),
-  };
+  const counts = { deleted: 0, changed: 0, new: 0, expired: 0, leased: 0 };
+  const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
+  const openNow = () => exactEntries(client.lines(`/v1/kv${query}`));
+  const moved = { prefix, target, to: past.version, renews: options.renewTtl === true };
+  const then = past.entries();
   const lines = async function* () {
-    const then = archivedKeys(reading, { to: moment.version, prefix, isExactKey });
-    const start = latin1Bytes(target);
-    const range = isExactKey ? { start, end: keyBehind(start) } : { prefix: start };
-    const moved = { prefix, target, to: moment.version, renews: options.renewTtl === true };
-    for await (const difference of differences(then, () => currentEntries(client, range), moved)) {
+    for await (const difference of differences(then, openNow, moved)) {
       // This byte continues the last part of a tuple; see `tupleEnd`.
       if (options.keyFormat === "tuple" && atob(difference.keyBase64)[target.length] === "\xff") {
         continue;
       }
-      counts[difference.kind]++;
-      yield `${JSON.stringify(difference)}\n`;
+      counts[difference.isLeased ? "leased" : difference.kind]++;
+      if (!difference.isLeased) yield JSON.stringify(difference);
     }
   };
   try {
-    // The stream closes the file.
-    const file = await Deno.open(path, { write: true, createNew: true });
-    await ReadableStream.from(lines()).pipeThrough(new TextEncoderStream()).pipeTo(file.writable);
+    await writeLines(path, lines());
   } finally {
-    progress.stop();
+    await then.return();
   }
   return counts;
 }
 
 /** Yields the differences of two sides that come in the order of their keys. */
 async function* differences(
-  then: AsyncIterator<StoredEntry, void>,
-  openNow: () => AsyncIterator<CurrentEntry, void>,
+  then: AsyncIterator<ExactEntry, void>,
+  openNow: () => AsyncIterator<ExactEntry, void>,
   { prefix, target, to, renews }: {
     readonly prefix: string;
     readonly target: string;
@@ -225,59 +205,30 @@ async function* differences(
 
 /** Returns the difference of a key; undefined if it has the same value, for as long as then. */
 function compared(
-  old: StoredEntry | undefined,
-  current: CurrentEntry | undefined,
+  old: ExactEntry | undefined,
+  current: ExactEntry | undefined,
   nowVersion: number,
 ): Omit<Difference, "keyBase64"> | undefined {
-  // Such a key belongs to the holder of its lease. A restored copy would never go.
-  if (old?.lease !== undefined || current?.isLeased) return undefined;
+  const leased = old?.isLeased || current?.isLeased ? { isLeased: true } as const : {};
   const now = current?.versionstamp ?? null;
-  if (old === undefined) return { kind: "new", then: null, now };
-  const then = versionstampText(old.version);
+  if (old === undefined) return { kind: "new", then: null, now, ...leased };
   // Equal versions prove nothing: under another prefix it is another key, perhaps of the same commit.
-  const value = { valueBase64: old.bytes.toBase64(), contentType: old.contentType };
-  const { expiresAt } = old;
-  const isSame = current?.valueBase64 === value.valueBase64 &&
-    current.contentType === value.contentType &&
-    current.expiresAt + lifeMicrosMin >= (expiresAt ?? Infinity);
+  const { versionstamp: then, valueBase64, contentType, expiresAt } = old;
+  const isSame = current?.valueBase64 === valueBase64 && current.contentType === contentType &&
+    current.isLeased === old.isLeased &&
+    (current.expiresAt ?? Infinity) + lifeMicrosMin >= (expiresAt ?? Infinity);
   if (isSame) return undefined;
   const isExpired = expiresAt !== undefined && expiresAt <= nowVersion;
   const kind = isExpired ? "expired" : current === undefined ? "deleted" : "changed";
-  return { kind, then, now, value, expiresAt };
-}
-
-/** Yields the keys of the running cluster in a range, all at one version. */
-async function* currentEntries(
-  client: ServerCalls,
-  range: Partial<Record<"prefix" | "start" | "end", Uint8Array>>,
-): AsyncGenerator<CurrentEntry, void, undefined> {
-  const query = queryOf({ ...range, exact: "true" });
-  for await (const line of client.lines(`/v1/kv${query}`)) {
-    const { versionstamp, expiresAt } = JSON.parse(line) as {
-      readonly versionstamp: string;
-      readonly expiresAt: string | null;
-    };
-    // Expired values are not listed, so none is left out.
-    const plain = withoutLease(line);
-    const entry = readImportLine(plain, 0);
-    if (entry === undefined) continue;
-    const { key, keyBase64, valueBase64, contentType } = entry;
-    yield {
-      key: prefixText(key ?? keyBase64, key === undefined),
-      versionstamp,
-      valueBase64,
-      contentType,
-      expiresAt: parseTime(expiresAt ?? "") ?? Infinity,
-      isLeased: plain !== line,
-    };
-  }
+  return { kind, then, now, value: { valueBase64, contentType }, expiresAt, ...leased };
 }
 
 /** Prints the numbers of the differences, and the first of them; as JSON all of them. */
 async function showDifferences(
   io: CliIo,
   path: string,
-  { counts, options }: {
+  { counts, options, origin }: {
+    readonly origin: PastKeys["origin"];
     readonly counts: Readonly<Record<ChangeKind, number>>;
     readonly options: PrefixOptions;
   },
@@ -285,7 +236,7 @@ async function showDifferences(
   const isJson = options.output === "json";
   if (isJson && options.diff !== true) return;
   const rows: string[][] = [];
-  for await (const { kind, keyBase64, then, now } of linesOf(path)) {
+  for await (const { kind, keyBase64, then, now } of differencesIn(path)) {
     if (isJson) await printJson(io, { change: kind, ...keyDetails(atob(keyBase64)), then, now });
     else if (
       rows.push([changeTexts[kind], shownKey({ keyBase64 }), then ?? "", now ?? ""]) ===
@@ -294,7 +245,7 @@ async function showDifferences(
   }
   if (isJson) return;
   if (rows.length > 0) {
-    await printTable(io, ["change", "key", "archived version", "current version"], rows);
+    await printTable(io, ["change", "key", `${origin} version`, "current version"], rows);
   }
   const total = Object.values(counts).reduce((sum, count) => sum + count, 0);
   const shown = total > rows.length ? `, of which ${rows.length} are shown` : "";
@@ -338,7 +289,7 @@ async function writeBack(
     length = 0;
   };
   try {
-    for await (const difference of linesOf(path)) {
+    for await (const difference of differencesIn(path)) {
       if (!wanted.has(difference.kind)) continue;
       const added = (difference.value?.valueBase64.length ?? 0) + difference.keyBase64.length;
       if (step.length === transactionCheckCountMax || length + added > stepLengthMax) {
@@ -406,8 +357,6 @@ function ttlText(expiresAt: number): string {
   return durationText(leftMs <= exactMsMax ? leftMs : Math.ceil(leftMs / 1_000) * 1_000);
 }
 
-async function* linesOf(path: string): AsyncGenerator<Difference, void, undefined> {
-  // The stream closes the file.
-  const file = await Deno.open(path);
-  for await (const line of readLines(file.readable)) if (line !== "") yield JSON.parse(line);
+async function* differencesIn(path: string): AsyncGenerator<Difference, void, undefined> {
+  for await (const line of linesOf(path)) yield JSON.parse(line);
 }

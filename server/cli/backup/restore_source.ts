@@ -4,10 +4,21 @@
  * @module
  */
 import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../node/mod.ts";
-import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
+import {
+  choicesText,
+  findMoment,
+  type FoundMoment,
+  type OpenArchive,
+  unrelatedTo,
+} from "./archive_moment.ts";
+import { type ArchiveOptions, openArchive } from "./archive_options.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { localTimeText, readMoment } from "../support/moment_argument.ts";
+import { ageText } from "../support/output.ts";
+
+/** Distance of versions from the clock here, from which on a time may mean something else than is meant. */
+const aheadMsMax = 60_000;
 
 /** A resolved recovery target. */
 export interface RestoreSource {
@@ -16,6 +27,45 @@ export interface RestoreSource {
   readonly moment: FoundMoment;
   /** Set if the target lies in a pending log. */
   readonly pendingLog: string | undefined;
+}
+
+/** An archive that has a recovery target. */
+export interface OpenSource extends Omit<RestoreSource, "store"> {
+  /** Without the pending log. */
+  readonly opened: OpenArchive;
+  readonly archive: OpenArchive & { readonly url: string };
+}
+
+/** Opens the archive, resolves `--to`, and reports the result on stderr. @throws {CliError | ArchiveError} */
+export async function openRestoreSource(
+  io: CliIo,
+  options: ArchiveOptions & { readonly to: string; readonly pendingLog?: string },
+): Promise<OpenSource> {
+  const opened = await openArchive(io, options);
+  const { store, moment, pendingLog } = await findRestoreSource(io, opened, options);
+  const archive = { ...opened, store };
+  const { version, past } = moment;
+  io.writeError(
+    `recovery target ${localTimeText(version)}, from ${past.folder || archive.target}\n`,
+  );
+  const unrelated = await unrelatedTo(archive, past);
+  if (unrelated.length > 0) {
+    io.writeError(
+      `this timeline is not known to continue earlier ones: ${choicesText(archive, unrelated)}\n`,
+    );
+  }
+  if (version === past.reach.at(-1)?.to && past.logEnd > version) {
+    io.writeError(
+      `the cluster ran until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
+        "later writes are not restored\n",
+    );
+  }
+  const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
+  if (aheadMs > aheadMsMax && moment.clockNote === undefined) {
+    const note = `the archive's latest timestamp is ${ageText(aheadMs)} ahead of the local clock`;
+    io.writeError(`${note}: --to refers to the archive's timestamps\n`);
+  }
+  return { opened, archive, moment, pendingLog };
 }
 
 /** Resolves `--to`. @throws {CliError} `not_covered`, also if `latest` is ambiguous. @throws {ArchiveError} */

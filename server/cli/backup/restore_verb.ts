@@ -1,9 +1,9 @@
 /**
- * `ankylo restore`: brings a past state back out of an archive.
+ * `ankylo restore`: brings a past state back out of an archive, or out of retained versions.
  *
  * ```
  * --data-dir DIR                 everything, or one prefix, into a new folder   (server/backup/restored_folder.ts)
- * --prefix P, --key K            one prefix or key into the running cluster     (restore_prefix.ts)
+ * --prefix P, --key K            one prefix or key into the running cluster     (restore_live.ts)
  * neither                        everything into an empty running cluster       (restore_into_cluster.ts)
  * ```
  *
@@ -19,46 +19,34 @@ import {
 } from "../../node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { seedFromHost } from "../../assemble.ts";
-import { choicesText, type FoundMoment, type OpenArchive, unrelatedTo } from "./archive_moment.ts";
-import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
+import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
+import { withArchive } from "./archive_options.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { prefixText } from "../support/key_argument.ts";
-import { localTimeText, momentHelp, withLocalTimes } from "../support/moment_argument.ts";
-import {
-  ageText,
-  grouped,
-  printJson,
-  Progress,
-  shellOptions,
-  sizeText,
-} from "../support/output.ts";
+import { momentHelp, withLocalTimes } from "../support/moment_argument.ts";
+import { grouped, printJson, Progress, shellOptions, sizeText } from "../support/output.ts";
 import { printNotRestored, restoreIntoCluster } from "./restore_into_cluster.ts";
+import { type LiveOptions, restoreLive } from "./restore_live.ts";
 import { showPlan } from "./restore_plan.ts";
-import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
-import { findRestoreSource } from "./restore_source.ts";
+import { leasedText } from "./restore_prefix.ts";
+import { openRestoreSource } from "./restore_source.ts";
 import { diskOf, wholeNumber, withExamples } from "../support/verb_options.ts";
 
-interface RestoreOptions extends ArchiveOptions, PrefixOptions {
-  readonly to: string;
+interface RestoreOptions extends LiveOptions {
   readonly key?: string;
   readonly dataDir?: string;
   readonly shards?: number;
-  readonly dryRun?: boolean;
   readonly withTokens?: boolean;
-  readonly pendingLog?: string;
 }
-
-/** Distance of versions from the clock here, from which on a time may mean something else than is meant. */
-const aheadMsMax = 60_000;
 
 export function addRestore(program: Command, io: CliIo): void {
   const command = program
     .command("restore")
     .description(
-      "restore data to a point in time from an archive. Restores into a new " +
-        "directory with --data-dir, into a live cluster with --prefix or --key, and otherwise " +
-        "into an empty running cluster",
+      "restore data to a point in time. Restores into a live cluster with --prefix or --key, " +
+        "which needs no archive within the retention period. Restores an archive into a new " +
+        "directory with --data-dir, and otherwise into an empty running cluster",
     )
     .requiredOption("--to <time>", `recovery target (inclusive): ${momentHelp}`, once("--to"))
     .option(
@@ -127,30 +115,9 @@ async function runRestore(io: CliIo, options: RestoreOptions): Promise<void> {
 async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   const { dataDir, prefix } = options;
   refuseOthers(options);
-  const opened = await openArchive(io, options);
-  const { store, moment, pendingLog } = await findRestoreSource(io, opened, options);
-  const archive = { ...opened, store };
+  if (dataDir === undefined && prefix !== undefined) return await restoreLive(io, options);
+  const { opened, archive, moment, pendingLog } = await openRestoreSource(io, options);
   const { version, past } = moment;
-  io.writeError(
-    `recovery target ${localTimeText(version)}, from ${past.folder || archive.target}\n`,
-  );
-  const unrelated = await unrelatedTo(archive, past);
-  if (unrelated.length > 0) {
-    io.writeError(
-      `this timeline is not known to continue earlier ones: ${choicesText(archive, unrelated)}\n`,
-    );
-  }
-  if (version === past.reach.at(-1)?.to && past.logEnd > version) {
-    io.writeError(
-      `the cluster ran until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
-        "later writes are not restored\n",
-    );
-  }
-  const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
-  if (aheadMs > aheadMsMax && moment.clockNote === undefined) {
-    const note = `the archive's latest timestamp is ${ageText(aheadMs)} ahead of the local clock`;
-    io.writeError(`${note}: --to refers to the archive's timestamps\n`);
-  }
   if (options.dryRun === true) return await showPlan(io, options, { archive, moment });
   if (dataDir !== undefined) {
     const configuration = await readConfiguration({
@@ -162,9 +129,6 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
       withoutTokens: options.withTokens === true ? undefined : "--with-tokens was not given",
     });
     return await restoreInto(io, { ...options, dataDir, configuration }, { archive, moment });
-  }
-  if (prefix !== undefined) {
-    return await restorePrefix(io, { ...options, prefix }, { archive, moment });
   }
   // A path counts on this machine, and parameters of a bucket on the nodes too.
   const from = options.from?.startsWith("s3:") === true ? options.from : archive.url;
@@ -219,6 +183,7 @@ async function restoreInto(
   });
   progress.stop();
   for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
+  if (report.leasedCount > 0) io.writeError(`${leasedText(report.leasedCount)}\n`);
   for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
   for (const warning of report.warnings) io.writeError(`${warning}\n`);
   const { notRestored, tokens } = options.configuration;

@@ -1,9 +1,8 @@
-import { deepEqual, equal, match } from "node:assert/strict";
-import { readConfig } from "../../../../server/config/config.ts";
-import { createServer } from "../../../../server/mod.ts";
-import { silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { connect } from "../../../../client/mod.ts";
+import { SystemClock } from "../../../../storage/env/mod.ts";
 import { isLongRun } from "../../../support/share.ts";
-import { cli, smallNode, withNode } from "../harness.ts";
+import { cli, withNode } from "../harness.ts";
 
 async function call(url: string, method = "GET", body?: unknown) {
   const headers = { "content-type": "application/json" };
@@ -35,8 +34,11 @@ Deno.test("leases come back with a restore or a promotion, but not with an expor
     for (const key of attached) {
       // Some are in the full backup, and the others in the log.
       if (key === "s/3") equal((await run(["backup"])).exitCode, 0);
-      await call(`${url}/v1/kv/${key}?lease=${lease}`, "PUT", { lease: "abc" });
+      await call(`${url}/v1/kv/${key}?lease=${lease}${key === "s/2" ? "&ttl=1h" : ""}`, "PUT", {
+        lease: "abc",
+      });
     }
+    await call(`${url}/v1/admin/indexes?prefix=s/&fields=lease`, "PUT");
     const point = await run(["restore-point", "create", "point"]);
     equal(point.exitCode, 0, point.stderr);
     await withNode(async (run, standby) => {
@@ -48,6 +50,9 @@ Deno.test("leases come back with a restore or a promotion, but not with an expor
       deepEqual(await keysAt(standby.url), ["s/plain"]);
     }, { follow: `file://${archive}/a`, shards: "2" });
 
+    const kept = await run(["backup", "keep", "kept"]);
+    equal(kept.exitCode, 0, kept.stderr);
+
     const exported = await run(["export", "s/"]);
     equal(JSON.parse(exported.stdout).key, "s/plain");
     match(exported.stderr, /left out 4 keys/);
@@ -56,17 +61,69 @@ Deno.test("leases come back with a restore or a promotion, but not with an expor
     await call(`${url}/v1/kv/s/new?lease=${id}`, "PUT", 1);
     const diff = await run([...from, "--prefix", "s/", "--diff", "--output", "json"]);
     deepEqual([diff.exitCode, diff.stdout], [0, ""]);
-    match((await run(["undelete", "s/1"])).stderr, /detached/);
+    match(diff.stderr, /skipped 5 keys attached to leases/);
+    match((await run([...from, "--prefix", "s/", "--dry-run"])).stderr, /4 keys attached/);
+    await run([...from, "--prefix", "s/", "--into-prefix", "t/", "--renew-ttl"]);
+    deepEqual(await keysAt(url), ["s/new", "s/plain", "t/plain"]);
   }, { archive: `file://${archive}/a`, shards: "3" });
 
-  const dataDir = `${archive}/restored`;
-  const restored = await cli([...from, "--data-dir", dataDir, "--shards", "5"]);
-  equal(restored.exitCode, 0, restored.stderr);
-  const config = readConfig({ flags: { dataDir, listen: "127.0.0.1:0", ...smallNode } });
-  const server = createServer({ config, parts: { logger: silentLogger } });
-  await server.start();
-  cleanup.defer(() => server.stop());
-  deepEqual((await call(`${server.url}/v1/leases/${lease}`)).keys, attached);
-  await call(`${server.url}/v1/leases/${lease}`, "DELETE");
-  deepEqual(await keysAt(server.url), ["s/plain"]);
+  const holdsLease = async (url: string) => {
+    deepEqual((await call(`${url}/v1/leases/${lease}`)).keys, attached);
+    await call(`${url}/v1/leases/${lease}`, "DELETE");
+    deepEqual(await keysAt(url), ["s/plain"]);
+  };
+  const restore = async (args: string[], name: string, check: (url: string) => Promise<void>) => {
+    const dataDir = `${archive}/${name}`;
+    const { exitCode, stderr } = await cli([...args, "--data-dir", dataDir]);
+    equal(exitCode, 0, stderr);
+    await withNode((_, { url }) => check(url), { dataDir });
+    return stderr;
+  };
+  await restore([...from, "--shards", "5"], "resharded", holdsLease);
+  await restore([...from.slice(0, -1), "kept", "--renew-ttl"], "renewed", holdsLease);
+  await withNode(async (run, { url }) => {
+    equal((await run([...from, "--renew-ttl"])).exitCode, 0);
+    await holdsLease(url);
+  });
+  for (const flags of [[], ["--renew-ttl", "--shards", "1"]]) {
+    const args = [...from, "--prefix", "s/", ...flags];
+    const stderr = await restore(args, `prefix${flags.length}`, async (url) => {
+      deepEqual(await keysAt(url), ["s/plain"]);
+      equal((await call(`${url}/v1/kv?prefix=s/&where=lease=abc&count_only`)).count, 0);
+    });
+    match(stderr, /skipped 4 keys attached to leases/);
+  }
+  const stderr = await restore([...from, "--key", "s/1"], "key", async (url) => {
+    deepEqual(await keysAt(url), []);
+  });
+  match(stderr, /skipped 1 key attached/);
+});
+
+Deno.test("undelete, revert and import never make a leased key permanent unnoticed", async () => {
+  await withNode(async (run, { url }) => {
+    const { id } = await call(`${url}/v1/leases`, "POST", { ttl: "1h" });
+    const { versionstamp } = await call(`${url}/v1/kv/s/1?lease=${id}`, "PUT", { n: 1 });
+    await run(["put", "s/plain", "1"]);
+    const listed = await run(["list", "s/", "--output", "json"]);
+    const imported = await run(["import", "-", "--records", "entries", "--key-prefix", "copy/"], {
+      stdin: listed.stdout,
+    });
+    equal(imported.exitCode, 0, imported.stderr);
+    match(imported.stderr, /attached to leases: 1/);
+    match((await run(["export", "s/", "--columns", "n"])).stderr, /included 1 key attached/);
+
+    await run(["del", "s/1"]);
+    match((await run(["undelete", "s/1"])).stderr, /attached to lease \w+ again/);
+    deepEqual(await call(`${url}/v1/kv/s/1`), { n: 1 });
+    await call(`${url}/v1/leases/${id}`, "DELETE");
+    for (const flags of [[], ["--to", versionstamp]]) {
+      const { exitCode, stderr } = await run(["undelete", "s/1", ...flags]);
+      equal(exitCode, 1);
+      match(stderr, /lease_not_found: .*--no-ttl/);
+    }
+    await rejects(connect(url).revert("s/1", versionstamp, { keepLease: true }), { code: "gone" });
+    deepEqual(await keysAt(url), ["copy/s/plain", "s/plain"]);
+    match((await run(["undelete", "s/1", "--no-ttl"])).stderr, /lease_detached/);
+    deepEqual(await keysAt(url), ["copy/s/plain", "s/1", "s/plain"]);
+  });
 });
