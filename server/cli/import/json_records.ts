@@ -49,6 +49,10 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
         if (text.includes(undecodable) || name?.includes(undecodable)) {
           throw new TypeError(undecodableReason);
         }
+        if (hasEntries && isLeased(text)) {
+          if (!isSkipped) context.note("keys skipped because they were attached to leases");
+          continue;
+        }
         list.push(convert({ text, line, name }));
       } catch (error) {
         firstText = "";
@@ -142,6 +146,13 @@ function converterOf(input: TextInput): (record: RecordText) => InputRecord {
   if (template === undefined) return exportedEntry;
   const keyed = { ...input, template };
   return (record) => documentEntry(record, keyed);
+}
+
+/** Recognizes an entry of a list that had a lease. That lease is not in this cluster, so the key would stay forever. */
+function isLeased(text: string): boolean {
+  if (!text.includes('"lease"')) return false;
+  const { lease, versionstamp } = parseObject(text);
+  return typeof lease === "string" && typeof versionstamp === "string";
 }
 
 function exportedEntry({ text, line }: RecordText): InputRecord {

@@ -97,7 +97,7 @@ async function runExport(
     progress,
     format,
     // An import could not attach them, and they would stay for ever. Columns are not for importing.
-    leased: columns === undefined ? { count: 0 } : undefined,
+    leased: { count: 0, isIncluded: columns !== undefined },
   };
   let entryCount: number;
   try {
@@ -108,8 +108,13 @@ async function runExport(
     progress.stop();
   }
   for (const remark of format.remarks?.() ?? []) io.writeError(`${remark}\n`);
-  if (source.leased?.count) {
-    io.writeError(`left out ${counted(source.leased.count, "key", "keys")} attached to leases\n`);
+  if (source.leased.count > 0) {
+    const keys = `${counted(source.leased.count, "key", "keys")} attached to leases`;
+    io.writeError(
+      source.leased.isIncluded
+        ? `included ${keys}, which an import would make permanent\n`
+        : `left out ${keys}\n`,
+    );
   }
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
 }
@@ -127,8 +132,8 @@ interface Source {
   readonly path: string;
   readonly progress: Progress;
   readonly format: ExportFormat;
-  /** Counts the keys that are left out because they have a lease. Undefined to export them. */
-  readonly leased: { count: number } | undefined;
+  /** Counts the keys that have a lease. */
+  readonly leased: { count: number; readonly isIncluded: boolean };
 }
 
 async function writeFile(source: Source, path: string): Promise<number> {
@@ -158,9 +163,9 @@ async function copyEntries(
   let entryCount = 0;
   let piece = source.format.head;
   for await (const line of source.client.lines(source.path)) {
-    if (source.leased !== undefined && withoutLease(line) !== line) {
+    if (withoutLease(line) !== line) {
       source.leased.count++;
-      continue;
+      if (!source.leased.isIncluded) continue;
     }
     piece += source.format.entry(line, entryCount++);
     if (piece.length < pieceLengthMax) continue;

@@ -6,6 +6,8 @@
  * 2. The server writes the old value again as a new commit, but only if the key has not changed since
  *    (`If-None-Match: *` or `If-Match`). A concurrent write wins, and the verb reports that.
  *
+ * A version that had a lease is attached to it again. Only `--ttl` or `--no-ttl` restores it without that lease.
+ *
  * @module
  */
 import type { Command } from "commander";
@@ -38,10 +40,10 @@ export function addUndelete(program: Command, io: CliIo): void {
     )
     .option(
       "--ttl <duration>",
-      "time to live, such as 30m (default: keep the expiry of that version, unless it has passed)",
+      "time to live, such as 30m (default: keep the lease of that version, and its expiry unless it has passed)",
       ttl,
     )
-    .option("--no-ttl", "restore the value without an expiry");
+    .option("--no-ttl", "restore the value without an expiry or a lease");
   withServer(command, [
     "undelete user/1",
     "undelete user/1 --to 2026-11-23T08:00:00Z",
@@ -72,6 +74,7 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
     : undefined;
   const hasExpired = old !== undefined && remainingMs(old) === 0;
   const ttl = old === undefined || hasExpired ? options.ttl || undefined : remainingTtl(old);
+  const lease = old?.headers.get("ankylo-lease") ?? undefined;
   const answer = await client.json(historyPath(key), {
     method: "POST",
     headers: {
@@ -79,18 +82,36 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
       "idempotency-key": crypto.randomUUID(),
       ...(current === undefined ? { "if-none-match": "*" } : { "if-match": current }),
     },
-    body: JSON.stringify({ revertTo, ttl }),
+    body: JSON.stringify({ revertTo, ttl, keepLease: lease === undefined ? undefined : true }),
+  }).catch((error) => {
+    throw lease === undefined ? error : leaseError(error, { text, lease });
   });
   if (hasExpired) {
     io.writeError(
       "that version had expired, so the key now has no TTL; set one with `ankylo touch`\n",
     );
   }
-  if (old?.headers.has("ankylo-lease")) {
-    io.writeError("that version had a lease, but the key is now detached from it\n");
-  }
+  if (lease !== undefined) io.writeError(`the key is attached to lease ${lease} again\n`);
   if (options.output === "json") return await printJson(io, { ...answer, revertedTo: revertTo });
   await io.write(`${answer.versionstamp}\n`);
+}
+
+/** Explains why a key cannot be attached again. Other errors are returned as they are. */
+function leaseError(
+  error: unknown,
+  { text, lease }: { readonly text: string; readonly lease: string },
+): unknown {
+  if (!(error instanceof CliError)) return error;
+  const isOldServer = (error.cause as { field?: string } | undefined)?.field === "keepLease";
+  const reason = error.code === "lease_not_found"
+    ? "which has ended"
+    : isOldServer
+    ? "and this server cannot attach it again"
+    : `and cannot be attached again (${error.message})`;
+  if (!isOldServer && !/^(lease_|forbidden$|refused$)/.test(error.code)) return error;
+  const message = `Cannot undelete ${JSON.stringify(text)}: that version had lease ${lease}, ` +
+    `${reason}; use --ttl or --no-ttl to restore it detached`;
+  return new CliError(error.code, message, { cause: error });
 }
 
 /** Returns the entity tag of a key's value, if it has one. */
