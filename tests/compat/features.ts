@@ -22,8 +22,12 @@ export interface WrittenFeatures {
   readonly writtenAtMicros: number;
 }
 
-// deno-lint-ignore no-explicit-any
-type Answer = any;
+/** The fields of responses, and of the items in their lists. Each response has only some. */
+type Answer =
+  & Readonly<Record<"id", string>>
+  & Readonly<Record<"entries" | "indexes" | "keys" | "versions", readonly Item[]>>
+  & Item;
+type Item = Readonly<Record<string, unknown>>;
 type Call = (request: string, body?: unknown, contentType?: string) => Promise<Answer>;
 
 /** The time after which every delay and job lease of a set is over. */
@@ -48,8 +52,7 @@ export async function writeFeatures(
   await must("PUT admin/indexes?prefix=~seat/&fields=row,number", { unique: true });
   await until(
     "the index",
-    async () =>
-      (await must("GET admin/indexes")).indexes.every(({ state }: Answer) => state === "ready"),
+    async () => (await must("GET admin/indexes")).indexes.every(({ state }) => state === "ready"),
   );
   for (const number of spread) await must(`PUT kv/~seat/${number}`, { row: "A", number });
   await must("PATCH kv/~seat/0", { row: "B" }, "application/merge-patch+json");
@@ -127,7 +130,7 @@ export async function checkFeatures(
     await untilHolds(async () => equal((await call("GET kv/~lease/brief")).code, "key_not_found"));
     const [ended, attached] = (await call("GET history/~lease/brief")).versions;
     deepEqual([ended.op, attached.lease], ["delete", ids.leases.brief]);
-    ok(Date.parse(ended.time) > writtenAtMicros / 1_000, "the lease ended on this node");
+    ok(Date.parse(String(ended.time)) > writtenAtMicros / 1_000, "the lease ended on this node");
   }
   pass(featureDelayMs + 120_000);
   for (const { call, ids } of all) {
@@ -140,7 +143,7 @@ export async function checkFeatures(
 
 async function checkDocuments(call: Call): Promise<void> {
   const { entries } = await call("GET kv?prefix=~doc/");
-  deepEqual(entries.map(({ value, expiresAt }: Answer) => [value, expiresAt !== null]), [
+  deepEqual(entries.map(({ value, expiresAt }) => [value, expiresAt !== null]), [
     [{ stock: 3, tags: ["x", "y"], price: 9.5 }, true],
     [2, true],
   ]);
@@ -163,7 +166,7 @@ async function checkLeases(call: Call, { leases }: FeatureIds): Promise<void> {
   equal((await call(`GET leases/${leases.held}`)).keys.length, spread.length + 1);
   equal((await call(`DELETE leases/${leases.held}`)).revoked, true);
   deepEqual(
-    (await call("GET kv?prefix=~lease/&start=~lease/c")).entries.map(({ value }: Answer) => value),
+    (await call("GET kv?prefix=~lease/&start=~lease/c")).entries.map(({ value }) => value),
     [2],
   );
 }
@@ -172,7 +175,9 @@ async function checkJobs(call: Call, { jobs }: FeatureIds): Promise<void> {
   const states = [];
   for (const name of queues) {
     const depth = await call(`GET queue/~${name}?fresh`);
-    states.push(["ready", "delayed", "leased", "dead"].filter((state) => depth[state] > 0).join());
+    states.push(
+      ["ready", "delayed", "leased", "dead"].filter((state) => depth[state] !== 0).join(),
+    );
   }
   deepEqual(states, ["ready", "delayed", "leased", "ready", "leased", "leased", "dead"]);
   const take = (name: string) => call(`POST queue/~${name}/take`);
