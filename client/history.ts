@@ -72,13 +72,21 @@ export async function* historyOf(
 export async function revert(
   connection: Connection,
   { key, to }: { readonly key: Key; readonly to: Moment },
-  options: Call & { readonly ttl?: Duration; readonly ifVersion?: string | null },
+  options: Call & {
+    readonly ttl?: Duration;
+    readonly ifVersion?: string | null;
+    readonly keepLease?: boolean;
+  },
 ): Promise<string> {
   const { versionstamp } = await connection.send<Shown>({
     path: historyPath(nameOf(key)),
     key: nameOf(key),
     headers: conditionHeaders(options.ifVersion),
-    body: JSON.stringify({ revertTo: momentOf(to), ttl: options.ttl }),
+    body: JSON.stringify({
+      revertTo: momentOf(to),
+      ttl: options.ttl,
+      keepLease: options.keepLease,
+    }),
     isWrite: true,
     options,
   });

@@ -194,7 +194,7 @@ class MemoryStore {
         cursor: all.length > versions.length ? versions.at(-1)?.versionstamp : null,
       };
     }
-    const { revertTo, ttl } = JSON.parse(body);
+    const { revertTo, ttl, keepLease } = JSON.parse(body);
     const earlier = this.#log.valuesAt(versionAt(revertTo)).get(key);
     if (earlier === undefined) throw missing();
     const ifMatch = headers.get("if-match")?.replaceAll('"', "");
@@ -204,6 +204,7 @@ class MemoryStore {
       op: "set",
       key,
       ttl,
+      lease: keepLease ? earlier.lease : undefined,
       ifMatch,
       ifNoneMatch,
     });

@@ -148,7 +148,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return collectable(historyOf(connection, key, options)) as never;
     },
     revert(key, to, options = {}) {
-      checkOptions("revert", options, ["ttl", "ifVersion"]);
+      checkOptions("revert", options, ["ttl", "ifVersion", "keepLease"]);
       return connection.during(() => revert(connection, { key, to }, options));
     },
     list(range: Range, options: Selecting = {}) {

@@ -525,7 +525,12 @@ export interface Client extends AsyncDisposable {
   revert(
     key: Key,
     to: Moment,
-    options?: Call & { readonly ttl?: Duration; readonly ifVersion?: string | null },
+    options?: Call & {
+      readonly ttl?: Duration;
+      readonly ifVersion?: string | null;
+      /** Attaches the key to the lease that it had then, and fails if that has ended. By default it is detached. */
+      readonly keepLease?: boolean;
+    },
   ): Promise<string>;
   /** Lists a range without its values. */
   list(range: Range, options: Listing & KeysOnly): Entries<undefined>;

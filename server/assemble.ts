@@ -450,6 +450,7 @@ function diskSizeBytes(folder: string): number | undefined {
 function storeAccess(config: ServerConfig): StoreAccess {
   return {
     environment: (name) => Deno.env.get(name),
+    directory: config.workingDirectory,
     keyFile: config.text("archiveKeyFile"),
     encryptionKeyFile: config.text("encryptionKeyFile"),
   };

@@ -16,6 +16,7 @@
 import { DescriptorReserve, type Timer } from "../storage/env/mod.ts";
 import { ApiListener } from "./http/api_listener.ts";
 import { assemble, type Assembly, type HostParts } from "./assemble.ts";
+import { withAbsolutePaths } from "./config/absolute_paths.ts";
 import { readArchives } from "./config/archive_settings.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
 import type { ServerConfig } from "./config/config.ts";
@@ -80,7 +81,7 @@ export interface Server {
 }
 
 /**
- * Returns a node that does not run yet.
+ * Returns a node that does not run yet. Relative paths are resolved now, in the current working directory.
  *
  * @example
  * ```ts
@@ -96,7 +97,7 @@ export interface Server {
  * ```
  */
 export function createServer(options: ServerOptions): Server {
-  return new NodeServer(options);
+  return new NodeServer({ ...options, config: withAbsolutePaths(options.config) });
 }
 
 class NodeServer implements Server {

@@ -16,6 +16,7 @@ export const warningCodes = [
   "append_breaks_json",
   "linked_field_add",
   "former_primary",
+  "lease_detached",
 ] as const;
 
 /** The code of a warning. */

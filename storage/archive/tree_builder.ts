@@ -68,6 +68,8 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions 
   treeOf(treeKey: string): number;
   /** Returns the key in the index of expiries for a tree key whose value expires. */
   indexKeyOf(due: number, treeKey: string): string;
+  /** Tells whether a value is left out. Requires a `prefix`, with which every value is merged. */
+  isOmitted?(envelope: Uint8Array): boolean;
   /** Changes each value that expires. */
   envelopeOf?(envelope: Uint8Array, treeKey: string): Uint8Array;
   /** Is told the changes of the catalog up to `to`. Returns undefined if values have no derived entries. */
@@ -238,6 +240,7 @@ async function mergeInto(
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     const tree = trees[treeOf(key)];
     if (kind === EntryKind.tombstone && !tree.isLayered) continue;
+    if (request.isOmitted?.(source.subarray(valueStart, valueEnd))) continue;
     const { users } = tree;
     if (users.isFullBefore(key)) await users.endTable();
     const due = expiryOf(key, kind, source, valueStart, valueEnd, expiryFlag);

@@ -3,7 +3,7 @@
  * [--before FOLDER] [--size 10GB]`.
  *
  * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
- * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, links,
+ * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, rebuild, links,
  * network, contention, scale-out, scale-sim, idle-shards, switchover, import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -44,6 +44,7 @@ import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
 import { runQueriesPart } from "./queries_part.ts";
 import { runQueuesPart } from "./queues_part.ts";
+import { runRebuildPart } from "./rebuild_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runScaleOutPart } from "./scale_out_part.ts";
@@ -95,6 +96,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     groups: runGroupsPart,
     "idle-shards": runIdleShardsPart,
     backup: runBackupPart,
+    rebuild: runRebuildPart,
     encryption: runEncryptionPart,
     links: runLinksPart,
     access: runAccessPart,

@@ -200,6 +200,58 @@ trial("restore a prefix, and everything", [], async (given) => {
   match(await run("ankylo get user/1"), /^Ada/);
 });
 
+trial("undo without an archive", [], async (given) => {
+  const words = { '"14:05"': "", KEY: "user/1" };
+  const { run, serve } = operator(given, words);
+  await serve("ankylo serve");
+  await run("ankylo put user/1 Ada");
+  await run("ankylo del user/1");
+  await run("ankylo retention set user/ 1d");
+  words['"14:05"'] = (await run("ankylo history KEY")).match(/\b[\da-f]{20}\b/g)?.[1] ?? "";
+  match(await run('ankylo restore --to "14:05" --prefix user/'), /restored 1 key/);
+});
+
+trial("rebuild three nodes from one restored directory", [], async (given) => {
+  const words = { "s3://bucket/shop": `file://${given.folder}/archive` };
+  const machine = (number: number) =>
+    operator(given, {
+      ...words,
+      "10.0.0.1:4513": "127.0.0.1:4513",
+      "/var/lib/ankylo": `node${number}${number === 1 ? "" : ` --listen 127.0.0.1:45${number}2`}`,
+    });
+  const { run, serve } = machine(1);
+  const old = await serve("ankylo serve --shards 4 --archive s3://bucket/shop");
+  for (const key of "abcdef") await run(`ankylo put ${key} Ada`);
+  await eventually(() => run("ankylo backup full"));
+  await old[Symbol.asyncDispose]();
+
+  await run("ankylo restore --from s3://bucket/shop --to latest --data-dir /var/lib/ankylo");
+  const first = await serve(
+    "ankylo serve --name node1 --data-dir /var/lib/ankylo --archive s3://bucket/shop",
+  );
+  await run("ankylo put g Ada");
+  await machine(2).serve(
+    "ankylo serve --name node2 --join 10.0.0.1:4513 --data-dir /var/lib/ankylo --archive s3://bucket/shop",
+  );
+  await machine(3).serve(
+    "ankylo serve --name node3 --join 10.0.0.1:4513 --data-dir /var/lib/ankylo --archive s3://bucket/shop",
+  );
+  await eventually(async () => {
+    equal((await run("ankylo members")).match(/voter/g)?.length, 3);
+    const shards = await run("ankylo shards");
+    deepEqual([shards.match(/ ok /g)?.length, /coming/.test(shards)], [4, false], shards);
+  });
+  first.signal("SIGKILL");
+  await first.ended;
+  await eventually(async () =>
+    equal((await run("ankylo export --url 127.0.0.1:4522")).match(/Ada/g)?.length, 7)
+  );
+  await serve(
+    "ankylo serve --name node1 --join 127.0.0.1:4523 --data-dir /var/lib/ankylo --archive s3://bucket/shop",
+  );
+  await eventually(async () => match(await run("ankylo get g"), /^Ada/));
+});
+
 trial("a full disk is mended from inside", [], async (given) => {
   const disk = "/run/disk";
   await sh(`mkdir ${disk} && mount -t tmpfs -o size=200m none ${disk}`);

@@ -46,8 +46,14 @@ export function writeText(
   });
 }
 
-export function revertKey(name, { version, ttlMs = undefined, ttl = ttlText(ttlMs), onlyIf }) {
-  return post(`/v1/history/${keyPath(name)}`, { revertTo: version.versionstamp, ttl }, { onlyIf });
+export function revertKey(
+  name,
+  { version, ttlMs = undefined, ttl = ttlText(ttlMs), onlyIf },
+  keepLease,
+) {
+  return post(`/v1/history/${keyPath(name)}`, { revertTo: version.versionstamp, ttl, keepLease }, {
+    onlyIf,
+  });
 }
 
 export const isConcurrent = ({ code }) => code === "precondition_failed" || code === "check_failed";

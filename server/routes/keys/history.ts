@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { KeyHistory, KeyVersion } from "../../node/mod.ts";
+import { type KeyHistory, type KeyVersion, ShardError, type StoredValue } from "../../node/mod.ts";
 import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
@@ -24,6 +24,7 @@ import {
   leaseJson,
 } from "../../wire/entries.ts";
 import {
+  boolean,
   flag,
   givenMoment,
   integerText,
@@ -35,6 +36,7 @@ import {
   ttl,
 } from "../../wire/fields.ts";
 import { keyDetails, keyText } from "../../wire/keys.ts";
+import { leaseProblems } from "../../wire/leases.ts";
 import {
   historyVersionCountDefault,
   historyVersionCountMax,
@@ -59,7 +61,7 @@ import { runCommand } from "./commands.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 
 const pathPrefix = "/v1/history/";
-const revertFields = { revertTo: required(givenMoment), ttl };
+const revertFields = { revertTo: required(givenMoment), ttl, keepLease: boolean };
 
 /** Routes of the versions of one key. */
 export const historyRoutes: readonly Route[] = tagged("Keys", [
@@ -148,28 +150,61 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Revert", ...schemaOf(revertFields) },
     answer: written,
-    problems: [...keyWriteProblems, "key_not_found", "version_vacuumed", "not_unique"],
+    problems: [
+      ...keyWriteProblems,
+      ...leaseProblems,
+      "key_not_found",
+      "version_vacuumed",
+      "not_unique",
+    ],
     async handle(exchange) {
       const key = keyOfPath(exchange, pathPrefix, "write");
       const condition = readCondition(exchange) ?? await dateCondition(exchange, key);
       const { form, bytes, value } = await exchange.readMessage();
-      const { revertTo, ttl: ttlMicros } = readFields(revertFields, value);
+      const { revertTo, ttl: ttlMicros, keepLease } = readFields(revertFields, value);
       const toVersion = moment.parse(revertTo.text, exchange.context.node) ?? revertTo.micros;
       // A version ahead of the clock is refused: the newest one would stand in for it.
       const { deadlineMs } = exchange;
       await exchange.context.database.reach(toVersion, { deadlineMs });
+      const old = await valueAt(exchange, key, { at: toVersion, isRequired: keepLease === true });
+      // The `revert` command always detaches. Old versions never change, so a put of this one is as atomic.
+      const attached = keepLease && old?.lease !== undefined &&
+        { bytes: old.bytes, contentType: old.contentType, ttlMicros, lease: old.lease };
       const { version } = await runCommand(
         exchange,
-        { kind: "revert", key, toVersion, condition, ttlMicros },
+        attached
+          ? { kind: "put", key, value: attached, condition }
+          : { kind: "revert", key, toVersion, condition, ttlMicros },
         {
           key,
           request: identityOfWrite(exchange, { pathPrefix, key, contentType: form, body: bytes }),
         },
       );
+      if (old?.lease !== undefined && keepLease === undefined) {
+        exchange.warn(
+          "lease_detached",
+          `the key is now detached from that version's lease, ${old.lease}`,
+        );
+      }
       return answerWritten(exchange, version);
     },
   }),
 ]);
+
+/** Reads an old value. Unless it is required, a lost version is left to the command, whose result may be remembered. */
+async function valueAt(
+  { context, deadlineMs }: Exchange,
+  key: string,
+  { at, isRequired }: { readonly at: number; readonly isRequired: boolean },
+): Promise<StoredValue | undefined> {
+  try {
+    return (await context.database.get(key, { deadlineMs, at })).value;
+  } catch (error) {
+    const isLost = error instanceof ShardError && /^version_(vacuumed|abandoned)$/.test(error.code);
+    if (isRequired || !isLost) throw error;
+    return undefined;
+  }
+}
 
 function sizeOf({ value }: KeyVersion): number {
   return value?.bytes.length ?? 0;

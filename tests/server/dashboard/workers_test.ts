@@ -137,8 +137,13 @@ Deno.test({
         await sees(page, "p", "No leases");
         equal(await db.count({ prefix: "service/" }), 0);
       });
-      await test.step("an undelete says that the key comes back without its lease", async () => {
+      await test.step("a key outlives its lease only after a confirmation", async () => {
         await page.goBack();
+        page.once("dialog", (dialog) => void dialog.dismiss());
+        await page.getByRole("button", { name: "Undelete" }).click();
+        await sees(page, ".toast", /lease does not exist/);
+        equal(await db.count({ prefix: "service/" }), 0);
+        page.once("dialog", (dialog) => void dialog.accept());
         await page.getByRole("button", { name: "Undelete" }).click();
         await sees(page, ".toast", /was restored.*without its lease/);
       });
