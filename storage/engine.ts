@@ -40,7 +40,7 @@ import {
 } from "./lsm/engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./transfer/engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
-import { invariant, Slices, type Steps } from "./env/mod.ts";
+import { invariant, type JobState, JobTracker, Slices, type Steps } from "./env/mod.ts";
 import { isSyncFailure, type StorageError } from "./model/errors.ts";
 import { flushOnce } from "./lsm/flush_job.ts";
 import { type Horizons, indexSpace } from "./model/key_space.ts";
@@ -111,6 +111,7 @@ export class Engine {
   readonly #flushLane: WorkLane;
   readonly #compactionLane: WorkLane;
   readonly #lanes: readonly WorkLane[];
+  readonly #requestedVacuum = new JobTracker();
   readonly #receiver: SnapshotReceiver;
   #isReplacing = false;
   /** Resolves when no repair and no other tree is being put in place. */
@@ -186,6 +187,16 @@ export class Engine {
   get damage(): StorageError | undefined {
     const isDamage = (error?: StorageError) => error?.code === "corruption";
     return this.#files.damage ?? this.#lanes.map(({ failure }) => failure).find(isDamage);
+  }
+
+  /** The background jobs. A requested VACUUM counts as failed until another one succeeds. */
+  get jobs(): Readonly<Record<"flush" | "compaction" | "vacuum", JobState>> {
+    const failure = this.#compactor.autovacuumFailure ?? this.#requestedVacuum.failure;
+    return {
+      flush: this.#flushLane.job,
+      compaction: this.#compactionLane.job,
+      vacuum: { failure },
+    };
   }
 
   /** Uncompressed size of all writes since the tree was opened, except locks. */
@@ -696,7 +707,8 @@ export class Engine {
    */
   async vacuum(request: VacuumRequest = {}): Promise<VacuumOutcome> {
     this.#lifecycle.check();
-    const outcome = await this.#compactor.vacuum.run(request, this.#compactionLane);
+    const running = this.#compactor.vacuum.run(request, this.#compactionLane);
+    const outcome = await this.#requestedVacuum.track(running);
     await this.#draws.finishOutdated();
     await this.#compactor.survey.finishReading();
     await this.#files.awaitRemovals();

@@ -11,6 +11,7 @@
  *
  * @module
  */
+import { type JobState, JobTracker } from "../../storage/env/mod.ts";
 import {
   type Backup,
   backUpNewer,
@@ -74,6 +75,9 @@ export class ArchiveJobs {
   readonly #asked = new Map<JobKind, Asked>();
   /** The last pause of jobs that have failed since they were last done. */
   readonly #failing = new Map<JobKind, number>();
+  /** Why the last job of a kind failed, or what damage it found. */
+  readonly #failures = new Map<JobKind, string>();
+  readonly #surveying = new JobTracker();
   readonly #counts: Record<JobKind, JobCounts>;
   /** Jobs that are not begun before a time. */
   readonly #resting = new Map<JobKind, number>();
@@ -128,7 +132,22 @@ export class ArchiveJobs {
       brokenAt: this.#break?.isSure === true ? this.#break.version : undefined,
       lastDrill,
       jobs: this.#counts,
+      jobStates: [
+        ["survey", this.#surveying],
+        ...jobKinds.map((kind) => [kind, this.#stateOf(kind)] as const),
+      ],
     };
+  }
+
+  #stateOf(kind: JobKind): JobState {
+    const running = this.#running;
+    const position = running?.kind === kind
+      ? `${running.startedAtMs} ${running.doneBytes}`
+      : undefined;
+    const damage = kind === "gather" && this.#isLogDamaged
+      ? "an archive segment is corrupt, so a full backup is due"
+      : undefined;
+    return { failure: this.#failures.get(kind) ?? damage, position };
   }
 
   /** Follows the schedule from now on. */
@@ -163,7 +182,7 @@ export class ArchiveJobs {
       let pauseMs = lookMs;
       try {
         const startedMs = clock.monotonicMs();
-        const kind = await this.#next();
+        const kind = await this.#surveying.track(this.#next());
         if (kind !== undefined) {
           await this.run(kind);
           continue;
@@ -224,7 +243,8 @@ export class ArchiveJobs {
   async #look(nowMs: number): Promise<Survey> {
     const { store, folder } = this.#work;
     const known = this.#survey;
-    const isOpen = this.#isChanged || this.#break !== undefined;
+    const hasFailed = this.#surveying.failure !== undefined;
+    const isOpen = this.#isChanged || hasFailed || this.#break !== undefined;
     if (known !== undefined && !isOpen && nowMs - known.atMs < surveyMsMax) return known;
     this.#isChanged = false;
     const pasts = await surveyArchive(store, {
@@ -288,6 +308,7 @@ export class ArchiveJobs {
         lastSizeBytes: "sizeBytes" in result ? Number(result.sizeBytes) : undefined,
       };
       this.#failing.delete(kind);
+      if (kind !== "verify") this.#failures.delete(kind);
       this.#resting.set(kind, clock.monotonicMs() + (kind === "full" ? fullRestMs : lookMs));
       logger.log("info", "archive_job_done", { kind, tookMs: lastTookMs });
       return result;
@@ -311,6 +332,7 @@ export class ArchiveJobs {
     const firstPauseMs = error instanceof ShardError ? failedLookMs : lookMs;
     const pauseMs = before === undefined ? firstPauseMs : Math.min(before * 2, retryMsMax);
     this.#failing.set(kind, pauseMs);
+    this.#failures.set(kind, reason);
     this.#resting.set(kind, clock.monotonicMs() + pauseMs);
     logger.log("warn", "archive_job_failed", { kind, reason });
     if (before === undefined) this.#tell("backup_failed", `${titles[kind]}: ${reason}`);
@@ -364,6 +386,9 @@ export class ArchiveJobs {
     if (this.#isBehindGap) this.#gap = { filledAtMs: this.#fullEndMs, pauseMs };
     this.#isLogDamaged = false;
     this.#break = undefined;
+    // It covers what they would have, and one that an operator requested is not retried.
+    this.#failures.delete("incremental");
+    this.#failures.delete("differential");
     // So that the status tells of it at once.
     await this.#work.isProtected().catch((error) => this.#bear(error));
     return made;
@@ -410,7 +435,10 @@ export class ArchiveJobs {
     const { clock, store, scratch, signal } = this.#work;
     const { backups } = await this.#look(this.#nowMs);
     const backup = backups.findLast((backup) => this.#isUsable(backup) && !backup.isVerified);
-    if (backup === undefined) return {};
+    if (backup === undefined) {
+      this.#failures.delete("verify");
+      return {};
+    }
     const { piece, name, sizeBytes: totalBytes } = backup;
     let doneBytes = 0;
     const onBytes = (sizeBytes: number) => {
@@ -421,10 +449,13 @@ export class ArchiveJobs {
     const { problems } = await verifyBackup({ ...access, piece });
     if (problems.length === 0) {
       this.#isExpireDue = true;
+      this.#failures.delete("verify");
     } else {
       this.#damaged.add(name);
       const [{ name: object, reason }] = problems;
-      this.#tell("backup_failed", `${name} cannot be restored: ${object}: ${reason}`);
+      const failure = `${name} cannot be restored: ${object}: ${reason}`;
+      this.#failures.set("verify", failure);
+      this.#tell("backup_failed", failure);
     }
     return { name, problems };
   }

@@ -91,6 +91,8 @@ export interface LinkView {
   readonly clockAheadMicros: number | undefined;
   /** Number of lost writes under its prefixes. */
   readonly conflictCount: number;
+  /** Keys that differed in the last check. Absent if none did, and on older releases. */
+  readonly differingCount?: number;
   /** Since the work on links came to its node. */
   readonly counts: {
     readonly sentKeys: number;

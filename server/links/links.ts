@@ -27,7 +27,7 @@ import {
 } from "./link_admin.ts";
 import { encodeMessage } from "./message.ts";
 import { Orders } from "./orders.ts";
-import { Work, type WorkConfig } from "./work.ts";
+import { type LinkJob, Work, type WorkConfig } from "./work.ts";
 
 /** The needs of a node that works for links. */
 export interface LinksConfig {
@@ -98,7 +98,9 @@ export class Links implements LinkAdmin {
   readonly #observers = new Set<{ readonly roleChanged: () => void }>();
   readonly #pending = new Set<Promise<unknown>>();
   #observed: { readonly group: GroupView | undefined; readonly stop?: () => void } | undefined;
-  #working: { readonly orders: Orders; readonly ending: AbortController } | undefined;
+  #working:
+    | { readonly work: Work; readonly orders: Orders; readonly ending: AbortController }
+    | undefined;
   readonly #task: PeriodicTask;
   #lookCount = 0;
 
@@ -132,6 +134,11 @@ export class Links implements LinkAdmin {
   /** Begins or ends the work, as this node leads the first shard or not. */
   look(): void {
     if (this.#reconcile()) this.#task.start();
+  }
+
+  /** Returns the background jobs, on the node that works for links. */
+  jobs(): readonly LinkJob[] {
+    return this.#working?.work.jobs() ?? [];
   }
 
   #tick(): RunResult {
@@ -264,7 +271,7 @@ export class Links implements LinkAdmin {
       const ending = new AbortController();
       const track = (work: Promise<void>) => this.#track(work);
       const work = new Work({ ...this.#config, signal: ending.signal, track });
-      this.#working = { orders: new Orders(work), ending };
+      this.#working = { work, orders: new Orders(work), ending };
     }
     return this.#working.orders;
   }

@@ -165,6 +165,12 @@ export class Orders implements LinkAdmin {
   }
 
   async check(name: string, options: Deadline): Promise<LinkCheck> {
+    const found = await this.#compare(name, options);
+    await this.#work.noteDifferences(name, found.differingCount);
+    return found;
+  }
+
+  async #compare(name: string, options: Deadline): Promise<LinkCheck> {
     const { states, config: { clock, reads } } = this.#work;
     await states.ready(options);
     const { peer, dialer } = this.#work.of(name);

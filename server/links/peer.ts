@@ -367,6 +367,7 @@ export class Peer {
       waitingBytes: waiting?.sizeBytes ?? 0,
       clockAheadMicros: this.clock?.aheadMicros ?? link.aheadMicros,
       conflictCount: await reads.lostCount(prefixes, options),
+      ...link.differingCount !== undefined && { differingCount: link.differingCount },
       counts: { ...this.counts },
     };
   }

@@ -62,6 +62,8 @@ export interface Definition {
   readonly direction: LinkDirection;
   readonly terms: Terms;
   readonly aheadMicros?: number;
+  /** Keys that differed in the last check that this side requested. Older releases pass it on unread. */
+  readonly differingCount?: number;
   /** Nothing above it was given to the peer. It has no margin: commits that are lost could hide in one. */
   readonly givenAt: number;
   /** The log is held from here on; 0 for not at all. */

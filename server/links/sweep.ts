@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { Clock, Logger } from "../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger } from "../../storage/env/mod.ts";
 import { linkedKeyOf, linkSpaces } from "../../storage/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
 import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
@@ -45,6 +45,7 @@ const batchKeyCountMax = 256;
 export class Sweep {
   /** Number of lost writes that had to make room, in the records that it has tidied. */
   droppedCount = 0;
+  readonly job: JobTracker = new JobTracker();
   readonly #config: SweepConfig;
   #start: string = linkSpaces.due;
   #keyCountMax = batchKeyCountMax;
@@ -59,7 +60,7 @@ export class Sweep {
     const { clock, logger } = this.#config;
     while (!signal.aborted) {
       try {
-        if (await untilStopped(this.step(), signal)) continue;
+        if (await untilStopped(this.job.track(this.step()), signal)) continue;
       } catch (error) {
         if (!(error instanceof ShardError)) throw error;
         logger.log("debug", "link_sweep_failed", { reason: error.message });

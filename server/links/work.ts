@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Logger, Random } from "../../storage/env/mod.ts";
+import { type JobState, JobTracker, type Logger, type Random } from "../../storage/env/mod.ts";
 import { eventOf } from "../backup/archive_event.ts";
 import type { EventText } from "../../sharding/cluster/state/meta_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
@@ -46,6 +46,9 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   track(work: Promise<void>): Promise<void>;
 }
 
+/** A background job of links, its state, and the name of its link. */
+export type LinkJob = readonly ["link_copy" | "link_upkeep" | "link_cleanup", JobState, string?];
+
 interface Running {
   readonly peer: Peer;
   readonly dialer: Dialer;
@@ -64,6 +67,7 @@ export class Work {
   readonly states: States;
   readonly setbacks: Setbacks;
   readonly sweep: Sweep;
+  readonly #upkeep = new JobTracker();
   readonly #shared: DialerConfig;
   readonly #running = new Map<string, Running>();
   #met: { readonly from: readonly unknown[]; readonly knowledge: Knowledge } | undefined;
@@ -89,6 +93,16 @@ export class Work {
       for (const { ending } of this.#running.values()) ending.abort();
     });
     this.#background(this.#run());
+  }
+
+  /** A link that is down or lags shows that in its own state. */
+  jobs(): LinkJob[] {
+    const copies = [...this.#running].flatMap(([name, { peer }]): LinkJob[] => {
+      if (this.states.find(name) === undefined || peer.status.state !== "copying") return [];
+      const position = jsonOf([peer.copies, peer.counts.sentKeys, peer.counts.takenKeys]);
+      return [["link_copy", { position }, name]];
+    });
+    return [["link_upkeep", this.#upkeep], ["link_cleanup", this.sweep.job], ...copies];
   }
 
   /** Returns the work for a link. @throws {LinkError} `not_found` */
@@ -122,6 +136,17 @@ export class Work {
       this.#shared.tell("link", `the link to ${peer.name} was removed on ${by}`);
     });
     await this.#background(this.settle().then(() => this.#keepHolds()));
+  }
+
+  /** Stores the result of a check, which is a problem of the cluster until a check finds no difference. */
+  async noteDifferences(name: string, count: number): Promise<void> {
+    const { states } = this;
+    await states.change(async () => {
+      const link = states.find(name);
+      if (link === undefined || (link.differingCount ?? 0) === count) return;
+      await states.commit({ book: states.with({ ...link, differingCount: count || undefined }) });
+      this.#shared.tell("link", `a check of the link to ${name} found ${count} differing keys`);
+    });
   }
 
   /** Brings the book, the directory and the settings up to date. @throws {ShardError} */
@@ -187,7 +212,7 @@ export class Work {
       await this.#keepHolds();
     };
     for (; !signal.aborted; await pause(upkeepMs, { clock, signal })) {
-      await this.#background(upkeep());
+      await this.#background(this.#upkeep.track(upkeep()));
     }
   }
 

@@ -58,6 +58,8 @@ const keysPerBlock = 32;
 const retryMs = 30_000;
 
 export class Autovacuum {
+  /** Why the last step found no disk space. Other failures are those of the compaction lane. */
+  failure: string | undefined;
   readonly #tree: Tree;
   readonly #merger: Merger;
   readonly #survey: DeadSurvey;
@@ -98,7 +100,11 @@ export class Autovacuum {
   async step(overdue?: CompactionPlan): Promise<boolean> {
     const { clock, options, logger } = this.#tree;
     if (this.#failedAtMs !== undefined) return false;
-    if (!options.isAutovacuumOn && overdue === undefined) return false;
+    if (!options.isAutovacuumOn && overdue === undefined) {
+      this.failure = undefined;
+      return false;
+    }
+    let failure: string | undefined;
     try {
       if (await this.#merger.dropDead() !== undefined) return true;
       const work = overdue ?? await readWithoutBlocking(() => this.#pick());
@@ -110,8 +116,10 @@ export class Autovacuum {
       // No write is refused because there was no room to reclaim room.
       if (!(error instanceof StorageError) || error.code !== "disk_full") throw error;
       this.#failedAtMs = clock.monotonicMs();
+      failure = error.message;
       logger.log("warn", "reclaim_failed", { code: error.code, message: error.message });
     } finally {
+      this.failure = failure;
       this.#isRunning = false;
     }
     return true;

@@ -39,6 +39,10 @@ export class Compactor {
     return this.#autovacuum.isRunning || this.vacuum.isRunning;
   }
 
+  get autovacuumFailure(): string | undefined {
+    return this.#autovacuum.failure;
+  }
+
   /** Estimates how many bytes VACUUM would give back at some horizons. */
   reclaimableBytes(horizons: Horizons, scope: Scope): number {
     const view = { horizons, scope };

@@ -13,7 +13,7 @@
  *
  * @module
  */
-import type { Clock, Logger, Timer } from "../env/mod.ts";
+import type { Clock, JobState, Logger, Timer } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import type { Lifecycle } from "../model/lifecycle.ts";
 
@@ -35,6 +35,7 @@ export class WorkLane {
   #retryMs = retryMsMin;
   #retryTimer: Timer | undefined;
   #failedAtMs = 0;
+  #stepCount = 0;
 
   /**
    * @param lane `name` is for log lines; `step` does one job and resolves to false if there is none.
@@ -59,6 +60,10 @@ export class WorkLane {
   /** True while a job is running or about to. */
   get isBusy(): boolean {
     return this.#running !== undefined;
+  }
+
+  get job(): JobState {
+    return { failure: this.#failure?.message, position: this.isBusy ? this.#stepCount : undefined };
   }
 
   /** Starts on a new job. A lane that waits after a failure goes on waiting. */
@@ -131,6 +136,7 @@ export class WorkLane {
   }
 
   #succeeded(): void {
+    this.#stepCount++;
     this.#failure = undefined;
     this.#retryMs = retryMsMin;
     this.#lifecycle.notify();

@@ -355,14 +355,27 @@ export class SstableReader {
     }
   }
 
-  /** Reads each data block, one per step, and notes those that are damaged as a read does. */
+  /**
+   * Reads each data block, one per step, and notes those that are damaged as a read does.
+   *
+   * @throws {StorageError} `io` at the end if the disk could not read one, which may be damaged too.
+   */
   *scrub(task: ReadTask): Generator<void, void, undefined> {
     using pins = new BlockPins();
     pins.add(this, metadataBlock);
     task.waitFor(pins.loaded());
     yield;
     const file = this.#chunkedFile();
-    yield* this.#noteEach(file, task, (handle) => readStored(file, handle, this.meta.seed));
+    let unreadable: StorageError | undefined;
+    yield* this.#noteEach(file, task, (handle) => {
+      try {
+        return readStored(file, handle, this.meta.seed);
+      } catch (error) {
+        if (error instanceof StorageError && error.code === "io") unreadable ??= error;
+        throw error;
+      }
+    });
+    if (unreadable !== undefined) throw unreadable;
   }
 
   /** Reads each data block, one per step, and notes whether it is damaged. */

@@ -7,7 +7,7 @@
  * @module
  */
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type JobState, type Timer, withTimeLimit } from "../../../storage/env/mod.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import { onLease } from "../commands/lease_mutation.ts";
 import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
@@ -44,6 +44,10 @@ export class LeaseKeeper {
     config.calls.handle(leaseCall, config.group, (request, { deadlineMs }) => {
       return this.#serve(request, deadlineMs);
     });
+  }
+
+  get job(): JobState | undefined {
+    return this.#reaper?.job;
   }
 
   /** The leases that this node is responsible for, and those of them whose keys are to be deleted. */

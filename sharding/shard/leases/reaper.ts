@@ -21,7 +21,9 @@ import {
   ByteReader,
   type ByteWriter,
   type Clock,
+  errorText,
   InvariantError,
+  type JobState,
   type Logger,
   PeriodicTask,
 } from "../../../storage/env/mod.ts";
@@ -114,6 +116,7 @@ export class Reaper {
   #confirmationMs = 0;
   #isQuorumLost = false;
   #loggedAtMs = -Infinity;
+  #lastError: string | undefined;
 
   constructor(config: ReaperConfig) {
     const { clock, group } = this.#config = config;
@@ -125,6 +128,13 @@ export class Reaper {
   /** Leases that have expired or were revoked, and whose keys are not deleted yet. */
   get endingCount(): number {
     return this.#ending.size;
+  }
+
+  /** Judged by the lease that has been ending longest, which the others do not wait for. */
+  get job(): JobState {
+    const [oldest] = this.#ending;
+    const isFailing = this.#pending !== undefined || (oldest?.end?.failureCount ?? 0) > 0;
+    return { failure: isFailing ? this.#lastError : undefined, position: oldest?.id };
   }
 
   /** The last time at which a quorum was known to follow this leader, while it had leases. */
@@ -367,6 +377,7 @@ export class Reaper {
     if (error instanceof InvariantError) throw error;
     if (this.#task.isStopped) return;
     this.#config.met(error);
+    this.#lastError = errorText(error);
     const nowMs = this.#config.clock.monotonicMs();
     if (nowMs < this.#loggedAtMs + jobMsMax) return;
     this.#loggedAtMs = nowMs;

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import type { Clock, Logger } from "../../../storage/env/mod.ts";
+import { type Clock, errorText, type JobState, type Logger } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, endOfPrefix, ReadTask } from "../../../storage/mod.ts";
 import { encodeCommand } from "../commands/command.ts";
 import type { Build } from "../commands/build.ts";
@@ -80,9 +80,22 @@ export class IndexBuilder {
   #running: Promise<void> | undefined;
   /** Set if no client read or wrote during the last step. */
   #isIdle = false;
+  #failure: string | undefined;
 
   constructor(config: IndexBuilderConfig) {
     this.#config = config;
+  }
+
+  /** A unique index that met a duplicate counts as failed until it is dropped or created again. */
+  get job(): JobState {
+    const index = this.#unbuilt;
+    const failed = this.#config.replica.catalog.indexes.find(({ clash }) => clash !== undefined);
+    const duplicate = failed && `a unique index on ${JSON.stringify(userKeyOf(failed.prefix))} ` +
+        "has duplicate values; see `ankylo index list`";
+    if (index === undefined) return { failure: duplicate };
+    // At its end it waits for other shards, which report for themselves.
+    const position = isAtEnd(index) ? undefined : `${index.version} ${index.position}`;
+    return { failure: this.#failure ?? duplicate, position };
   }
 
   /** Begins to build, if there is work. Called after every entry, and for every new leadership. */
@@ -121,13 +134,16 @@ export class IndexBuilder {
     // The caller may be inside the apply loop.
     await clock.yield();
     for (let index = this.#unbuilt; index !== undefined; index = this.#unbuilt) {
+      let failure: string | undefined;
       const pauseMs = await this.#step(index).catch((error) => {
         met(error);
+        failure = errorText(error);
         if (this.#unbuilt !== undefined) {
           logger.log("warn", "index_build_failed", { error: String(error) });
         }
         return failedMs;
       });
+      this.#failure = failure;
       await (pauseMs > 0 ? pause(pauseMs, { clock, signal }) : clock.yield());
     }
     this.#running = undefined;

@@ -12,7 +12,13 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  InvariantError,
+  JobTracker,
+  type Logger,
+  PeriodicTask,
+} from "../../../storage/env/mod.ts";
 import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { documentForm, documentOf } from "../documents/fields.ts";
@@ -35,6 +41,7 @@ const stepMsMax = 10_000;
 
 /** Upgrades indexes until it is stopped. */
 export class IndexUpgrader {
+  readonly job: JobTracker = new JobTracker();
   readonly #config: IndexUpgraderConfig;
   readonly #task: PeriodicTask;
   /** The newest successor whose failure was logged. */
@@ -48,7 +55,7 @@ export class IndexUpgrader {
       periodMs: () => this.#isBusy ? busyMs : idleMs,
       run: () => {
         this.#isBusy = false;
-        return config.catalog()?.indexes.some(needsUpgrade) ? this.#run() : undefined;
+        return config.catalog()?.indexes.some(needsUpgrade) ? this.#run() : this.job.succeed();
       },
     });
     this.#task.start();
@@ -62,7 +69,7 @@ export class IndexUpgrader {
   async #run(): Promise<void> {
     const { clock, logger } = this.#config;
     try {
-      this.#isBusy = await this.#step(clock.monotonicMs() + stepMsMax);
+      this.#isBusy = await this.job.track(this.#step(clock.monotonicMs() + stepMsMax));
     } catch (error) {
       if (error instanceof InvariantError) throw error;
       if (!this.#task.isStopped) {

@@ -10,7 +10,13 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  InvariantError,
+  JobTracker,
+  type Logger,
+  PeriodicTask,
+} from "../../../storage/env/mod.ts";
 import type { Catalog, Partitioning } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { isTooOld } from "../model/declarations.ts";
@@ -33,6 +39,7 @@ const ruleMsMax = 30_000;
 
 /** Looks for old partitions until it is stopped. */
 export class PartitionKeeper {
+  readonly job: JobTracker = new JobTracker();
   readonly #config: PartitionKeeperConfig;
   readonly #task: PeriodicTask;
 
@@ -54,17 +61,22 @@ export class PartitionKeeper {
   /** Rejects only if we are wrong. */
   async #look(): Promise<void> {
     const { logger } = this.#config;
+    let failure: unknown;
     for (const rule of this.#config.catalog()?.partitionings ?? []) {
       if (rule.keepMicros === 0 || this.#task.isStopped) continue;
       const prefix = userKeyOf(rule.prefix);
+      this.job.advance();
       try {
         await this.#dropOld({ ...rule, prefix });
       } catch (error) {
         if (error instanceof InvariantError) throw error;
         if (this.#task.isStopped) return;
         logger.log("warn", "partition_drop_failed", { prefix, error: String(error) });
+        failure = error;
       }
     }
+    if (failure === undefined) this.job.succeed();
+    else this.job.fail(failure);
   }
 
   #isTooSoon(prefix: string): boolean {

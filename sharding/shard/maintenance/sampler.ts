@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { type Clock, type Logger, SeededRandom } from "../../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger, SeededRandom } from "../../../storage/env/mod.ts";
 import { type Drop, type Engine, hiddenThrough, type WriteTally } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { checkDeadline, resharding } from "../model/failures.ts";
@@ -63,6 +63,7 @@ const threadShare = 0.25;
 /** The rest after such draws, as a multiple of their time: while clients write, and when they have stopped. */
 const restFactors = { busy: 24, quiet: 2 };
 const restMsMax = 600_000;
+const retryMs = 10_000;
 /** While clients write, the rest begins after this time, so that many shards do not slow them for seconds. */
 const busyRoundMsMax = 100;
 /** The sample of a shorter prefix is enough for a longer one if this part of its entries is under it. */
@@ -70,6 +71,7 @@ const enoughPart = 1 / 8;
 
 /** The samples of a node. */
 export class Sampler {
+  readonly job: JobTracker = new JobTracker();
   readonly #config: SamplerConfig;
   readonly #shards = new Map<SampledShard, AbortController>();
   readonly #stop = new AbortController();
@@ -174,10 +176,10 @@ export class Sampler {
     const { signal } = this.#stop;
     for (let isDue = true; (isDue || this.#isWritten) && !signal.aborted;) {
       this.#isWritten = false;
-      await pause(lookMs, { clock, signal });
-      isDue = await this.#look().catch((error) => {
+      await pause(this.job.failure === undefined ? lookMs : retryMs, { clock, signal });
+      isDue = await this.job.track(this.#look()).catch((error) => {
         logger.log("warn", "sample_failed", { reason: String(error) });
-        return false;
+        return true;
       });
     }
     this.#running = undefined;
@@ -203,16 +205,20 @@ export class Sampler {
         this.#firstPlace = place;
       }
       for (const prefix of this.#prefixesOf(shard)) {
-        const sample = shard.replica.samples.get(prefix);
-        if (sample !== undefined && sample.changed < changedMax) continue;
+        const sample = keptOf(shard).get(prefix);
+        if (sample !== undefined && sample.changed < changedMax && !sample.isIncomplete) continue;
         if (sample === undefined || mayRenew) {
           await this.#renew(shard, prefix, threadShare);
+          this.job.advance();
         } else isWaiting = true;
       }
       this.#forgetUnwanted(shard);
     }
     if (isRested && this.#drawCount > drawCount) {
       this.#rest = { fromMs: clock.monotonicMs(), workedMs: clock.monotonicMs() - startMs };
+    }
+    if (shards.some((shard) => keptOf(shard).values().some(({ isIncomplete }) => isIncomplete))) {
+      throw new Error("Some table blocks cannot be read");
     }
     return isWaiting;
   }
@@ -301,6 +307,7 @@ export class Sampler {
         threadShare: share,
         signal,
       });
+      sample.isIncomplete = unreadCount > 0;
       if (unreadCount > 0) logger.log("warn", "sample_incomplete", { unreadCount });
     } catch (error) {
       sample.tally.end();
@@ -318,6 +325,8 @@ function keptOf({ replica }: SampledShard): ReadonlyMap<string, DrawnSample> {
 
 /** A sample, and what has happened to its entries. */
 class DrawnSample implements Sample {
+  /** Blocks could not be read. It is used, but drawn again. */
+  isIncomplete = false;
   readonly reservoir: Reservoir;
   readonly tally: WriteTally;
   readonly #replica: SampledShard["replica"];

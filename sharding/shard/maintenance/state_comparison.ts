@@ -19,7 +19,7 @@ import {
   type NodeId,
   PeerCallError,
 } from "../../../consensus/mod.ts";
-import { type Clock, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import { type Clock, JobTracker, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../rpc/group_calls.ts";
@@ -78,16 +78,23 @@ const stateHashKind = jsonKind<{ readonly version: number; readonly index: numbe
   "state_sum",
   { isForMembers: true },
 );
+const retryMsMin = 20_000;
 const comparisonMsMax = 3_600_000;
 
 /** Compares the replicas of one group. */
 export class StateComparison {
+  readonly job: JobTracker = new JobTracker();
+  /** Set from a comparison that finds a difference until one finds all replicas equal. */
+  difference: string | undefined;
   readonly #config: StateComparisonConfig;
   readonly #stopping = Promise.withResolvers<never>();
   /** Running reads of the tree. */
   readonly #hashes = new Set<Promise<StateHash>>();
   readonly #task: PeriodicTask;
   #isServing = false;
+  #retryMs = retryMsMin;
+  /** Why a member could not read its replica in the last comparison. */
+  #unread: string | undefined;
   #counts = { comparedCount: 0, differenceCount: 0, missedCount: 0 };
 
   constructor(config: StateComparisonConfig) {
@@ -95,7 +102,8 @@ export class StateComparison {
     this.#stopping.promise.catch(() => {});
     this.#task = new PeriodicTask({
       clock: config.clock,
-      periodMs: config.everyMs,
+      periodMs: () =>
+        Math.min(config.everyMs, this.job.failure === undefined ? Infinity : this.#retryMs),
       run: () => this.#compareInTurn(),
     });
   }
@@ -145,6 +153,10 @@ export class StateComparison {
         if (!isSame) differences.push({ nodeId, version, here, there });
       }
       this.#counts.comparedCount += comparedCount;
+      if (differences.length > 0) {
+        const ids = differences.map((one) => one.nodeId).join(", ");
+        this.difference = `the data of node ${ids} differs from the leader's at version ${version}`;
+      } else if (comparedCount === others.size) this.difference = undefined;
       for (const difference of differences) this.#tell(difference);
       return { version, comparedCount, differences };
     } catch (error) {
@@ -182,6 +194,8 @@ export class StateComparison {
     } catch (error) {
       if (!(error instanceof ConsensusError || error instanceof PeerCallError)) throw error;
       this.#counts.missedCount++;
+      // A member that is away or behind is reported as such.
+      if (error.code === "storage_failed") this.#unread = `node ${nodeId}: ${error.message}`;
       return undefined;
     }
   }
@@ -228,9 +242,16 @@ export class StateComparison {
     const { group, clock, logger } = this.#config;
     try {
       const deadlineMs = clock.monotonicMs() + comparisonMsMax;
+      this.#unread = undefined;
       if (group.isLeader) await this.compare({ deadlineMs });
+      if (this.#unread !== undefined) throw new ShardError("storage_failed", this.#unread);
+      this.job.succeed();
     } catch (error) {
       if (!(error instanceof ShardError)) throw error;
+      // Each attempt may read the whole tree.
+      const isFirst = this.job.failure === undefined;
+      this.#retryMs = isFirst ? retryMsMin : Math.min(2 * this.#retryMs, this.#config.everyMs);
+      this.job.fail(error);
       logger.log("info", "comparison_failed", { reason: error.message });
     }
   }

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger } from "../../../storage/env/mod.ts";
+import { type Clock, InvariantError, JobTracker, type Logger } from "../../../storage/env/mod.ts";
 import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { pause, untilStopped } from "../model/pause.ts";
@@ -27,6 +27,7 @@ export interface SweepConfig {
   readonly everyMs: number;
   readonly pauseMs: number;
   readonly signal: AbortSignal;
+  readonly job?: JobTracker;
   /** Runs the command `claim`. */
   claim(notes: readonly ClaimNote[]): Promise<void>;
 }
@@ -34,20 +35,24 @@ export interface SweepConfig {
 /** Claims of a step. The values of all their owners are read at once. */
 const stepClaimCount = 64;
 const stepMsMax = 10_000;
+const retryMs = 20_000;
 
 /** Sweeps until the signal ends it. A step that is under way then ends with the node. Rejects only if we are wrong. */
 export async function sweepClaims(config: SweepConfig): Promise<void> {
-  const { replica, logger, everyMs, pauseMs, signal } = config;
+  const { replica, logger, everyMs, pauseMs, signal, job = new JobTracker() } = config;
   while (!signal.aborted) {
-    await pause(everyMs, config);
+    await pause(job.failure === undefined ? everyMs : Math.min(everyMs, retryMs), config);
     let start: string | undefined = claimSpace;
     try {
       while (start !== undefined && replica.isLeading && replica.isServing && !signal.aborted) {
+        job.advance();
         start = await untilStopped(sweepStep(start, config), signal);
         if (start !== undefined) await pause(pauseMs, config);
       }
+      job.succeed();
     } catch (error) {
       if (error instanceof InvariantError) throw error;
+      job.fail(error);
       if (!signal.aborted) logger.log("warn", "claim_sweep_failed", { error: String(error) });
     }
   }

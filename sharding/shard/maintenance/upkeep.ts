@@ -26,6 +26,7 @@
 import {
   type ByteWriter,
   type Clock,
+  JobTracker,
   type Logger,
   PeriodicTask,
   type Timer,
@@ -101,6 +102,8 @@ const watchedLagMicrosMax = 60_000_000;
 
 /** Does the background work of one group. */
 export class Upkeep {
+  readonly expiryJob: JobTracker = new JobTracker();
+  readonly horizonJob: JobTracker = new JobTracker();
   readonly #config: UpkeepConfig;
   /** The earliest expiry that no entry has passed; `Infinity` if there is none. */
   #nextDue = Infinity;
@@ -197,6 +200,7 @@ export class Upkeep {
   async #expire(): Promise<void> {
     const { clock, logger, replica, engine } = this.#config;
     let pauseMs = 0;
+    this.expiryJob.advance();
     try {
       // The caller may be inside the apply loop.
       await clock.yield();
@@ -211,7 +215,9 @@ export class Upkeep {
         this.#nextDue = nextDue(engine, { after: lastVersion, version: lastVersion });
       });
       this.#retryMs = retryMsMin;
+      this.expiryJob.succeed();
     } catch (error) {
+      this.expiryJob.fail(error);
       pauseMs = this.#retryMs;
       this.#retryMs = Math.min(pauseMs * 2, retryMsMax);
       // The timer must come back, though the next expiry may not be known.
@@ -230,14 +236,19 @@ export class Upkeep {
     // While keys are written, full memtables cause flushes anyway.
     const isIdle = durableIndex === this.#flushedIndex;
     this.#flushedIndex = durableIndex;
+    this.horizonJob.advance();
     try {
       this.#config.surveyDead?.();
-      if (replica.isLeading) return await this.#advanceWhereOfUse(isIdle);
       const isBehind = engine.applied.index > durableIndex;
-      if (this.#passesDrop(horizons) || (isIdle && isBehind && this.#isWorthFlushing(horizons))) {
+      if (replica.isLeading) await this.#advanceWhereOfUse(isIdle);
+      else if (
+        this.#passesDrop(horizons) || (isIdle && isBehind && this.#isWorthFlushing(horizons))
+      ) {
         await engine.flush();
       } else if (this.#isTimeDue()) await this.#reach();
+      this.horizonJob.succeed();
     } catch (error) {
+      this.horizonJob.fail(error);
       if (!this.#isStopped) logger.log("warn", "upkeep_failed", { error: String(error) });
     }
   }

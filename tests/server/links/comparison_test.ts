@@ -24,3 +24,25 @@ Deno.test("A check names the keys that differ, and none that are on their way", 
   deepEqual(await east.links.check("west", east.soon), found);
   deepEqual(await west.links.check("east", west.soon), found);
 });
+
+Deno.test("A link keeps the differences of its last check across a restart, until a check finds none", async () => {
+  await using all = await LinkedClusters.open({ east: {}, west: {} });
+  const [east] = all.sites.values();
+  await all.link("east", "west");
+  await all.settled();
+  all.onTheWay = ({ bytes }) => {
+    const message = decodeMessage(bytes);
+    return encodeMessage({ ...message, keys: message.keys?.filter(({ key }) => key !== "lost") });
+  };
+  await east.putAll(["kept", "lost"], "x");
+  await all.settled();
+  all.onTheWay = ({ bytes }) => bytes;
+  await east.links.check("west", east.soon);
+  await east.stop();
+  await east.start();
+  deepEqual((await east.view("west"))?.differingCount, 1);
+  await east.put("lost", "x");
+  await all.settled();
+  await east.links.check("west", east.soon);
+  deepEqual((await east.view("west"))?.differingCount, undefined);
+});

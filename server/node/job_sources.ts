@@ -1,0 +1,170 @@
+/**
+ * Finds the state of each background job among the parts of a node.
+ *
+ * A job of a leader is sampled only while this node leads, so its last failure ends with the leadership.
+ *
+ * @module
+ */
+import type { JobState } from "../../storage/env/mod.ts";
+import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
+import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
+import {
+  cancelledByOperator,
+  reshardOutcomeOf,
+  shardIdOf,
+} from "../../sharding/cluster/state/shards_state.ts";
+import type { ArchiveTarget } from "../backup/archive_work.ts";
+import type { JobKind } from "../backup/schedule.ts";
+import type { JobName } from "./background_jobs.ts";
+import type { JobSample, JobSource } from "./job_monitor.ts";
+import type { NodeParts } from "./opening.ts";
+
+/** Nothing retries an aborted split or merge, so it is reported for this long. */
+const abortShownMicros = 900_000_000;
+const standbyViewMsMax = 2_000;
+
+const archiveJobNames: Readonly<Record<JobKind | "survey", JobName>> = {
+  full: "full_backup",
+  incremental: "incremental_backup",
+  differential: "differential_backup",
+  verify: "backup_verification",
+  expire: "backup_expiry",
+  gather: "segment_merge",
+  drill: "restore_drill",
+  survey: "archive_survey",
+};
+
+/** Returns the sources for all parts. @param targets The archives that this node is configured with. */
+export function jobSources(parts: NodeParts, targets: readonly ArchiveTarget[]): JobSource[] {
+  return [
+    () => storageJobs(parts),
+    () => shardJobs(parts),
+    () => clusterJobs(parts),
+    () => archiveJobs(parts, targets),
+    standbySource(parts),
+  ];
+}
+
+function* storageJobs(parts: NodeParts): Iterable<JobSample> {
+  const subjects = new Map(parts.shards.map(({ engine, groupId }) => [engine, subjectOf(groupId)]));
+  for (const tree of parts.trees) {
+    const subject = subjects.get(tree) ?? "a new replica";
+    const { flush, compaction, vacuum } = tree.jobs;
+    yield ["flush", flush, subject];
+    yield ["compaction", compaction, subject];
+    yield ["vacuum", vacuum, subject];
+  }
+  yield ["log_truncation", parts.log.truncation];
+  yield ["metadata_checkpoint", parts.machine.checkpoint];
+  yield ["clock_history", parts.offsets.job];
+  yield ["statistics", parts.sampler.job];
+}
+
+function* shardJobs({ shards, holdsData, control }: NodeParts): Iterable<JobSample> {
+  for (const shard of shards) {
+    const { group, groupId, replica, upkeep, comparison } = shard;
+    const subject = subjectOf(groupId);
+    yield ["log_apply", { failure: group.applyFailure?.message }, subject];
+    if (!holdsData) continue;
+    yield ["retention", upkeep.horizonJob, subject];
+    yield ["scrub", shard.repair.scrubJob, subject];
+    if (!group.isLeader) continue;
+    yield ["ttl_expiry", upkeep.expiryJob, subject];
+    yield ["lease_expiry", shard.leases?.job, subject];
+    yield ["index_build", shard.indexJobs.builder.job, subject];
+    yield ["index_cleanup", shard.indexJobs.sweep, subject];
+    yield ["replica_comparison", comparison.job, subject];
+    yield ["replica_consistency", { failure: comparison.difference }, subject];
+    yield ["membership", { failure: control.keeperFailures.get(groupId) }, subject];
+    // Locks are listed oldest first.
+    yield ["transaction_recovery", { position: replica.locks.attempts.at(0)?.name }, subject];
+  }
+}
+
+function* clusterJobs(parts: NodeParts): Iterable<JobSample> {
+  const { control, machine: { state }, identity } = parts;
+  yield ["resharding", reshardingState(parts)];
+  yield ["replica_move", moveState(parts)];
+  if (!control.isMetaLeader) return;
+  yield ["membership", { failure: control.keeperFailures.get(metaGroupId) }];
+  // The later phase builds indexes, which are jobs of their own.
+  const fence = fenceOf(state, identity);
+  if (fence?.phase === "reconciling") yield ["reconciliation", { position: fence.id }];
+}
+
+function reshardingState({ machine: { state }, control, shards, trees }: NodeParts): JobState {
+  const job = state.shards?.job;
+  if (job === undefined) {
+    if (!control.isMetaLeader || state.shards === undefined) return {};
+    const last = state.events.findLast((event) => reshardOutcomeOf(event) !== undefined);
+    const hasFailed = last !== undefined && reshardOutcomeOf(last) === "aborted" &&
+      !last.reason.endsWith(cancelledByOperator) &&
+      control.nowMicros() - last.atMicros < abortShownMicros;
+    return hasFailed ? { failure: last.reason } : {};
+  }
+  if (!shards.some(({ groupId, group }) => groupId === job.sources[0] && group.isLeader)) return {};
+  const serving = new Set(shards.map(({ engine }) => engine));
+  const copiedBytes = trees.reduce(
+    (sum, one) => serving.has(one) ? sum : sum + one.writtenBytes,
+    0,
+  );
+  return { position: `${job.sources} ${state.shards?.revision} ${copiedBytes}` };
+}
+
+/** The receiver of a replica sees its progress. A move that waits for others advances with each of them. */
+function moveState({ machine: { state: { shards } }, identity, host }: NodeParts): JobState {
+  const isResponsible = shards?.current.some(({ placement }) => {
+    const before = placement?.before;
+    if (placement === undefined || before === undefined) return false;
+    const receivers = placement.nodes.filter((nodeId) => !before.includes(nodeId));
+    return (receivers.length > 0 ? receivers : placement.nodes).includes(identity.nodeId);
+  });
+  return isResponsible ? { position: `${shards?.revision} ${host.statistics().fetchedBytes}` } : {};
+}
+
+function* archiveJobs(
+  { archives, holdsData, standby }: NodeParts,
+  targets: readonly ArchiveTarget[],
+): Iterable<JobSample> {
+  if (!holdsData || standby?.isActive === true) return;
+  for (const { target } of targets) {
+    const status = archives.status(target);
+    if (status === undefined) {
+      const isClaimed = archives.states().some((state) => state.target === target);
+      if (!isClaimed) yield ["log_shipping", { position: "unclaimed" }, target];
+      continue;
+    }
+    const { phase, waiting, isProtected, lastFullAtMs, brokenAt, jobStates = [] } = status;
+    if (phase === "waiting") yield ["log_shipping", { failure: waiting }, target];
+    else if (phase !== "shipping") yield ["log_shipping", { position: phase }, target];
+    else if (!isProtected && (lastFullAtMs ?? brokenAt) !== undefined) {
+      const failure = "the latest writes cannot be restored until the next full backup";
+      yield ["archive_continuity", { failure }, target];
+    }
+    for (const [kind, state] of jobStates) yield [archiveJobNames[kind], state, target];
+  }
+}
+
+/** The leader of the first shard replays. Its view is asynchronous, so each sample uses the previous one. */
+function standbySource(parts: NodeParts): JobSource {
+  let state: JobState | undefined;
+  return function* () {
+    const { standby, shards, clock } = parts;
+    const here = standby?.here;
+    if (here === undefined || here.end !== undefined || shards.at(0)?.group.isLeader !== true) {
+      state = undefined;
+      return;
+    }
+    yield ["standby_replay", state, here.from];
+    standby?.view({ deadlineMs: clock.monotonicMs() + standbyViewMsMax }).then((view) => {
+      // Later, the lag shows a stall. A delayed standby may have nothing to load yet.
+      const isLoading = view?.until !== undefined || (view?.position === 0 && view.delayMs === 0);
+      const position = isLoading ? `${view.position} ${view.progress.doneBytes}` : undefined;
+      state = { failure: view?.waiting, position };
+    }, () => state = undefined);
+  };
+}
+
+function subjectOf(groupId: number): string {
+  return `shard ${shardIdOf(groupId)}`;
+}

@@ -1,0 +1,535 @@
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { type Command, type JobName, recoverQuorum } from "../../../server/node/mod.ts";
+import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import { ArchiveError } from "../../../storage/mod.ts";
+import { KeyRing, latin1Decode, secureRandom, SeededRandom } from "../../../storage/env/mod.ts";
+import type { FaultRule } from "../../sim/disk_faults.ts";
+import { SimMember } from "../../sharding/cluster/sim_members.ts";
+import { placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
+import { isLongRun, numbersTo } from "../../support/share.ts";
+import {
+  createIndex,
+  putJson,
+  putText,
+  transaction,
+} from "../../support/sharding/entry_building.ts";
+import { type ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
+import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
+import { breakDisks, expectProblem, openNodes, store, type Watched } from "./failing_jobs.ts";
+import { staleSurvivor } from "./stale_survivor.ts";
+
+/** These need a process, and fail in `tests/server/background_jobs_test.ts`. */
+type ProcessJob = "audit_log" | "token_reload" | "certificate_reload" | "http_workers";
+
+const tableReads: FaultRule = { kinds: ["read"], path: /groups\/.*\.sst$/ };
+const newTables: FaultRule = { kinds: ["create"], path: /groups\/.*\.sst$/ };
+const declare = (declaration: Declaration): Command => ({ kind: "declare", declaration });
+const move = { kind: "move", shard: 1, from: "b", to: "a" } as const;
+const users = numbersTo(8).map((id) => putJson(`u/${id}`, { id }));
+
+/** Starts work whose failure the test expects. */
+function ignoring(work: Promise<unknown>): void {
+  work.catch(() => {});
+}
+
+function watching(cluster: ArchivedCluster): Watched {
+  return {
+    nodes: () => [...cluster.members.values()].map(({ node }) => node),
+    run: (durationMs) => cluster.run(durationMs),
+  };
+}
+
+function leaderOf(cluster: ArchivedCluster): SimMember {
+  return cluster.member(
+    cluster.names.find((name) => cluster.member(name).node.cluster.isDataLeader),
+  );
+}
+
+function followerOf(cluster: ArchivedCluster): SimMember {
+  return cluster.member(cluster.names.find((name) => name !== leaderOf(cluster).name));
+}
+
+/** A store that refuses some calls. */
+class RefusingStore extends TestStore {
+  refused: RegExp | undefined;
+  isRefusing = (): boolean => false;
+
+  override put(name: string, bytes: Uint8Array): Promise<void> {
+    return this.#refusal(`put ${name}`) ?? super.put(name, bytes);
+  }
+
+  override get(name: string): Promise<Uint8Array | undefined> {
+    return this.#refusal(`get ${name}`) ?? super.get(name);
+  }
+
+  override list(prefix: string): ReturnType<TestStore["list"]> {
+    return this.#refusal(`list ${prefix}`) ?? super.list(prefix);
+  }
+
+  override delete(name: string): Promise<void> {
+    return this.#refusal(`delete ${name}`) ?? super.delete(name);
+  }
+
+  #refusal(call: string): Promise<never> | undefined {
+    if (this.refused?.test(call) !== true && !this.isRefusing()) return undefined;
+    return Promise.reject(new ArchiveError("store_refused", `Cannot ${call}: access denied`));
+  }
+}
+
+/** Opens a node whose first backup is verified. */
+async function archiving() {
+  const archive = new RefusingStore();
+  const cluster = await openNodes("a", { isArchiving: true, store: archive });
+  await cluster.until(() => cluster.status()?.jobs?.expire.successCount === 1);
+  await store(cluster, users);
+  await cluster.run(2_000);
+  const { node, scheduler } = cluster.member();
+  const backUp = (kind: "full" | "incremental" | "differential" | "drill") =>
+    scheduler.until(node.archives.run(target, kind));
+  const allow = () => Object.assign(archive, { refused: undefined, isRefusing: () => false });
+  return Object.assign(cluster, { archive, backUp, allow });
+}
+
+/** A backup that an operator has requested fails, and a second one succeeds. */
+function requestedBackup(kind: "full" | "incremental" | "differential", job: JobName) {
+  return async () => {
+    await using cluster = await archiving();
+    cluster.archive.refused = /^put (?!.*\/log\/)/;
+    await rejects(cluster.backUp(kind));
+    const repair = () => (cluster.allow(), cluster.backUp(kind));
+    match(await expectProblem(cluster, job, { repair }), /s3:\/\/backup.*access denied/);
+  };
+}
+
+async function linked() {
+  const all = await LinkedClusters.open({ east: {}, west: {} });
+  const [east, west] = all.sites.values();
+  const watched: Watched = {
+    nodes: () => [east.node, west.node],
+    run: (ms) => all.clock.sleep(ms),
+  };
+  return Object.assign(all, { east, west, watched });
+}
+
+/** Makes a method of an object reject until the returned function is called. */
+function breakMethod<Host extends object>(host: Host, name: keyof Host, error: Error): () => void {
+  const own = Object.getOwnPropertyDescriptor(host, name);
+  Object.assign(host, { [name]: () => Promise.reject(error) });
+  return () => void (own ? Object.defineProperty(host, name, own) : delete host[name]);
+}
+
+/** How each job fails. The type makes a new job need a case. */
+const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>> = {
+  async flush() {
+    await using cluster = await openNodes("a");
+    const repair = breakDisks(cluster, newTables);
+    ignoring(cluster.member().node.flush());
+    const detail = await expectProblem(cluster, "flush", { repair });
+    match(detail, /^Flushing \(shard 1\) on a has been failing for 30 s: .*Cannot create/);
+  },
+
+  async compaction() {
+    await using cluster = await openNodes("a", {
+      options: { tree: { level0FileCountCompact: 2 } },
+    });
+    await store(cluster, users);
+    for (const command of users) await cluster.put("key" in command ? command.key : "", "2");
+    // The flush creates one table, and the merge would create the next.
+    const repair = breakDisks(cluster, { ...newTables, skipCount: 1 });
+    await store(cluster, []);
+    await expectProblem(cluster, "compaction", { repair });
+  },
+
+  async vacuum() {
+    await using cluster = await openNodes("a", { retentionMs: 0 });
+    await store(cluster, numbersTo(20).map((id) => putText(`k${id}`, "x".repeat(90))));
+    const mend = breakDisks(cluster, tableReads);
+    const { node, scheduler } = cluster.member();
+    await rejects(scheduler.until(node.vacuum()));
+    mend();
+    await expectProblem(cluster, "vacuum", { repair: () => scheduler.until(node.vacuum()) });
+  },
+
+  async key_rotation() {
+    await using cluster = await openNodes("a");
+    const { node, scheduler, disk } = cluster.member();
+    disk.keys = new KeyRing([{ id: "new", bytes: new Uint8Array(32).fill(7) }], {
+      random: secureRandom,
+    });
+    const mend = breakDisks(cluster, newTables);
+    await rejects(scheduler.until(node.reencrypt({})));
+    const repair =
+      () => (mend(), cluster.run(6_000).then(() => scheduler.until(node.reencrypt({}))));
+    await expectProblem(cluster, "key_rotation", { repair });
+  },
+
+  async log_apply() {
+    await using cluster = await openNodes("abc");
+    await store(cluster, [...users, createIndex("u/", "id")]);
+    await cluster.run(1_000);
+    const { name, node, scheduler } = followerOf(cluster);
+    await scheduler.until(node.flush());
+    // The index needs the old value, and a repair could store no new copy.
+    const repair = breakDisks(cluster, { kinds: ["read", "create"], path: tableReads.path }, [
+      name,
+    ]);
+    const leader = leaderOf(cluster);
+    await scheduler.until(leader.node.database.run(putJson("u/1", { id: 9 }), leader.soon));
+    await expectProblem(cluster, "log_apply", { repair });
+  },
+
+  async log_truncation() {
+    await using cluster = await openNodes("a");
+    const fill = () =>
+      store(cluster, numbersTo(400).map((id) => putText(`k${id}`, "x".repeat(90))));
+    const mend = breakDisks(cluster, { kinds: ["remove"], path: /\/log\// });
+    await fill();
+    await fill();
+    await expectProblem(cluster, "log_truncation", { repair: () => (mend(), fill()) });
+  },
+
+  async metadata_checkpoint() {
+    await using cluster = await openNodes("a");
+    const add = (name: string) =>
+      cluster.member().run({ kind: "add", name, peerAddress: name, role: "learner", zone: "" });
+    const mend = breakDisks(cluster, { kinds: ["create"], path: /groups\/0+1\// });
+    await add("b");
+    await expectProblem(cluster, "metadata_checkpoint", { repair: () => (mend(), add("c")) });
+  },
+
+  async clock_history() {
+    await using cluster = await openNodes("a");
+    const repair = breakDisks(cluster, { kinds: ["create"], path: /CLOCK/ });
+    cluster.member().clock.jump(-3_600_000);
+    await expectProblem(cluster, "clock_history", { repair });
+  },
+
+  async scrub() {
+    await using cluster = await unplacedCluster();
+    await store(cluster, users);
+    await cluster.run(1_000);
+    for (const { node, scheduler } of cluster.members.values()) await scheduler.until(node.flush());
+    // A leader scrubs its replica before others are removed.
+    const repair = breakDisks(cluster, tableReads);
+    equal((await cluster.member().run({ kind: "rebalance", replicaCount: 1 })).isDone, true);
+    await expectProblem(watching(cluster), "scrub", { repair });
+  },
+
+  async statistics() {
+    await using cluster = await openNodes("a");
+    await store(cluster, users);
+    const repair = breakDisks(cluster, tableReads);
+    await expectProblem(cluster, "statistics", { repair });
+  },
+
+  async ttl_expiry() {
+    await using cluster = await openNodes("a");
+    await store(cluster, [putJson("a", 1, 2_000_000), putJson("b", 1, 600_000_000)]);
+    await expectProblem(cluster, "ttl_expiry", { repair: breakDisks(cluster, tableReads) });
+  },
+
+  async retention() {
+    await using cluster = await openNodes("a", { retentionMs: 1_000 });
+    // On a full disk it tries to flush, so that VACUUM can free space.
+    const repair = breakDisks(cluster, { ...newTables, code: "disk_full" });
+    ignoring(cluster.member().node.flush());
+    await expectProblem(cluster, "retention", { repair });
+  },
+
+  async lease_expiry() {
+    await using cluster = await openNodes("a");
+    const { node, scheduler, soon } = cluster.member();
+    const request = { id: "11".repeat(16), fingerprint: "22".repeat(16) };
+    const grant = { op: "grant", lease: "00000001", token: "", ttlMs: 5_000, request } as const;
+    equal((await scheduler.until(node.database.lease(grant, soon))).outcome, "done");
+    await store(cluster, []);
+    await expectProblem(cluster, "lease_expiry", { repair: breakDisks(cluster, tableReads) });
+  },
+
+  async index_build() {
+    await using cluster = await openNodes("a", { options: { buildKeyCount: 1 } });
+    await store(cluster, users);
+    const { node, scheduler, soon } = cluster.member();
+    await scheduler.until(node.database.run(createIndex("u/", "id"), soon));
+    await expectProblem(cluster, "index_build", { repair: breakDisks(cluster, tableReads) });
+
+    await store(cluster, [putJson("v/1", { id: 1 }), putJson("v/2", { id: 1 })]);
+    await store(cluster, [createIndex("v/", "id", true)]);
+    const repair = () =>
+      store(cluster, [declare({ action: "drop_index", prefix: "v/", fields: "id" })]);
+    match(await expectProblem(cluster, "index_build", { repair }), /"v\/" has duplicate values/);
+  },
+
+  async index_upgrade() {
+    await using cluster = await openNodes("a");
+    const legacy = { prefix: "u/", fields: "id", isUnique: false, isExact: false };
+    await store(cluster, [declare({ action: "create_index", ...legacy })]);
+    const repair = breakMethod(cluster.member().node.database, "run", new Error("No quorum"));
+    await expectProblem(cluster, "index_upgrade", { repair });
+  },
+
+  async index_cleanup() {
+    await using cluster = await openNodes("a", { options: { sweepEveryMs: 10_000 } });
+    await store(cluster, [createIndex("u/", "id", true), ...users]);
+    await expectProblem(cluster, "index_cleanup", { repair: breakDisks(cluster, tableReads) });
+  },
+
+  async partition_drop() {
+    await using cluster = await openNodes("a");
+    const rule = { prefix: "e/", unit: "day", keepMicros: 1_000_000 } as const;
+    await store(cluster, [
+      putText("e/1999-01-01/a", "1"),
+      declare({ action: "set_partitions", ...rule }),
+    ]);
+    await expectProblem(cluster, "partition_drop", { repair: breakDisks(cluster, tableReads) });
+  },
+
+  async transaction_recovery() {
+    await using cluster = await placedCluster();
+    const { node, soon } = cluster.member("b");
+    const keyIn = (place: number) =>
+      numbersTo(20).map((id) => `k${id}`).find((key) =>
+        node.cluster.shardMap.shardOf(key) === place
+      );
+    const value = { bytes: new Uint8Array(1), contentType: "text/plain" };
+    const mutations = [0, 1].map((place) =>
+      ({ op: "set", key: keyIn(place) ?? "", value }) as const
+    );
+    ignoring(node.database.run(transaction({ mutations }), soon));
+    const isLocked = () => cluster.member("c").node.statistics().shards.lockedKeyCount !== 0;
+    for (let count = 0; !isLocked() && count < 1_000; count++) await cluster.run(0.1);
+    // Only the lost coordinator knows the outcome.
+    const image = cluster.kill("b");
+    const repair = () => cluster.start([["b", image]], { isArchiving: false });
+    await expectProblem(watching(cluster), "transaction_recovery", { state: "stalled", repair });
+  },
+
+  async replica_comparison() {
+    await using cluster = await openNodes("abc", { options: { compareEveryMs: 10_000 } });
+    await store(cluster, users);
+    await cluster.run(1_000);
+    const { name, node, scheduler } = followerOf(cluster);
+    await scheduler.until(node.flush());
+    const repair = breakDisks(cluster, tableReads, [name]);
+    await expectProblem(cluster, "replica_comparison", { repair });
+  },
+
+  async replica_consistency() {
+    await using cluster = await openNodes("abc", { options: { compareEveryMs: 10_000 } });
+    const { peers } = leaderOf(cluster).node;
+    const call = peers.call.bind(peers);
+    // The followers claim to have more keys.
+    peers.call = async (...given) => {
+      const answer = (await call(...given)).slice();
+      const at = latin1Decode(answer, 0, answer.length).indexOf('"keyCount":');
+      if (at >= 0) answer[at + '"keyCount":'.length] = "9".charCodeAt(0);
+      return answer;
+    };
+    const detail = await expectProblem(cluster, "replica_consistency", {
+      repair: () => peers.call = call,
+    });
+    match(detail, /the data of node \d, \d differs/);
+  },
+
+  async membership() {
+    await using cluster = await placedCluster();
+    const leader = cluster.names.find((name) => cluster.member(name).node.cluster.isMetaLeader);
+    // The balancer cannot learn the sizes of the shards.
+    const { node } = cluster.member(leader);
+    const repair = breakMethod(node.cluster, "shards", new ShardError("overloaded", "Too busy"));
+    await expectProblem(watching(cluster), "membership", { repair });
+  },
+
+  async resharding() {
+    await using cluster = await openNodes("a");
+    await store(cluster, users);
+    const mend = breakDisks(cluster, tableReads);
+    const split = () => cluster.member().run({ kind: "split", shard: 1 });
+    equal((await split()).isDone, true);
+    const events = () => cluster.member().node.cluster.events({ limit: 100 });
+    await cluster.until(() => events().some(({ reason }) => reason.includes("given up")), 300_000);
+    match(
+      await expectProblem(cluster, "resharding", { repair: () => (mend(), split()) }),
+      /given up/,
+    );
+  },
+
+  async replica_move() {
+    await using cluster = await placedCluster();
+    const repair = breakDisks(cluster, { kinds: ["create_directory"], path: /groups/ }, ["a"]);
+    equal((await cluster.member().run(move)).isDone, true);
+    await expectProblem(watching(cluster), "replica_move", { state: "stalled", repair });
+  },
+
+  async reconciliation() {
+    await using cluster = await openNodes("abc", { shardCount: 2 });
+    const folder = await staleSurvivor(cluster, { place: 0, missed: [createIndex("u/", "id")] });
+    const recovery = recoverQuorum({ ...folder, random: new SeededRandom(9), isConfirmed: true });
+    await cluster.world.scheduler.until(recovery);
+    await cluster.start([["a", folder.image]], { isArchiving: false });
+    const repair = breakMethod(cluster.member().node.database, "fresh", new Error("No leader"));
+    await expectProblem(cluster, "reconciliation", { state: "stalled", repair });
+  },
+
+  async log_shipping() {
+    await using cluster = await archiving();
+    cluster.archive.isAway = true;
+    await cluster.put("a", "1");
+    await expectProblem(cluster, "log_shipping", { repair: () => cluster.archive.isAway = false });
+
+    // Settings, quotas and tokens are archived with the log.
+    cluster.archive.refused = /^put .*config/;
+    await cluster.member().run({ kind: "set", settings: { autoReplaceAfterMs: 600_000 } });
+    await expectProblem(cluster, "log_shipping", { repair: cluster.allow });
+  },
+
+  async archive_survey() {
+    await using cluster = await archiving();
+    await cluster.backUp("drill");
+    cluster.archive.refused = /^list (?!.*\/log\/)/;
+    await cluster.run(45_000);
+    await expectProblem(cluster, "archive_survey", { repair: cluster.allow });
+  },
+
+  async archive_continuity() {
+    await using cluster = await archiving();
+    await cluster.put("lost", "1");
+    await cluster.run(2_000);
+    const objects = await cluster.archive.list(`${cluster.state().past}/log/`);
+    await cluster.put("later", "1");
+    await cluster.run(2_000);
+    for (const { name } of objects) await cluster.archive.delete(name);
+    cluster.archive.refused = /^put (?!.*\/log\/)/;
+    // The archive is surveyed after each job.
+    await cluster.backUp("drill").catch(() => {});
+    await cluster.until(() => cluster.figures().brokenAt !== undefined, 200_000);
+    await expectProblem(cluster, "archive_continuity", { repair: cluster.allow, clearMs: 600_000 });
+  },
+
+  async full_backup() {
+    await requestedBackup("full", "full_backup")();
+    await using cluster = await archiving();
+    const answered = Promise.withResolvers<void>();
+    cluster.archive.beforePut = (name) => name.includes("/log/") ? undefined : answered.promise;
+    ignoring(cluster.member().node.archives.run(target, "full"));
+    await expectProblem(cluster, "full_backup", { state: "stalled", repair: answered.resolve });
+  },
+
+  incremental_backup: requestedBackup("incremental", "incremental_backup"),
+  differential_backup: requestedBackup("differential", "differential_backup"),
+
+  async backup_verification() {
+    await using cluster = await archiving();
+    await cluster.backUp("full");
+    const tables = (await cluster.archive.list("")).filter(({ name }) => name.endsWith(".sst"));
+    for (const { name, sizeBytes } of tables) {
+      await cluster.archive.put(name, new Uint8Array(sizeBytes));
+    }
+    await cluster.until(() => cluster.figures().jobs?.verify.successCount === 2, 200_000);
+    const repair = async () => {
+      const { node, scheduler } = cluster.member();
+      await store(cluster, users);
+      await scheduler.until(node.vacuum());
+      await cluster.backUp("full");
+    };
+    match(await expectProblem(cluster, "backup_verification", { repair }), /cannot be restored/);
+  },
+
+  async backup_expiry() {
+    await using cluster = await archiving();
+    cluster.archive.isRefusing = () => cluster.figures().job?.kind === "expire";
+    await cluster.backUp("full");
+    await cluster.until(() => cluster.figures().jobs?.expire.failureCount === 1, 200_000);
+    await expectProblem(cluster, "backup_expiry", { repair: cluster.allow });
+  },
+
+  async segment_merge() {
+    await using cluster = await archiving();
+    cluster.archive.isRefusing = () => cluster.figures().job?.kind === "gather";
+    await cluster.until(() => cluster.figures().jobs?.gather.failureCount === 1, 3_800_000);
+    await expectProblem(cluster, "segment_merge", { repair: cluster.allow });
+  },
+
+  async restore_drill() {
+    await using cluster = await archiving();
+    cluster.archive.refused = /^put .*drill/;
+    await rejects(cluster.backUp("drill"));
+    const repair = () => (cluster.allow(), cluster.backUp("drill"));
+    await expectProblem(cluster, "restore_drill", { repair });
+  },
+
+  async standby_replay() {
+    await using primary = await archiving();
+    const mount = new TestStore(primary.archive);
+    const openArchive = () => Promise.resolve({ store: mount, target, url: target });
+    const { world } = primary;
+    const standby = await world.scheduler.until(SimMember.open(world, "standby", undefined, {
+      standby: { openArchive, follow: { url: target, delayMs: 0 } },
+    }));
+    try {
+      await primary.until(() => (standby.node.standby?.here?.position ?? 0) > 0);
+      mount.isAway = true;
+      const watched: Watched = { nodes: () => [standby.node], run: (ms) => primary.run(ms) };
+      await expectProblem(watched, "standby_replay", { repair: () => mount.isAway = false });
+    } finally {
+      await world.scheduler.until(standby.node.close());
+    }
+  },
+
+  async link_copy() {
+    await using all = await linked();
+    for (const prefix of "abcd") await all.east.putAll(keysOf(prefix, 50), "x".repeat(10_000));
+    await all.link("east", "west", { rateBytes: 1 });
+    const repair = () => all.east.links.put("west", { rateBytes: 0 }, all.east.soon);
+    await expectProblem(all.watched, "link_copy", { state: "stalled", repair });
+  },
+
+  async link_upkeep() {
+    await using all = await linked();
+    await all.link("east", "west");
+    await all.settled();
+    const { holds } = all.east.node.linkData;
+    const repair = breakMethod(holds, "keep", new ShardError("no_leader", "No leader"));
+    await expectProblem(all.watched, "link_upkeep", { repair });
+  },
+
+  async link_cleanup() {
+    await using all = await linked();
+    await all.link("east", "west");
+    await all.settled();
+    const { reads } = all.east.node.linkData;
+    const repair = breakMethod(reads, "due", new ShardError("storage_failed", "Cannot read"));
+    await expectProblem(all.watched, "link_cleanup", { repair });
+  },
+};
+
+const quickJobs: readonly string[] = ["flush", "ttl_expiry", "incremental_backup"];
+
+for (const [job, fn] of Object.entries(cases)) {
+  const ignore = !isLongRun && !quickJobs.includes(job);
+  Deno.test({ name: `The background job ${job} is a problem while it fails`, ignore, fn });
+}
+
+Deno.test({
+  name: "A healthy cluster reports no job, also across the loss of its leader",
+  ignore: !isLongRun,
+  async fn() {
+    const options = { compareEveryMs: 20_000, sweepEveryMs: 20_000 };
+    await using cluster = await openNodes("abc", { isArchiving: true, shardCount: 2, options });
+    await store(cluster, [createIndex("u/", "id", true), ...users, putJson("a", 1, 65_000_000)]);
+    const watch = async (durationMs: number) => {
+      for (let passedMs = 0; passedMs < durationMs; passedMs += 5_000) {
+        await cluster.run(5_000);
+        deepEqual(cluster.nodes().flatMap(({ jobs }) => jobs.troubles), []);
+      }
+    };
+    await watch(60_000);
+    const leader = [...cluster.members.values()].find(({ node }) => node.cluster.isMetaLeader);
+    const name = leader?.name ?? "";
+    const image = cluster.kill(name);
+    await watch(120_000);
+    await cluster.start([[name, image]]);
+    await watch(420_000);
+  },
+});
