@@ -18,6 +18,8 @@ export const eventKinds: Readonly<Record<ClusterEvent["kind"], string>> = {
   drain: "A member began draining",
   undrain: "A member stopped draining",
   replace: "A member was replaced",
+  member_lost: "A member has been unreachable for 3 s; without a quorum, recorded after its return",
+  member_found: "A lost member is reachable again",
   membership: "The membership of a Raft group changed",
   settings: "Cluster settings changed",
   split: "A shard split started, completed or was aborted",
@@ -39,7 +41,7 @@ export const eventKinds: Readonly<Record<ClusterEvent["kind"], string>> = {
   drill: "A restore drill passed",
   drill_failed: "A restore drill failed",
   link:
-    "A link was added or removed, changed state, dropped a message or stopped retaining the log",
+    "A link was added or removed, changed state, dropped a message, stopped retaining the log or failed a check",
   clock_skew: "The clock of a linked cluster is skewed",
   conflicts_dropped: "Conflict records were evicted by newer ones; reported at most once a minute",
 };

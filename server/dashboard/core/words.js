@@ -164,6 +164,8 @@ const sentences = {
   drain: ({ node }) => `${node} was drained`,
   undrain: ({ node }) => `${node} is no longer drained`,
   replace: ({ node }) => `${node} was replaced because it was unreachable`,
+  member_lost: ({ node, reason }) => `${node} became unreachable: ${reason}`,
+  member_found: ({ node }) => `${node} is reachable again`,
   archive_back: () => "Archiving resumed",
   drill: () => "A test restore passed",
   drill_failed: ({ reason }) => `A test restore failed: ${reason}`,
@@ -213,6 +215,8 @@ export function leaderChanges(events) {
 const tones = {
   drill: "good",
   archive_back: "good",
+  member_found: "good",
+  member_lost: "warning",
   election: "warning",
   failover: "warning",
   replace: "warning",

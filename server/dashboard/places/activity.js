@@ -27,7 +27,7 @@ export function Activity() {
   const runningCount = jobs.filter(({ state }) => state === "running").length;
   return htm`
     <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
-      Leader elections, membership changes and backup results.
+      Node outages, leader elections, membership changes and backup results.
     <//>
     ${
     jobs.length > 0 && htm`<${Section} title="Manually started jobs">

@@ -10,6 +10,7 @@ import {
   type ClusterParts,
   knownMembers,
 } from "../../../sharding/cluster/parts.ts";
+import { MemberEvents } from "./member_events.ts";
 
 const countMax = 64;
 const clusterCountMax = 256;
@@ -20,12 +21,23 @@ const reasonLengthMax = 1_000;
 export class EventRecorder {
   readonly #parts: ClusterParts;
   readonly #record: (event: EventText) => void;
+  readonly #members: MemberEvents;
   readonly #elections = new ElectionEventLimit();
 
   /** @param record Proposes an event in the background. */
   constructor(parts: ClusterParts, record: (event: EventText) => void) {
     this.#parts = parts;
     this.#record = record;
+    this.#members = new MemberEvents(parts, record);
+  }
+
+  /** Starts to record the loss and return of members. */
+  start(): void {
+    this.#members.start();
+  }
+
+  stop(): void {
+    this.#members.stop();
   }
 
   note(kind: "damage" | "clock", reason: string): void {
