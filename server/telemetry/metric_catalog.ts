@@ -58,6 +58,9 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   queue_redrives: ["counter", "Items moved back from a dead-letter queue"],
   queue_wait_seconds: ["counter", "Time that leased items had been waiting for a worker"],
 
+  job_failing: ["gauge", "1 if the background job has been failing for 30 s"],
+  job_stalled: ["gauge", "1 if the background job has work and has stopped making progress"],
+
   audit_lines: ["counter", "Audit records accepted, excluding seals"],
   audit_losts: [
     "counter",
@@ -103,6 +106,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   ],
   member_alive: ["gauge", "1 if this node is connected to the member"],
   member_relayed: ["gauge", "1 if other members relay the connection to the member"],
+  replica_lag_seconds: ["gauge", "Lag of this node's slowest replica behind its leader, if known"],
   member_lag_entries: ["gauge", "Replication lag of the member in log entries, if known"],
   cluster_is_leader: ["gauge", "1 if this node leads a shard"],
   cluster_clock_offset_seconds: [
@@ -176,6 +180,11 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "gauge",
     "Replay lag of a standby cluster; absent otherwise",
   ],
+  standby_delay_seconds: ["gauge", "Configured apply delay of a standby that has data"],
+  standby_excess_lag_seconds: [
+    "gauge",
+    "Replay lag beyond the delay; absent until a standby has data, and during a restore",
+  ],
   archive_is_protected: [
     "gauge",
     "1 once the cluster can be restored from the archive",
@@ -221,6 +230,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   link_copy_ratio: ["gauge", "Progress of a full copy, from 0 to 1; absent if none is running"],
   link_clock_offset_seconds: ["gauge", "Remote clock minus local clock"],
   link_conflicts: ["gauge", "Unresolved conflicts under the link's prefixes"],
+  link_differing_keys: ["gauge", "Keys that differed in the last `ankylo link check`"],
   link_conflicts_dropped: ["counter", "Conflict records evicted by newer ones"],
   link_sent_keys: ["counter", "Keys sent to the remote cluster"],
   link_sent_bytes: ["counter", "Bytes sent to the remote cluster"],
@@ -575,7 +585,8 @@ export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   member_alive: ["member"],
   member_relayed: ["member"],
   archive: ["target"],
-  archive_jobs: ["target", "job"],
+  archive_jobs: ["target", "kind"],
+  job: ["kind"],
   link: ["link"],
   link_state: ["link", "state"],
   link_copy_ratio: ["link", "direction"],
@@ -584,3 +595,9 @@ export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   watermark_holder: ["kind"],
   tree_level: ["level"],
 };
+
+/**
+ * By path, a former name under which its last label is also exported. Prometheus attaches `job` to every series, and
+ * stores an exported one as `exported_job`.
+ */
+export const formerLabels: Readonly<Record<string, string>> = { archive_jobs: "job" };

@@ -10,7 +10,7 @@
  * @module
  */
 import { durationBoundsMs, type DurationStatistics } from "../../storage/env/mod.ts";
-import { metricCatalog, metricLabels } from "./metric_catalog.ts";
+import { formerLabels, metricCatalog, metricLabels } from "./metric_catalog.ts";
 
 /** Media type of the text. */
 export const metricsContentType = "text/plain; version=0.0.4; charset=utf-8";
@@ -51,12 +51,12 @@ export function metricsText(
 
   function visit(node: object, { path, labels, depth }: Place): void {
     const labelName = metricLabels[path]?.[labels.length];
+    const labelNames = [formerLabels[path], labelName];
     for (const [name, value] of Object.entries(node)) {
       if (families.size >= familyCountMax) return;
       const place = labelName === undefined
         ? { path: joinedPath(path, name), labels, depth: depth + 1 }
-        // JSON escapes quotes, backslashes and line breaks as the format asks for.
-        : { path, labels: [...labels, `${labelName}=${JSON.stringify(name)}`], depth: depth + 1 };
+        : { path, labels: [...labels, labelText(labelNames, name)], depth: depth + 1 };
       if (typeof value === "boolean") add(place.path, place.labels, Number(value));
       else if (Number.isFinite(value)) {
         const [flatName, converted] = inSeconds(place.path, value);
@@ -72,6 +72,12 @@ export function metricsText(
     visit(more, { path: "", labels: [], depth: 0 });
   }
   return [...families.values()].join("");
+}
+
+function labelText(names: readonly (string | undefined)[], value: string): string {
+  // JSON escapes quotes, backslashes and line breaks as the format asks for.
+  return names.flatMap((name) => name === undefined ? [] : `${name}=${JSON.stringify(value)}`)
+    .join();
 }
 
 function samplesText(

@@ -35,6 +35,7 @@ import { keysText } from "../admin/vacuum_verb.ts";
 
 interface StatusOptions extends ServerVerbOptions {
   readonly all?: boolean;
+  readonly strict?: boolean;
 }
 
 /** The used part of `/v1/status`. */
@@ -55,6 +56,8 @@ interface NodeStatus {
 interface Overview {
   readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
   readonly cannotLose?: readonly FailurePoint[];
+  /** `reported` is absent on older versions. */
+  readonly nodes?: readonly { readonly name: string; readonly reported?: boolean }[];
   readonly standby?: { readonly from: string } | null;
 }
 
@@ -65,10 +68,12 @@ export function addStatus(program: Command, io: CliIo): void {
   const command = program
     .command("status")
     .description("show the state of each node and any cluster problems")
-    .option("-a, --all", "also show detailed statistics of the contacted node");
+    .option("-a, --all", "also show detailed statistics of the contacted node")
+    .option("--strict", "exit with 1 if there is any problem or warning, or the state is unknown");
   withServer(command, [
     "status",
     "status --all --url http://10.0.0.1:4512",
+    "status --strict || echo unhealthy",
     "status --output json | jq .nodes",
   ]);
   command.action((options: StatusOptions) => runStatus(io, options));
@@ -112,15 +117,18 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
   }));
-  const { problems, standby, cannotLose }: Overview = await client.json("/v1/overview").catch(
-    (error) => {
-      // A node that starts, or was removed, has no overview.
-      if (error instanceof CliError) return {};
-      throw error;
-    },
-  );
+  // With a timeout, the node waits longer for the reports of busy members.
+  const headers = { "ankylo-timeout": "5s" };
+  const overview: Overview = await client.json("/v1/overview", { headers }).catch((error) => {
+    // A node that starts, or was removed, has no overview.
+    if (error instanceof CliError) return {};
+    throw error;
+  });
+  const { problems, standby, cannotLose } = overview;
   if (options.output === "json") {
-    return await printJson(io, { ...status, nodes, problems: problems ?? null, cannotLose });
+    await printJson(io, { ...status, nodes, problems: problems ?? null, cannotLose });
+    if (options.strict === true) checkHealthy(overview, cluster);
+    return;
   }
   const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
     value === null ? "" : text(value);
@@ -177,6 +185,28 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     await io.write(`${cluster.removed}: connect to another node\n`);
   }
   if (options.all === true) await printPairs(io, flatten(status));
+  if (options.strict === true) checkHealthy(overview, cluster);
+}
+
+/** @throws {CliError} `unhealthy` if there is a problem; `health_unknown` if one could have been missed. */
+function checkHealthy(
+  { problems, nodes = [] }: Overview,
+  { removed, members }: ClusterStatus,
+): void {
+  if (problems !== undefined && problems.length > 0) {
+    const count = problems.length === 1 ? "1 problem" : `${problems.length} problems`;
+    throw new CliError("unhealthy", `The cluster has ${count}`);
+  }
+  const silent = nodes.filter(({ reported }) => reported === false).map(({ name }) => name);
+  const reason = typeof removed === "string"
+    ? removed
+    : problems === undefined || members.length === 0
+    ? "the node has no overview of the cluster"
+    : silent.length > 0
+    ? `${silent.join(", ")} did not report in time`
+    : undefined;
+  if (reason === undefined) return;
+  throw new CliError("health_unknown", `Cannot confirm that the cluster is healthy: ${reason}`);
 }
 
 /** Returns the size of the data of all threads; null without data. */

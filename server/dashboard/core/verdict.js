@@ -48,7 +48,8 @@ export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems
     };
   }
   if (worst !== undefined) {
-    return { tone: "warning", headline: "Available, with warnings", detail: `${worst.detail}.` };
+    const headline = standby ? "Standby, with warnings" : "Available, with warnings";
+    return { tone: "warning", headline, detail: `${worst.detail}.` };
   }
   if (standby) return judgeStandby(standby);
   if (voters.length === 1) {
@@ -108,6 +109,14 @@ const nextSteps = {
   disk_filling: "Free up disk space, or shorten the retention of old versions",
   archive_late: "Check the archive storage; see ankylo archive status for details",
   drill_failed: "Read the reason in ankylo archive status, and take a new full backup",
+  replicas_differ: "Run ankylo check on each replica, and replace the node that differs",
+  standby_stalled: "Check that the standby can read the archive; see /v1/admin/standby for details",
+  standby_late: "Check that the primary is archiving, and that the standby can read the archive",
+  archive_unprotected: "Take a full backup now with ankylo backup full",
+  job_failing: "Correct the cause; most jobs then retry by themselves",
+  job_stalled: "Check the node's disk and network, and the archive storage if the job uses it",
+  quota_exceeded: "Raise the quota or delete keys; ankylo quota lists the usage",
+  link_differs: "List the keys with ankylo link check, write them again, and repeat the check",
   clock_wrong: "Synchronize the machine's clock with NTP",
   link_stopped: "Both clusters keep running independently; see ankylo link list for details",
   link_late: "Check the link's rate limit and the network between the clusters",
@@ -134,6 +143,14 @@ const runbooks = {
   disk_filling: "disk_full",
   archive_late: "restore",
   drill_failed: "restore",
+  replicas_differ: "background_jobs",
+  standby_stalled: "background_jobs",
+  standby_late: "background_jobs",
+  archive_unprotected: "restore",
+  job_failing: "background_jobs",
+  job_stalled: "background_jobs",
+  quota_exceeded: "background_jobs",
+  link_differs: "background_jobs",
   clock_wrong: "wrong_clock",
   link_stopped: "links",
   link_late: "links",
@@ -229,7 +246,10 @@ function diskFill({ nodes }) {
   };
 }
 
-function isBackupGood({ archives }) {
+/** Names of the jobs that make, check and delete backups. */
+const backupJobs = /backup|archive|segment|drill/;
+
+function isBackupGood({ archives, problems = [] }) {
   const question = "Backup";
   const place = "backups";
   const say = (answer, tone, detail) => ({ question, place, answer, tone, detail });
@@ -239,6 +259,14 @@ function isBackupGood({ archives }) {
   if (phase === "silent") return say("Unknown", "warning", "the archiver is unreachable");
   if (phase === "waiting") return say("Stalled", "warning", waiting);
   if (phase !== "shipping") return say("Starting", "plain", waiting ?? "after a restart");
+  if (problems.some(({ code }) => code === "archive_unprotected")) {
+    return say("Incomplete", "warning", "a new full backup is needed");
+  }
+  const failing = problems.find(({ job = "" }) => backupJobs.test(job));
+  if (failing !== undefined) {
+    const answer = failing.code === "job_stalled" ? "Stalled" : "Failing";
+    return say(answer, "warning", failing.job.replaceAll("_", " "));
+  }
   if (!archive.protected) return say("Pending", "warning", "the first full backup is in progress");
   if (lastDrill?.passed === false) {
     return say("Test failed", "critical", "the last test restore failed");

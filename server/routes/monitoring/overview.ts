@@ -29,6 +29,8 @@ type Member = ReturnType<ClusterAdmin["members"]>[number];
 
 /** Time for the answers of others. A page asks again soon. */
 const askMsMax = 250;
+/** The same for a caller that sets a timeout, and so prefers a complete answer. */
+const patientAskMsMax = 3_000;
 /** Sizes change slowly, and to measure them takes longer than all the rest of an overview. */
 const diskMs = 10_000;
 /** The meta group, in events. */
@@ -57,6 +59,10 @@ const nodeSchema = objectSchema("NodeOverview", {
   peerAddress: "string",
   ...memberVersionProperties,
   alive: described("boolean", "True if the responding node is connected to it"),
+  reported: described(
+    "boolean",
+    "True if it responded in time; otherwise its problems are missing",
+  ),
   seenAt: described("string|null", "Last contact with the responding node"),
   draining: "boolean",
   leadsCount: described("integer", "Shards that it leads"),
@@ -105,7 +111,12 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
   const disk = diskMeter(context);
   const figures = new NodeQuestion<null, NodeFigures>(context, {
     kind: "figures",
-    answer: () => figuresOf(context, { load: series["5m"].steps.at(-1) ?? null, disk: disk() }),
+    answer: () =>
+      figuresOf(context, {
+        load: series["5m"].steps.at(-1) ?? null,
+        disk: disk(),
+        quotas: server.quotas.uses,
+      }),
   });
   const loads = new NodeQuestion<WindowName, readonly Load[]>(context, {
     kind: "load",
@@ -164,13 +175,15 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
             severity: { type: "string", enum: ["critical", "warning"] },
             nodes: listSchema({ type: "string" }),
             detail: "string",
+            "job?": described("string", "The background job that fails or stalls"),
           })),
           "Worst first",
         ),
       }),
       async handle(exchange) {
         await waitForMembers(exchange);
-        const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
+        const askMs = exchange.header("ankylo-timeout") === null ? askMsMax : patientAskMsMax;
+        const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMs);
         const [shards, told, view] = await Promise.all([
           context.cluster.shards({ deadlineMs }),
           figures.ask(null, deadlineMs),
@@ -322,7 +335,7 @@ function overviewOf(
       latest: latest === undefined ? null : { ...latest, lagMs: Math.round(latest.lagMs) },
     },
     archives,
-    problems: findProblems({ ...facts, tolerance, ...certificateFacts(context) }),
+    problems: findProblems({ ...facts, tolerance, isOperator, ...certificateFacts(context) }),
   };
 }
 
@@ -365,6 +378,7 @@ function machineObject(first: NodeObject, further: readonly NodeObject[]): NodeO
     ...first,
     ...{ threadCount: all.length, leadsCount: sum("leadsCount"), shardCount: sum("shardCount") },
     ...{ getsPerSecond: sum("getsPerSecond"), putsPerSecond: sum("putsPerSecond") },
+    reported: all.every(({ alive, reported }) => reported || !alive) && first.reported,
     lagMs: first.lagMs === null ? null : Math.max(...all.map(({ lagMs }) => lagMs ?? 0)),
     disk: disk && { ...disk, totalBytes, freeBytes },
   };
@@ -390,6 +404,7 @@ function nodeObject(
     peerAddress,
     ...memberVersion({ peers }, { nodeId, reported: figures }),
     alive: isOwn || peers.isConnected(nodeId),
+    reported: figures !== undefined,
     seenAt: agoMs === Infinity ? null : new Date(clock.wallMicros() / 1_000 - agoMs).toISOString(),
     draining,
     leadsCount: shards.filter(({ leader }) => leader === name).length,

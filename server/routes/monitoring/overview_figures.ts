@@ -5,9 +5,10 @@
  *
  * @module
  */
-import type { ArchiveStatus } from "../../node/mod.ts";
+import type { ArchiveStatus, JobTrouble } from "../../node/mod.ts";
+import type { QuotaUse } from "../../access/quotas.ts";
 import type { CertificateProblem } from "../../config/certificate_health.ts";
-import type { AppContext } from "../../http/context.ts";
+import type { AppContext, NodeView } from "../../http/context.ts";
 import type { Load } from "../../telemetry/load_series.ts";
 import { productVersion } from "../../wire/version.ts";
 import { type PeerFigures, peerFigures } from "./overview_peers.ts";
@@ -61,13 +62,42 @@ export interface NodeFigures extends PeerFigures {
   readonly queryPlus?: string;
   /** Absent on older releases and further data threads. */
   readonly certificateProblems?: readonly CertificateProblem[];
+  /** Absent on older releases, as are the following. */
+  readonly jobs?: readonly JobTrouble[];
+  /** Absent unless the node is a standby that has data. */
+  readonly standby?: StandbyFigures;
+  /** The number of exceeded quotas, and the first one. Absent if there is none. */
+  readonly exceededQuotas?:
+    & Pick<QuotaUse, "prefix" | "usedBytes" | "sizeBytesMax">
+    & { readonly count: number };
+}
+
+/** How far a standby is behind. */
+export interface StandbyFigures {
+  readonly from: string;
+  readonly delayMs: number;
+  /** The lag beyond the delay. */
+  readonly excessLagMs: number;
+}
+
+/** Returns the lag of a standby; undefined while it has no data, and during a restore. */
+export function standbyFigures({ standby }: Pick<NodeView, "standby">): StandbyFigures | undefined {
+  const here = standby?.here;
+  if (here === undefined || here.end !== undefined) return undefined;
+  const { from, until, position, lagMs, delayMs } = here;
+  if (until !== undefined || position === 0) return undefined;
+  return { from, delayMs, excessLagMs: Math.max(0, Math.round(lagMs - delayMs)) };
 }
 
 /** Returns the figures of this node. */
 export function figuresOf(
   { clock, cluster, config, node, peers }: AppContext,
-  { load, disk }: Pick<NodeFigures, "load" | "disk">,
+  { load, disk, quotas = [] }: Pick<NodeFigures, "load" | "disk"> & {
+    readonly quotas?: readonly QuotaUse[];
+  },
 ): NodeFigures {
+  const exceeded = quotas.filter(({ isExceeded }) => isExceeded)
+    .map(({ prefix, usedBytes, sizeBytesMax }) => ({ prefix, usedBytes, sizeBytesMax }));
   return {
     version: productVersion,
     protocol: peers.ownProtocol,
@@ -97,6 +127,9 @@ export function figuresOf(
     slowSyncMs: cluster.slowSyncMs,
     queryPlus: config.queryPlus,
     certificateProblems: node.certificates?.problems(clock.wallMicros() / 1_000),
+    jobs: node.jobs?.troubles,
+    standby: standbyFigures(node),
+    ...exceeded.length > 0 && { exceededQuotas: { ...exceeded[0], count: exceeded.length } },
     ...peerFigures({ cluster, config, peers }),
   };
 }

@@ -7,15 +7,20 @@ import { isFilesReport, type LinkView, type ShardView } from "../../node/mod.ts"
 import { bundleEndMs } from "../../config/certificate_chain.ts";
 import { expiryProblem } from "../../config/certificate_health.ts";
 import { withTimes } from "../../wire/errors.ts";
+import { jobProblems, quotaProblems, standbyProblems } from "./overview_background.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
 import type { Tolerance } from "./overview_tolerance.ts";
 
-/** Codes of the problems. */
+/**
+ * Codes of the problems, worst first; those up to `disk_full` are critical. Each also needs a next step in
+ * `dashboard/core/verdict.js` and a row in docs/monitoring.md.
+ */
 export const problemCodes = [
   "no_quorum",
   "oracle_unreachable",
   "data_damaged",
+  "replicas_differ",
   "certificate_expired",
   "disk_full",
   "node_silent",
@@ -23,11 +28,18 @@ export const problemCodes = [
   "disk_slow",
   "shard_lagging",
   "disk_filling",
+  "standby_stalled",
+  "standby_late",
   "archive_late",
+  "archive_unprotected",
   "drill_failed",
+  "job_failing",
+  "job_stalled",
+  "quota_exceeded",
   "clock_wrong",
   "link_stopped",
   "link_late",
+  "link_differs",
   "certificate_rejected",
   "certificate_expiring",
   "settings_differ",
@@ -41,7 +53,12 @@ export interface ClusterProblem {
   readonly nodes: readonly string[];
   /** One or two sentences for an operator, without a full stop. */
   readonly detail: string;
+  /** The background job that it is about. */
+  readonly job?: string;
 }
+
+/** A problem before its code has decided its severity. */
+export type Finding = Omit<ClusterProblem, "severity">;
 
 /** The facts that are judged. */
 export interface ClusterFacts {
@@ -49,6 +66,8 @@ export interface ClusterFacts {
   readonly shards: readonly ShardView[];
   readonly archives: readonly ArchiveFigures[];
   readonly tolerance?: Tolerance;
+  /** False hides the errors of jobs and the prefixes of quotas, which may name keys. */
+  readonly isOperator?: boolean;
   /** Undefined if they were not told in time. */
   readonly links?: readonly LinkView[];
   /** Figures by the name of the node, as far as it has told them. */
@@ -69,15 +88,12 @@ const freePartMin = 0.1;
 /** Returns the problems, worst first. */
 export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   const { nodes, shards, archives, told, links = [] } = facts;
-  const found: ClusterProblem[] = [];
+  const found: Finding[] = [];
   const add = (
     code: ClusterProblem["code"],
     nodes: readonly string[],
     detail: string,
-  ) => {
-    const isCritical = problemCodes.indexOf(code) <= problemCodes.indexOf("disk_full");
-    found.push({ code, severity: isCritical ? "critical" : "warning", nodes, detail });
-  };
+  ) => void found.push({ code, nodes, detail });
   const silent = nodes.filter(({ alive }) => !alive).map(({ name }) => name);
   const leaderless = shards.filter(({ leader }) => leader === undefined);
   if (leaderless.length > 0) {
@@ -147,7 +163,13 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
       add("drill_failed", [], `The last restore drill from ${target} failed`);
     }
   }
-  for (const { name, state, reason, detail = reason, lagMicros } of links) {
+  for (const { name, state, reason, detail = reason, lagMicros, differingCount = 0 } of links) {
+    if (differingCount > 0) {
+      const keys = differingCount === 1
+        ? "1 key that differs"
+        : `${differingCount} keys that differ`;
+      add("link_differs", [], `The last check of the link to ${name} found ${keys}`);
+    }
     if (state !== "running" && state !== "copying") {
       const why = detail === undefined ? "" : `: ${withTimes(detail)}`;
       add("link_stopped", [], `The link to ${name} is ${state}${why}`);
@@ -180,6 +202,9 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   for (const { nodes, detail } of facts.tolerance?.avoidable ?? []) {
     add("single_point_of_failure", nodes, detail);
   }
-  const rankOf = ({ code }: ClusterProblem) => problemCodes.indexOf(code);
-  return found.sort((left, right) => rankOf(left) - rankOf(right));
+  found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));
+  const rankOf = (code: Finding["code"]) => problemCodes.indexOf(code);
+  return found.sort((left, right) => rankOf(left.code) - rankOf(right.code)).map((
+    { code, ...rest },
+  ) => ({ code, severity: rankOf(code) <= rankOf("disk_full") ? "critical" : "warning", ...rest }));
 }

@@ -3,7 +3,14 @@
  *
  * @module
  */
-import { type ArchiveAdmin, type ClusterView, memberRoles, ShardError } from "../../node/mod.ts";
+import {
+  type ArchiveAdmin,
+  backgroundJobs,
+  type ClusterView,
+  type JobTrouble,
+  memberRoles,
+  ShardError,
+} from "../../node/mod.ts";
 import type { AppContext, NodeView } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
@@ -16,6 +23,7 @@ import { machineAdvice, machineLoad, machineState } from "../../http/machine.ts"
 import { described, listSchema, nullable, objectSchema } from "../../wire/schemas.ts";
 import { productVersion } from "../../wire/version.ts";
 import { linksInTime, linkStatistics } from "../admin/links.ts";
+import { standbyFigures } from "./overview_figures.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
 const viewMsMax = 500;
@@ -176,13 +184,14 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
 
 async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
   const { node, config, clock } = server.context;
-  const [{ encryption }, cluster, links, load] = await Promise.all([
+  const [{ encryption, lagMs, jobs }, cluster, links, load] = await Promise.all([
     machineState(server.context),
     clusterStatistics(server.context),
     linksInTime(server.context, clock.monotonicMs() + viewMsMax),
     machineLoad(server),
   ]);
   const [[, statistics], ...further] = load.statistics;
+  const { delayMs, excessLagMs } = standbyFigures(node) ?? {};
   return metricsText({
     ...statistics,
     ...treeStatistics(statistics),
@@ -190,7 +199,9 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     ...linkStatistics(links),
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
-    standby: { lagMs: standbyLag(node)?.lagMs },
+    standby: { lagMs: standbyLag(node)?.lagMs, delayMs, excessLagMs },
+    replicaLagMs: lagMs,
+    job: jobStatistics(jobs),
     encryptionBytes: encryption.bytesByKeyId,
     http: server.statistics(),
     admission: server.admissionStatus(),
@@ -202,6 +213,18 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     process: { ...sampler.statistics(), coreCount: load.cores.count },
     thread: Object.fromEntries(load.threads.map((thread) => [thread.name, thread])),
   }, further.map(([name, figures]) => [name, ownStatistics(figures)]));
+}
+
+/** Returns the state of every job, so that each series exists before its first failure. */
+function jobStatistics(troubles: readonly JobTrouble[]): object {
+  const has = (name: string, wanted: JobTrouble["state"]) =>
+    troubles.some(({ job, state }) => job === name && state === wanted);
+  return Object.fromEntries(
+    Object.entries(backgroundJobs).map(([name, { stallMs }]) => [name, {
+      failing: has(name, "failing"),
+      stalled: stallMs === undefined ? undefined : has(name, "stalled"),
+    }]),
+  );
 }
 
 /** Returns the statistics of a further data thread, without those that all threads share. */

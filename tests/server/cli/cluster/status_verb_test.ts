@@ -109,3 +109,28 @@ Deno.test("status names what needs somebody, and a standby, or does without", as
     },
   );
 });
+
+Deno.test("status --strict fails on a warning and on an unknown state, after its usual output", async () => {
+  const member = { name: "a", state: "voter", alive: true, url: "", lagEntries: 0 };
+  const known = { node: "a", statistics: {}, members: [member], shardLeaders: [] };
+  const warning = { severity: "warning", detail: "It is late" };
+  const cases = [
+    // An older server does not say who has reported.
+    [{ problems: [], nodes: [{ name: "a" }] }, /^$/],
+    [{ problems: [warning] }, /^ankylo: unhealthy: .*1 problem\n/],
+    [{ problems: [], nodes: [{ name: "b", reported: false }] }, /health_unknown: .*b did not/],
+    [{ problems: [], removed: "a was removed" }, /health_unknown: .*a was removed/],
+    [{}, /health_unknown/],
+  ] as const;
+  for (const [place, [overview, error]] of cases.entries()) {
+    await withStub(() => Response.json({ ...known, ...overview }), async (run) => {
+      for (const format of [[], ["-o", "json"]]) {
+        const plain = await run(["status", ...format]);
+        const strict = await run(["status", "--strict", ...format]);
+        deepEqual([plain.exitCode, strict.exitCode], [0, place === 0 ? 0 : 1]);
+        equal(strict.stdout, plain.stdout);
+        match(strict.stderr, error);
+      }
+    });
+  }
+});

@@ -1,0 +1,81 @@
+/**
+ * Problems of background work: failing and stalled jobs, a late standby and exceeded quotas.
+ *
+ * @module
+ */
+import {
+  type BackgroundJob,
+  backgroundJobs,
+  type JobName,
+  type JobTrouble,
+} from "../../node/mod.ts";
+import { formatSize } from "../../config/values.ts";
+import { withTimes } from "../../wire/errors.ts";
+import { keyShown } from "../../wire/keys.ts";
+import type { NodeFigures } from "./overview_figures.ts";
+import type { ClusterFacts, Finding } from "./overview_problems.ts";
+
+/** An idle primary archives once a minute, so a healthy standby may be that far behind. */
+const standbyLagMsMax = 120_000;
+
+/** Returns the jobs that fail or stall. @param found Problems that a job with the same code would only repeat. */
+export function jobProblems(
+  { told, isOperator = true }: ClusterFacts,
+  found: readonly Finding[],
+): Finding[] {
+  return [...told].flatMap(([name, { jobs = [] }]) =>
+    jobs.flatMap((trouble): Finding[] => {
+      const { job, state, reason } = trouble;
+      const known = backgroundJobs[job as JobName] as BackgroundJob | undefined;
+      const code = known?.problem ?? (state === "failing" ? "job_failing" : "job_stalled");
+      if (known?.problem !== undefined && found.some((other) => other.code === code)) return [];
+      const what = `${known?.title ?? `The job ${job}`}${subjectsText(trouble)} on ${name}`;
+      const how = state === "failing" ? "has been failing" : "has made no progress";
+      const why = reason === undefined || !isOperator
+        ? ""
+        : `: ${withTimes(reason).replace(/\.$/, "")}`;
+      const detail = `${what} ${how} for ${durationText(trouble.durationMs)}${why}`;
+      return [{ code, nodes: [name], detail, job }];
+    })
+  );
+}
+
+/** Returns a problem if a standby is further behind than its delay explains. */
+export function standbyProblems({ told }: ClusterFacts): Finding[] {
+  const late = [...told].flatMap(([name, { standby }]) =>
+    standby !== undefined && standby.excessLagMs > standbyLagMsMax ? [{ name, ...standby }] : []
+  ).sort((left, right) => right.excessLagMs - left.excessLagMs);
+  if (late.length === 0) return [];
+  const [{ from, excessLagMs, delayMs }] = late;
+  const beyond = delayMs === 0 ? "" : `, in addition to its delay of ${durationText(delayMs)}`;
+  return [{
+    code: "standby_late",
+    nodes: late.map(({ name }) => name).sort(),
+    detail: `The standby is ${durationText(excessLagMs)} behind ${from}${beyond}`,
+  }];
+}
+
+/** Returns one problem for all exceeded quotas. Every data node measures the same ones. */
+export function quotaProblems({ told, isOperator = true }: ClusterFacts): Finding[] {
+  const quotas: NodeFigures["exceededQuotas"] = told.values()
+    .map(({ exceededQuotas }) => exceededQuotas).find((one) => one !== undefined);
+  if (quotas === undefined) return [];
+  const { count, prefix, usedBytes, sizeBytesMax } = quotas;
+  const summary = count === 1
+    ? "A prefix exceeds its quota and refuses writes"
+    : `${count} prefixes exceed their quotas and refuse writes`;
+  const example = `: ${keyShown(prefix)} uses ${Math.ceil(100 * usedBytes / (sizeBytesMax || 1))}` +
+    ` % of ${formatSize(sizeBytesMax)}`;
+  return [{ code: "quota_exceeded", nodes: [], detail: summary + (isOperator ? example : "") }];
+}
+
+function subjectsText({ subject, otherCount }: JobTrouble): string {
+  if (subject === undefined) return "";
+  return otherCount === 0 ? ` (${subject})` : ` (${subject} and ${otherCount} more)`;
+}
+
+function durationText(durationMs: number): string {
+  const seconds = Math.round(durationMs / 1_000);
+  if (seconds < 300) return `${seconds} s`;
+  return seconds < 7_200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3_600)} h`;
+}
