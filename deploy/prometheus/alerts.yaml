@@ -30,6 +30,25 @@ groups:
           summary: "{{ $labels.member }} has no direct connection to another member"
           runbook: docs/runbooks/broken_link.md
 
+      - alert: AnkyloReplicaLate
+        expr: ankylo_replica_lag_seconds > 5
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A replica on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its leader"
+          runbook: docs/runbooks/slow_node.md
+
+      # A replica that cannot load its first snapshot has no lag in seconds.
+      - alert: AnkyloMemberBehind
+        expr: |
+          max by (member) (ankylo_member_lag_entries) > 1000
+            unless min by (member) (ankylo_member_alive) == 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.member }} lacks {{ $value }} log entries"
+          runbook: docs/runbooks/slow_node.md
+
       - alert: AnkyloNoLeader
         expr: min by (instance) (ankylo_raft_leader_known) == 0
         for: 30s
@@ -137,13 +156,77 @@ groups:
       - alert: AnkyloRequestsFail
         # Probes are excluded: followers normally return 503 for /leader, and successful probes dilute the ratio.
         expr: |
-          sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLeader|getReplica|getReady|getLive|getMetrics"}[5m]))
-            > 0.01 * sum by (instance) (rate(ankylo_http_requests_total{operation!~"getLeader|getReplica|getReady|getLive|getMetrics"}[5m]))
+          sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLive|getReady|getReplicasReady|getLeader|getReplica|getMetrics"}[5m]))
+            > 0.01 * sum by (instance) (rate(ankylo_http_requests_total{operation!~"getLive|getReady|getReplicasReady|getLeader|getReplica|getMetrics"}[5m]))
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "More than 1% of requests fail on {{ $labels.instance }}"
           runbook: docs/runbooks/slow_node.md
+
+  # The node reports a job only after 30 s of failures, or the job's own time without progress.
+  - name: background
+    rules:
+      - alert: AnkyloJobFailing
+        expr: ankylo_job_failing{kind!~"standby_replay|replica_consistency"} == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The background job {{ $labels.kind }} is failing on {{ $labels.instance }}"
+          runbook: docs/runbooks/background_jobs.md#a-job-fails-or-stalls
+
+      - alert: AnkyloJobStalled
+        expr: ankylo_job_stalled{kind!="standby_replay"} == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The background job {{ $labels.kind }} makes no progress on {{ $labels.instance }}"
+          runbook: docs/runbooks/background_jobs.md#a-job-fails-or-stalls
+
+      - alert: AnkyloReplicasDiffer
+        expr: |
+          max by (instance) (ankylo_job_failing{kind="replica_consistency"}) == 1
+            or max by (instance) (increase(ankylo_comparison_differences_total[1h])) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has found a replica with different data"
+          runbook: docs/runbooks/background_jobs.md#replicas-differ
+
+      - alert: AnkyloStandbyStalled
+        expr: |
+          max by (instance) (ankylo_job_failing{kind="standby_replay"}) == 1
+            or max by (instance) (ankylo_job_stalled{kind="standby_replay"}) == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The standby {{ $labels.instance }} cannot replay its archive"
+          runbook: docs/runbooks/background_jobs.md#a-standby-is-stalled-or-late
+
+      # An idle primary archives once a minute.
+      - alert: AnkyloStandbyLate
+        expr: ankylo_standby_excess_lag_seconds > 120
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The standby {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, beyond its delay"
+          runbook: docs/runbooks/background_jobs.md#a-standby-is-stalled-or-late
+
+      - alert: AnkyloQuotaExceeded
+        expr: ankylo_quotas_exceeded > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes to {{ $value }} prefixes that exceed their quota"
+          runbook: docs/runbooks/background_jobs.md#a-quota-is-exceeded
+
+      - alert: AnkyloQuotaAlmostUsed
+        expr: ankylo_quota_used_ratio_max > 0.9 and ankylo_quotas_exceeded == 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A prefix on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook: docs/runbooks/background_jobs.md#a-quota-is-exceeded
 
   # Only the archiving node exports these metrics. Without an archive, the alerts never fire.
   - name: ankylo_archive
@@ -201,3 +284,11 @@ groups:
         annotations:
           summary: "Replication to {{ $labels.link }} lags by {{ $value | humanizeDuration }}"
           runbook: docs/runbooks/links.md
+
+      - alert: AnkyloLinkDiffers
+        expr: max by (link) (ankylo_link_differing_keys) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The last check of the link to {{ $labels.link }} found {{ $value }} differing keys"
+          runbook: docs/runbooks/background_jobs.md#linked-clusters-differ

@@ -170,3 +170,79 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloDrillFailed",target="a"}' }
           - { value: 1, labels: '{alertname="AnkyloLinkStopped",link="a"}' }
           - { value: 1, labels: '{alertname="AnkyloLinkLate",link="b"}' }
+  # Background work. In each pair, `a` needs attention and `b` does not.
+  - interval: 1m
+    input_series:
+      - series: 'ankylo_job_failing{instance="a",kind="flush"}'
+        values: "1x30"
+      - series: 'ankylo_job_failing{instance="b",kind="flush"}'
+        values: "1x20 0x9"
+      - series: 'ankylo_job_stalled{instance="a",kind="full_backup"}'
+        values: "1x30"
+      - series: 'ankylo_job_stalled{instance="b",kind="full_backup"}'
+        values: "0x30"
+      - series: 'ankylo_job_failing{instance="a",kind="standby_replay"}'
+        values: "1x30"
+      - series: 'ankylo_job_stalled{instance="c",kind="standby_replay"}'
+        values: "1x30"
+      - series: 'ankylo_job_failing{instance="a",kind="replica_consistency"}'
+        values: "1x30"
+      - series: 'ankylo_comparison_differences_total{instance="b"}'
+        values: "0x30"
+      - series: 'ankylo_comparison_differences_total{instance="c"}'
+        values: "0x9 1x20"
+      - series: 'ankylo_standby_excess_lag_seconds{instance="a"}'
+        values: "0+60x30"
+      - series: 'ankylo_standby_excess_lag_seconds{instance="b"}'
+        values: "65x30"
+      - series: 'ankylo_standby_lag_seconds{instance="b"}'
+        values: "3665x30"
+      - series: 'ankylo_replica_lag_seconds{instance="a"}'
+        values: "30x30"
+      - series: 'ankylo_replica_lag_seconds{instance="b"}'
+        values: "0x29 30"
+      - series: 'ankylo_member_lag_entries{instance="a",member="a"}'
+        values: "5000x30"
+      - series: 'ankylo_member_lag_entries{instance="a",member="b"}'
+        values: "20x30"
+      - series: 'ankylo_quotas_exceeded{instance="a"}'
+        values: "1x30"
+      - series: 'ankylo_quota_used_ratio_max{instance="a"}'
+        values: "1.2x30"
+      - series: 'ankylo_quotas_exceeded{instance="b"}'
+        values: "0x30"
+      - series: 'ankylo_quota_used_ratio_max{instance="b"}'
+        values: "0.5x30"
+      - series: 'ankylo_quotas_exceeded{instance="c"}'
+        values: "0x30"
+      - series: 'ankylo_quota_used_ratio_max{instance="c"}'
+        values: "0.95x30"
+      - series: 'ankylo_link_differing_keys{instance="a",link="a"}'
+        values: "2x30"
+      - series: 'ankylo_link_differing_keys{instance="a",link="b"}'
+        values: "0x30"
+    promql_expr_test:
+      - expr: sum by (alertname, instance, kind, member, link) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnkyloJobFailing",instance="a",kind="flush"}' }
+          - { value: 1, labels: '{alertname="AnkyloJobStalled",instance="a",kind="full_backup"}' }
+          - { value: 1, labels: '{alertname="AnkyloStandbyStalled",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloStandbyStalled",instance="c"}' }
+          - { value: 1, labels: '{alertname="AnkyloReplicasDiffer",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloReplicasDiffer",instance="c"}' }
+          - { value: 1, labels: '{alertname="AnkyloStandbyLate",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloReplicaLate",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloMemberBehind",member="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloQuotaExceeded",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloQuotaAlmostUsed",instance="c"}' }
+          - { value: 1, labels: '{alertname="AnkyloLinkDiffers",link="a"}' }
+  # A pod that is not ready, while no client request fails.
+  - interval: 1m
+    input_series:
+      - series: 'ankylo_http_requests_total{instance="a",class="5xx",operation="getReplicasReady"}'
+        values: "0+30x30"
+      - series: 'ankylo_http_requests_total{instance="a",class="2xx",operation="getKey"}'
+        values: "0+60x30"
+    alert_rule_test:
+      - { eval_time: 30m, alertname: AnkyloRequestsFail, exp_alerts: [] }

@@ -8,6 +8,7 @@ import { put } from "../cluster/cluster_life.ts";
 import { runCommand } from "../support/command_process.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
 import { eventually, generated, root, tell, trial } from "./trials.ts";
 
 /** A query of a panel of Grafana. */
@@ -32,10 +33,21 @@ trial("Prometheus has every metric of alerts, data for every panel, and notices 
   const alerts = Deno.readTextFileSync(`${root}deploy/prometheus/alerts.yaml`);
   const panels = Deno.readTextFileSync(`${root}deploy/grafana/dashboard.json`);
   Deno.writeTextFileSync(`${folder}/alerts.yaml`, alerts);
-  const config = (await generated(node, "prometheus")).replace(
-    "10s",
-    "2s\n  evaluation_interval: 2s",
-  );
+  const standby = await ServerProcess.start({
+    dataDirectory: folder,
+    arguments: [
+      "--data-dir",
+      `${folder}/standby`,
+      "--follow",
+      `file://${folder}/archive`,
+      "--peer-listen",
+      "127.0.0.1:0",
+    ],
+  });
+  stack.defer(() => standby.kill());
+  const scraped = await generated(node, "prometheus");
+  const config = scraped.replace("10s", "2s\n  evaluation_interval: 2s") +
+    `      - targets: ["${new URL(standby.url).host}"]\n`;
   Deno.writeTextFileSync(`${folder}/config`, config);
   await sh(`promtool check config ${folder}/config ${root}deploy/prometheus/prometheus.yaml
     promtool test rules ${root}tests/deploy/alerts.yaml`);

@@ -1,0 +1,102 @@
+/**
+ * The alert rules, the Grafana dashboard and docs/monitoring.md agree with the routes, jobs and problems.
+ *
+ * @module
+ */
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { backgroundJobs } from "../../server/node/mod.ts";
+import { healthRoutes } from "../../server/routes/monitoring/health.ts";
+import { problemCodes } from "../../server/routes/monitoring/overview_problems.ts";
+import { metricLabels } from "../../server/telemetry/metric_catalog.ts";
+import { metricsText } from "../../server/telemetry/metrics.ts";
+import { canUse } from "../support/installed_programs.ts";
+import { isLongRun } from "../support/share.ts";
+
+const root = new URL("../../", import.meta.url).pathname;
+const rulesPath = `${root}deploy/prometheus/alerts.yaml`;
+
+/** Returns the rows of the manual's table under a heading, as the words in code spans and the last cell. */
+function rowsUnder(heading: string) {
+  const section = Deno.readTextFileSync(`${root}docs/monitoring.md`).split("\n## ")
+    .find((text) => text.startsWith(heading)) ?? "";
+  return section.split("\n").filter((line) => line.startsWith("| `")).map((line) => {
+    const cells = line.split("|").slice(1, -1).map((cell) => cell.trim());
+    const names = cells.map((cell) => [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name));
+    return { name: names[0][0], names, last: cells.at(-1) };
+  });
+}
+
+Deno.test("Every query for failed requests leaves out exactly the probes and scrapes", () => {
+  const probes = [...healthRoutes.map(({ operation }) => operation), "getMetrics"].sort();
+  const { panels } = JSON.parse(Deno.readTextFileSync(`${root}deploy/grafana/dashboard.json`));
+  const selector = /ankylo_http_requests_total(\{[^}]*\})?/g;
+  const inPanels = (panels as { targets?: { expr: string }[] }[])
+    .flatMap(({ targets = [] }) => targets.flatMap(({ expr }) => expr.match(selector) ?? []))
+    .filter((text) => text.includes("5xx"));
+  const inRules = Deno.readTextFileSync(rulesPath).match(selector) ?? [];
+  ok(inPanels.length > 0 && inRules.length > 0);
+  for (const text of [...inPanels, ...inRules]) {
+    deepEqual(/operation!~"([^"]*)"/.exec(text)?.[1].split("|").sort(), probes, text);
+  }
+});
+
+Deno.test("No metric depends on a label that Prometheus attaches", () => {
+  deepEqual(Object.values(metricLabels).flat().filter((name) => /^(job|instance)$/.test(name)), []);
+  const text = metricsText({ archive: { t: { jobs: { full: { successCount: 1 } } } } });
+  match(text, /^ankylo_archive_job_successes_total\{target="t",job="full",kind="full"\} 1$/m);
+});
+
+Deno.test("The manual lists every problem in order, with alerts that exist", () => {
+  const rows = rowsUnder("Problems");
+  deepEqual(rows.map(({ name }) => name), problemCodes);
+  const rules = Deno.readTextFileSync(rulesPath);
+  for (const alert of rows.flatMap(({ names }) => names[2])) {
+    ok(rules.includes(`- alert: Ankylo${alert}\n`), alert);
+  }
+});
+
+Deno.test("The manual lists every background job, with its problems and its time", () => {
+  deepEqual(
+    rowsUnder("Background jobs").map(({ name, names, last }) => [name, names[2], last]),
+    Object.entries(backgroundJobs).map(([name, { problem, stallMs }]) => [
+      name,
+      problem ? [problem] : ["job_failing", ...stallMs ? ["job_stalled"] : []],
+      stallMs ? `${stallMs / 60_000} min` : "",
+    ]),
+  );
+});
+
+Deno.test({
+  name: "Every background job fires the alert that the manual names, a minute after it is reported",
+  ignore: !isLongRun || !canUse("promtool"),
+  async fn() {
+    const cases = rowsUnder("Background jobs").flatMap(({ name, names: [, , , alerts], last }) =>
+      ["failing", ...last === "" ? [] : ["stalled"]].map((state, place) => (
+        { name, state, alert: alerts[place] ?? alerts[0], instance: `${name} ${state}` }
+      ))
+    );
+    const test = {
+      interval: "1m",
+      input_series: cases.map(({ name, state, instance }) => (
+        { series: `ankylo_job_${state}{instance="${instance}",kind="${name}"}`, values: "1 1" }
+      )),
+      promql_expr_test: [{
+        expr: 'sum by (alertname, instance) (ALERTS{alertstate="firing"})',
+        eval_time: "1m",
+        exp_samples: cases.map(({ alert, instance }) => (
+          { value: 1, labels: `{alertname="Ankylo${alert}",instance="${instance}"}` }
+        )),
+      }],
+    };
+    const path = Deno.makeTempFileSync({ suffix: ".yaml" });
+    try {
+      Deno.writeTextFileSync(path, JSON.stringify({ rule_files: [rulesPath], tests: [test] }));
+      const { code, stdout, stderr } = await new Deno.Command("promtool", {
+        args: ["test", "rules", path],
+      }).output();
+      equal(code, 0, new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr));
+    } finally {
+      Deno.removeSync(path);
+    }
+  },
+});
