@@ -297,6 +297,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     node: {
       standby: node.standby,
       switchover: node.switchover,
+      jobs: node.jobs,
       archives: node.archives,
       links: node.links,
       // Emptied by the first job that needs it, and shared by all later ones.
@@ -377,6 +378,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     }),
   };
   const requests = new RequestServer(context);
+  node.jobs.add(() => [["audit_log", requests.audit.job]]);
   const app = buildApp(context, requests);
   const forThreads = (given: Credentials) => (
     { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }

@@ -233,7 +233,7 @@ class NodeServer implements Server {
 
   /** Reloads tokens and certificates when their files change. */
   #followCredentials(
-    { clock, logger, renew, requests: { bodies } }: Assembly,
+    { clock, logger, renew, requests: { bodies, context } }: Assembly,
     { credentials, health }: { credentials: Credentials; health: CertificateHealth },
   ): void {
     const { config } = this.#options;
@@ -251,7 +251,15 @@ class NodeServer implements Server {
         }
       },
     });
-    followTokenFile(config, { ...parts, onRead: (tokens) => reloader.useTokens(tokens) });
+    const tokenJob = followTokenFile(config, {
+      ...parts,
+      onRead: (tokens) => reloader.useTokens(tokens),
+    });
+    context.node.jobs?.add(() => [
+      ["token_reload", tokenJob()],
+      ["certificate_reload", { failure: health.rejections.values().next().value }],
+      ["http_workers", this.#listener instanceof Fronts ? this.#listener.job : undefined],
+    ]);
     followCertificateFiles(config, {
       ...parts,
       reload: (part) => reloader.reloadCertificates(part),

@@ -32,6 +32,7 @@ import {
   DiskError,
   type DiskFile,
   invariant,
+  type JobState,
   type Logger,
   type Timer,
   unitOverheadBytes,
@@ -350,6 +351,10 @@ export class NodeLog {
     };
     if (group !== undefined) group.removal = removed.then(end, end);
     return removed;
+  }
+
+  get truncation(): JobState {
+    return { failure: this.#retention.failure };
   }
 
   statistics(): NodeLogStatistics {

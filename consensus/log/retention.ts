@@ -46,6 +46,8 @@ export interface RetentionConfig {
 
 /** Removes segments in the background. */
 export class LogRetention {
+  /** Why the oldest segment could not be removed, until one is. */
+  failure: string | undefined;
   readonly #config: RetentionConfig;
   #collecting: Promise<void> | undefined;
   #isWantedAgain = false;
@@ -106,11 +108,13 @@ export class LogRetention {
         this.#cancelRetry();
         await this.#moveStates();
         await segments.removeOldest();
+        this.failure = undefined;
       }
     } catch (error) {
       // The next append meets a full disk again, and a closed log needs nothing removed.
       const isHarmless = error instanceof ConsensusError || error instanceof DiskError;
       if (!isHarmless) return this.#config.fail(error);
+      this.failure = error.message;
       this.#config.logger.log("warn", "log_truncation_delayed", { reason: error.message });
     }
   }

@@ -100,6 +100,8 @@ export class ClusterTime {
   #ahead: number | undefined;
   /** The time was set by the clocks once. */
   #isSet = false;
+  /** The time was first taken from a response, and may be behind by as much as that took to arrive. */
+  #startErrorMicros = 0;
   #changed: (view: ClockView) => void = () => {};
   #looked: () => void = () => {};
   #toldState: ClockState = "good";
@@ -192,7 +194,8 @@ export class ClusterTime {
     // Before the clocks have set it, the time is that of the last known version, however old.
     const ahead = this.#isSet ? this.#ahead ?? agreed : agreed;
     const timeOffsetMs = (ahead - agreed) / 1_000;
-    const isApart = Math.abs(timeOffsetMs) * 1_000 > this.#boundMicros;
+    const errorMicros = timeOffsetMs < 0 ? this.#startErrorMicros : 0;
+    const isApart = Math.abs(timeOffsetMs) * 1_000 > this.#boundMicros + errorMicros;
     const state = this.#isOff ? "off" : this.#isDisputed ? "disputed" : isApart ? "apart" : "good";
     return { state, offsetMs, timeOffsetMs, problem: problemOf(state, { offsetMs, timeOffsetMs }) };
   }
@@ -251,6 +254,7 @@ export class ClusterTime {
     // An answer that contradicts earlier ones replaces them: the other clock was set.
     const offset = { ...(least <= most ? { least, most } : told), time };
     this.#offsets.set(nodeId, offset);
+    if (!this.#isSet && time !== undefined) this.#startErrorMicros = wayMicros;
     // Steering sorts the clocks of all voters. For every response, that would be quadratic work.
     if (known !== undefined && this.#isConfirmation(offset, known)) {
       this.#steeredAtMs = this.#monotonicMs;
@@ -283,6 +287,7 @@ export class ClusterTime {
     if (!this.#isDisputed) this.#isSet = true;
     if (Math.abs(gap) <= this.#boundMicros || (gap > 0 && isBelieved)) {
       this.#ahead = agreed;
+      this.#startErrorMicros = 0;
       this.#leftBehindSinceMs = Infinity;
     } else {
       const step = Math.min(Math.abs(gap), Math.round(passedMicros * slewRate));

@@ -79,6 +79,10 @@ export class Audit {
     this.#keeper = new SealKeeper(context, { place, trail: this.#trail });
   }
 
+  get job(): AuditTrail["job"] | undefined {
+    return this.#trail?.job;
+  }
+
   get counts(): AuditTrail["counts"] {
     return this.#trail?.counts ?? { lineCount: 0, lostCount: 0 };
   }

@@ -19,6 +19,7 @@ import type { AuditSeal } from "../node/mod.ts";
 import {
   ByteWriter,
   type Clock,
+  JobTracker,
   type Logger,
   type Timer,
   tryParseJson,
@@ -52,6 +53,7 @@ const decoder = new TextDecoder();
 
 /** The trail of one node. No method throws, and only `close` waits. */
 export class AuditTrail {
+  readonly job: JobTracker = new JobTracker();
   readonly counts = { lineCount: 0, lostCount: 0 };
   /** The last seal that is durable. */
   last: Seal | undefined;
@@ -147,14 +149,17 @@ export class AuditTrail {
     try {
       if (this.#file.first === 0) this.#resume();
       do {
+        this.job.advance();
         this.#fill();
         if (this.#block.length > 0) await this.#write();
         if (this.#isFailing) logger.log("info", "audit_resumed", { lost: this.#untoldCount });
         this.#isFailing = false;
+        this.job.succeed();
       } while (this.#waiting.length > 0 || (this.#isClosed && this.#untoldCount > 0));
     } catch (error) {
       if (!this.#isFailing) logger.log("error", "audit_failed", { reason: String(error) });
       this.#isFailing = true;
+      this.job.fail(error);
       this.#writtenBytes = 0;
     }
   }

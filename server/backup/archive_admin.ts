@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { JobState } from "../../storage/env/mod.ts";
 import type { ObjectStore } from "../../storage/mod.ts";
 import type { ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
 import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
@@ -44,6 +45,8 @@ export interface JobFigures {
     readonly reason?: string;
   } | undefined;
   readonly jobs: Readonly<Record<JobKind, JobCounts>>;
+  /** `survey` is the listing by which the schedule finds the next job. */
+  readonly jobStates?: readonly (readonly [JobKind | "survey", JobState])[];
 }
 
 /** Versions that no archive will ever have. */

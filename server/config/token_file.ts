@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Clock, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
+import { type Clock, type JobState, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "./config.ts";
 import { type AccessToken, readTokens } from "./credentials.ts";
 
@@ -19,10 +19,10 @@ export interface TokenFileParts {
 }
 
 /** Reads the file until the server stops. One that cannot be used changes nothing, and is logged once. */
-export function followTokenFile(config: ServerConfig, parts: TokenFileParts): void {
+export function followTokenFile(config: ServerConfig, parts: TokenFileParts): () => JobState {
   const { clock, logger, closing, onRead } = parts;
   const path = config.text("accessTokenFile");
-  if (path === undefined || closing.aborted) return;
+  if (path === undefined || closing.aborted) return () => ({});
   let toldReason: string | undefined;
   const look = () => {
     let tokens: readonly AccessToken[];
@@ -47,4 +47,5 @@ export function followTokenFile(config: ServerConfig, parts: TokenFileParts): vo
     continuesAfterError: true,
   });
   task.start();
+  return () => ({ failure: toldReason });
 }

@@ -49,6 +49,8 @@ export interface NodeView {
   readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
   /** The node's part in a planned switchover; undefined without data. */
   readonly switchover?: SwitchoverPeer;
+  /** The background jobs that fail or stall. */
+  readonly jobs?: Pick<Node["jobs"], "troubles" | "add">;
   /** The archives of the cluster. */
   readonly archives: ArchiveAdmin;
   /** The links of the cluster to others. */

@@ -38,7 +38,15 @@ type Answer<Name extends keyof Work> = Awaited<ReturnType<Work[Name]>>;
 /** The part of one thread. Questions and answers are plain data. */
 const threadWork = {
   state: ({ node, cluster: { lagMs, damage, removal, slowSyncMs } }: Context, _: undefined) => (
-    { lagMs, damage, removal, slowSyncMs, shortage: node.shortage, encryption: node.encryption() }
+    {
+      lagMs,
+      damage,
+      removal,
+      slowSyncMs,
+      shortage: node.shortage,
+      encryption: node.encryption(),
+      jobs: node.jobs?.troubles ?? [],
+    }
   ),
   joining: ({ cluster: { whyJoining, cannotStore, damage, removal } }: Context, _: undefined) => (
     { whyJoining, loss: cannotStore === true ? damage : undefined, removal }
@@ -110,6 +118,7 @@ export async function machineState(context: Context) {
     lagMs: lagMs === Infinity ? undefined : lagMs,
     damage: states.find(({ damage }) => damage)?.damage,
     shortage: states.find(({ shortage }) => shortage)?.shortage,
+    jobs: states.flatMap(({ jobs }) => jobs),
     slowSyncMs: states.find(({ slowSyncMs }) => slowSyncMs)?.slowSyncMs,
     encryption: { keyId: own.encryption.keyId, bytesByKeyId: sumByKeyId(sizes) },
     absence: absent.map(({ name, waiting = "it does not respond" }) => `${name}: ${waiting}`)

@@ -242,5 +242,12 @@ export {
   policyOf,
   unnamedLinks,
 } from "../../sharding/shard/conflicts/settings.ts";
+export {
+  type BackgroundJob,
+  backgroundJobs,
+  jobFailureMs,
+  type JobName,
+} from "./background_jobs.ts";
+export { type JobMonitor, jobSampleMs, type JobTrouble } from "./job_monitor.ts";
 export { isFilesReport } from "./files/file_guard.ts";
 export { KeyEvents, mergedRates, type Rates } from "../../sharding/shard/statistics/key_events.ts";

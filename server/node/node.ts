@@ -20,7 +20,7 @@ import {
   StorageError,
   type VacuumReport,
 } from "../../storage/mod.ts";
-import { sumByKeyId } from "../../storage/env/mod.ts";
+import { JobTracker, sumByKeyId } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../../consensus/mod.ts";
 import { recoveredVersion } from "../../sharding/cluster/recovered_version.ts";
 import { FeatureGate } from "../../sharding/cluster/feature_gate.ts";
@@ -69,6 +69,8 @@ import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } f
 import { sumOf } from "./figures.ts";
 import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
 import type { NodeConfig } from "./node_config.ts";
+import { JobMonitor } from "./job_monitor.ts";
+import { jobSources } from "./job_sources.ts";
 import { LeaseGateway } from "../../sharding/shard/leases/gateway.ts";
 
 /** The encryption of a node's data. */
@@ -99,6 +101,9 @@ export class Node {
   readonly switchover: Switchover | undefined;
   /** Calls to and from the other nodes, for the rooms above. */
   readonly peers: PeerChannel;
+  /** Finds the background jobs that fail or stall. */
+  readonly jobs: JobMonitor;
+  readonly #rotation = new JobTracker();
   readonly #parts: NodeParts;
   readonly #config: NodeConfig;
   readonly #opened: AsyncDisposableStack;
@@ -212,10 +217,20 @@ export class Node {
     this.cluster = parts.control;
     this.archives = parts.archives;
     const support = { whyInexact, acceptsDerived: () => updates.isAvailable };
-    this.links = openLinks({ ...config, ...this.linkData, parts, database, ...support }, opened);
+    const links = openLinks({ ...config, ...this.linkData, parts, database, ...support }, opened);
+    this.links = links;
     this.standby = parts.standby;
     this.switchover = openSwitchover(config, parts);
     this.peers = parts.channel;
+    this.jobs = new JobMonitor(config.clock);
+    opened.defer(() => this.jobs.stop());
+    for (const source of jobSources(parts, config.archives ?? [])) this.jobs.add(source);
+    this.jobs.add(() => [
+      ["partition_drop", keeper.job],
+      ["index_upgrade", upgrader.job],
+      ["key_rotation", this.#rotation],
+      ...links.jobs(),
+    ]);
   }
 
   /**
@@ -346,7 +361,11 @@ export class Node {
    * Writes tables under another key than the first anew, on a node of any role. The log drops such segments by
    * itself, but that of a witness only once all data nodes have flushed. @throws As `vacuum`.
    */
-  async reencrypt(request: Pick<VacuumRequest, "ioBytesPerSecond">): Promise<void> {
+  reencrypt(request: Pick<VacuumRequest, "ioBytesPerSecond">): Promise<void> {
+    return this.#rotation.track(this.#reencrypt(request));
+  }
+
+  async #reencrypt(request: Pick<VacuumRequest, "ioBytesPerSecond">): Promise<void> {
     const firstId = this.#config.disk.keys?.firstId;
     if (firstId === undefined) return;
     for (const tree of this.#parts.trees) {

@@ -14,7 +14,7 @@ import {
   readOffsetSamples,
 } from "../../consensus/mod.ts";
 import { readText, writeText } from "../../sharding/cluster/directory/identity.ts";
-import { DiskError } from "../../storage/env/mod.ts";
+import { DiskError, JobTracker } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import type { HostedFolder } from "../../sharding/cluster/directory/data_folder.ts";
 
@@ -45,6 +45,7 @@ const rateErrorMax = 0.05;
 
 /** The offset history of one node. */
 export class OffsetRecorder {
+  readonly job: JobTracker = new JobTracker();
   readonly #config: OffsetRecorderConfig;
   #samples: readonly OffsetSample[];
   #stored: readonly OffsetSample[];
@@ -130,7 +131,7 @@ export class OffsetRecorder {
     const samples = this.#samples;
     try {
       const text = `${JSON.stringify({ clusterId, samples })}\n`;
-      await writeText(disk, { directory, name: fileName, text });
+      await this.job.track(writeText(disk, { directory, name: fileName, text }));
       this.#stored = samples;
       this.#hasWarned = false;
     } catch (error) {

@@ -25,7 +25,13 @@
  * @module
  */
 import { ConsensusError, type NodeId, PeerCallError, type RaftGroup } from "../../consensus/mod.ts";
-import { type Clock, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  errorText,
+  type JobState,
+  type Logger,
+  PeriodicTask,
+} from "../../storage/env/mod.ts";
 import { isCorruption, StorageError } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { repairing } from "../../sharding/shard/model/failures.ts";
@@ -78,6 +84,7 @@ export interface ReplicaHealth {
 /** Asks a member how its replica is. */
 const healthKind = jsonKind<null, ReplicaHealth>("replica_health", { isForMembers: true });
 
+const scrubFailureKeptMs = 20_000;
 const lookMs = 5_000;
 const retryMs = 2_000;
 const askMs = 1_000;
@@ -104,6 +111,7 @@ export class Repair {
   /** The last reading of the whole tree. */
   #scrub: { readonly occasion: string; readonly aborter: AbortController } | undefined;
   #scrubbing: Promise<void> | undefined;
+  #scrubFailure: { readonly reason: string; readonly atMs: number } | undefined;
   #counts = { damageCount: 0, repairedCount: 0, fetchedBytes: 0 };
 
   constructor(config: RepairConfig) {
@@ -139,6 +147,13 @@ export class Repair {
     return this.#scrubbing !== undefined;
   }
 
+  /** A scrub is retried only while it is wanted, so a failure that does not recur is forgotten. */
+  get scrubJob(): JobState {
+    const { reason, atMs = -Infinity } = this.#scrubFailure ?? {};
+    const isRecent = this.#config.clock.monotonicMs() - atMs < scrubFailureKeptMs;
+    return { failure: isRecent || this.isScrubbing ? reason : undefined };
+  }
+
   /** Tells whether all of the replica was read for an occasion, and has no damage now. If not, it may begin to. */
   isScrubbed(occasion: string, { mayBegin }: { readonly mayBegin: boolean }): boolean {
     const { scrub, treeDamage, logger } = this.#config;
@@ -147,12 +162,18 @@ export class Repair {
       return this.health.isSound && treeDamage() === undefined;
     }
     if (!mayBegin) return false;
+    if (this.scrubJob.failure === undefined) this.#scrubFailure = undefined;
     const aborter = new AbortController();
     this.#scrub = { occasion, aborter };
     this.#scrubbing = scrub(aborter.signal).then(
-      () => void this.met(treeDamage()),
+      () => {
+        this.#scrubFailure = undefined;
+        this.met(treeDamage());
+      },
       (error) => {
+        this.#scrubFailure = { reason: errorText(error), atMs: this.#config.clock.monotonicMs() };
         this.#scrub = undefined;
+        if (!this.#task.isStopped) this.met(error);
         if (!this.#task.isStopped) logger.log("warn", "scrub_failed", { reason: String(error) });
       },
     ).finally(() => this.#scrubbing = undefined);

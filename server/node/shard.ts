@@ -6,7 +6,7 @@
  * @module
  */
 import type { NodeId, RaftGroup } from "../../consensus/mod.ts";
-import type { Clock, Logger } from "../../storage/env/mod.ts";
+import { type Clock, type JobState, JobTracker, type Logger } from "../../storage/env/mod.ts";
 import type { Engine } from "../../storage/mod.ts";
 import type { ShardRecord } from "../../sharding/cluster/state/shards_state.ts";
 import type { RoutedShard } from "../../sharding/router/routed_shard.ts";
@@ -65,6 +65,7 @@ export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has
   readonly expiry: ExpiryMeter;
   /** Undefined on a node without data. */
   readonly leases: LeaseKeeper | undefined;
+  readonly indexJobs: { readonly builder: IndexBuilder; readonly sweep: JobState };
   readonly comparison: StateComparison;
   readonly repair: Repair;
 }
@@ -151,7 +152,8 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     const hash = hashOfKey(key, config.partition);
     return shard.record.start <= hash && hash < shard.record.end;
   };
-  const builder = openIndexWork({ ...shard, leader, gate, repair, has }, config);
+  const indexJobs = openIndexWork({ ...shard, leader, gate, repair, has }, config);
+  const { builder } = indexJobs;
   const expiry = new ExpiryMeter({ ...config, ...shard });
   opened.defer(() => expiry.stop());
   const { database } = config;
@@ -175,6 +177,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     upkeep,
     expiry,
     leases,
+    indexJobs,
     comparison,
     repair,
     reads,
@@ -217,13 +220,13 @@ function openReads(
   });
 }
 
-/** Starts the sweep of claims. Returns the builder of indexes. */
+/** Starts the sweep of claims and the builder of indexes. */
 function openIndexWork(
   { replica, leader, gate, repair, has }:
     & ShardGroup
     & Pick<ShardParts, "leader" | "gate" | "repair" | "has">,
   { database, clock, logger, options, opened, shardCount }: ShardConfig,
-): IndexBuilder {
+): ShardParts["indexJobs"] {
   const claim = async (notes: readonly ClaimNote[]) => {
     const command = { kind: "claim", notes } as const;
     const { outcome } = await leader.run({
@@ -237,7 +240,9 @@ function openIndexWork(
   // All shards together take as much of the thread as one.
   const shared = { replica, claim, clock, logger, pauseMs: options.buildPauseMs * shardCount };
   const stop = new AbortController();
+  const sweep = new JobTracker();
   const sweeping = sweepClaims({
+    job: sweep,
     ...shared,
     database,
     everyMs: options.sweepEveryMs,
@@ -256,7 +261,7 @@ function openIndexWork(
     met: (error) => repair.met(error),
   });
   opened.defer(() => builder.stop());
-  return builder;
+  return { builder, sweep };
 }
 
 function openUpkeep(

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { hasRoomForThread, mayConnect } from "../../storage/env/mod.ts";
+import { hasRoomForThread, type JobState, mayConnect } from "../../storage/env/mod.ts";
 import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../http/api_listener.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import type { FrontHost } from "./front_host.ts";
@@ -58,6 +58,7 @@ export class Fronts {
   #tls: ListenerTls;
   #hasDescriptors = true;
   #isStopping = false;
+  #endReason: string | undefined;
 
   /** @throws if it cannot listen. */
   constructor(options: ApiListenerOptions) {
@@ -70,6 +71,12 @@ export class Fronts {
     this.#tls = tls;
     this.#standIn = this.#listen();
     this.#timers.add(setInterval(() => this.#look(), lookMs));
+  }
+
+  /** Fails while a front that has ended is not listening again. */
+  get job(): JobState {
+    const listeningCount = [...this.#running].filter(({ isListening }) => isListening).length;
+    return listeningCount < (this.#config?.count ?? 0) ? { failure: this.#endReason } : {};
   }
 
   /** Starts the fronts. Resolves once all listen. @throws if one cannot. */
@@ -146,6 +153,7 @@ export class Fronts {
       if (!this.#isStopping) {
         const isShort = clock.monotonicMs() - startMs < pauseMsMax;
         const nextMs = Math.min(pauseMsMax, isShort ? 2 * pauseMs || pauseMsMin : 0);
+        this.#endReason = reason;
         logger.log("error", "front_ended", { front: number, reason, pauseMs: nextMs });
         this.#standInIfNeeded();
         this.#startAfter(config, number, nextMs);

@@ -151,6 +151,8 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   await run("ankylo status");
   await run("ankylo drain node2");
   await run("ankylo hot");
+  await run("ankylo quota");
+  await run("ankylo check");
 
   await serve(
     "ankylo serve --name node4 --zone west --role learner --join 10.0.0.1:4513 --data-dir /var/lib/ankylo",

@@ -21,6 +21,12 @@ export const metricSections: readonly MetricSection[] = [
       "`operation` is the route's OpenAPI operation ID, and `class` a status class such as `2xx`.",
   },
   {
+    title: "Background jobs",
+    paths: /^job_/,
+    note: "`kind` is one of the [background jobs](../monitoring.md#background-jobs). The values " +
+      "cover all data threads of the node.",
+  },
+  {
     title: "Quotas",
     paths: /^quota/,
     note: "Prefixes are omitted because metrics may be public. `ankylo quota` lists them.",
@@ -61,7 +67,7 @@ export const metricSections: readonly MetricSection[] = [
   },
   {
     title: "Cluster",
-    paths: /^(raft|member|cluster|damage|host|transport|standby)_/,
+    paths: /^(raft|member|replica|cluster|damage|host|transport|standby)_/,
     note: "A single node reports these too. `group` is `meta` or `data`.",
   },
   {
@@ -76,7 +82,9 @@ export const metricSections: readonly MetricSection[] = [
     title: "Archives",
     paths: /^archive_/,
     note:
-      "Only the archiver node reports these, so aggregate over all nodes. `target` is the archive URL.",
+      "Only the archiver node reports these, so aggregate over all nodes. `target` is the archive URL. " +
+      "Select a kind of job by `kind`. `job` has the same value, but Prometheus stores it as " +
+      "`exported_job` unless `honor_labels` is set.",
   },
   {
     title: "Links",

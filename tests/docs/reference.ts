@@ -10,7 +10,11 @@ import { formatBounds, formatValue } from "../../server/config/config.ts";
 import { type ConfigField, environmentNameOf, flagOf } from "../../server/config/field.ts";
 import { configFields, configGroups } from "../../server/config/fields.ts";
 import { eventKinds } from "../../server/telemetry/event_kinds.ts";
-import { metricCatalog, metricLabels } from "../../server/telemetry/metric_catalog.ts";
+import {
+  formerLabels,
+  metricCatalog,
+  metricLabels,
+} from "../../server/telemetry/metric_catalog.ts";
 import { type ProblemKind, problemKinds } from "../../server/wire/errors.ts";
 import { fakeIo } from "../server/cli/harness.ts";
 import { metricSections } from "./metric_sections.ts";
@@ -142,7 +146,9 @@ const startingPoints: readonly (readonly [question: string, ...metrics: string[]
   ["Is leadership stable and balanced?", "raft_leader_known", "raft_term", "shards_led"],
   ["Are transactions contending?", "shard_transactions_given_up_total", "locked_keys"],
   ["Is a clock skewed?", "clock_offset_seconds", "time_offset_seconds"],
+  ["Is background work failing?", "job_failing", "job_stalled"],
   ["How much would a restore lose?", "archive_rpo_seconds"],
+  ["How much would a promotion lose?", "standby_lag_seconds"],
   ["Are linked clusters keeping up?", "link_state", "link_lag_seconds"],
 ];
 
@@ -191,7 +197,8 @@ function metricRow(path: string): string[] {
   const [parent] = Object.keys(metricLabels).filter((one) => `${path}_`.startsWith(`${one}_`)).sort(
     (left, right) => right.length - left.length,
   );
-  const labels = labelExceptions[path] ?? metricLabels[parent] ?? [];
+  const labels = (labelExceptions[path] ?? metricLabels[parent] ?? [])
+    .toSpliced(-1, 0, ...parent in formerLabels ? [formerLabels[parent]] : []);
   return [
     code(`ankylo_${name}${kind === "counter" ? "_total" : ""}`),
     kind,

@@ -11,7 +11,11 @@ import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
 import { onlyHeldBy } from "../../../sharding/cluster/state/placement_state.ts";
-import { dataGroupId, shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
+import {
+  cancelledByOperator,
+  dataGroupId,
+  shardIdOf,
+} from "../../../sharding/cluster/state/shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
 import { idsCalled, machineOf } from "../../../sharding/cluster/state/machines.ts";
 import {
@@ -95,7 +99,7 @@ export async function runAdminCommand(
     case "cancel": {
       const only = command.only ?? (state.shards?.job === undefined ? "moves" : "split");
       if (only === "moves") return await cancelMoves(parts, options);
-      const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
+      const change = { step: "cancel", reason: cancelledByOperator } as const;
       return await proposeMeta(parts, { kind: "shards", change }, options);
     }
     case "give_up":

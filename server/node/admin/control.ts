@@ -106,6 +106,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#serve();
     this.#peers.start();
     this.#journal.start();
+    this.#events.start();
     this.#access.start();
     this.#attend(this.#parts.metaGroup);
     this.#inBackground(this.#announcer.run());
@@ -125,6 +126,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#stops.get(group)?.();
     this.#stops.delete(group);
     this.lags.delete(group);
+    this.#keeper.failures.delete(group.groupId);
   }
 
   #attend(group: AdminGroup): void {
@@ -155,6 +157,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#isStopped = true;
     this.#announcer.stop();
     this.#journal.stop();
+    this.#events.stop();
     for (const stop of this.#stops.values()) stop();
     const stopping = [this.#keeper.stop(), this.#peers.stop(), this.#access.stop()];
     await Promise.all([...stopping, ...this.#background]);
@@ -189,6 +192,10 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   get successor(): string | undefined {
     const { switchover } = this.#parts.machine.state;
     return isReadOnly(switchover) ? switchover.successor : undefined;
+  }
+
+  get keeperFailures(): ReadonlyMap<number, string> {
+    return this.#keeper.failures;
   }
 
   get removal(): string | undefined {

@@ -24,7 +24,7 @@
  * @module
  */
 import { type NodeId, slowSyncMs } from "../../../consensus/mod.ts";
-import { buggify, PeriodicTask } from "../../../storage/env/mod.ts";
+import { buggify, errorText, PeriodicTask } from "../../../storage/env/mod.ts";
 import { admit, isNewest, tellMoved } from "../../../sharding/placement/admission.ts";
 import { idsCalled } from "../../../sharding/cluster/state/machines.ts";
 import type { ClusterEvent } from "../../../sharding/cluster/state/member.ts";
@@ -51,6 +51,8 @@ import { isKnownOlder } from "../../../sharding/cluster/features.ts";
 import { isAbreast, isInTheWay, type PlanInput, planMembership } from "./membership_plan.ts";
 import { chooseMetaVoters, expectedMetaVoters, isReachable } from "./voter_choice.ts";
 
+/** The balancer works every 20 s, so the looks in between prove nothing. */
+const failureKeptMs = 22_000;
 const lookMs = 200;
 const groupsPerLook = 128;
 /** Time after a change during which every look covers all groups. */
@@ -77,6 +79,8 @@ export interface Balancing {
 
 /** Looks after the groups that a node leads. */
 export class ClusterKeeper {
+  /** Why the last work on a group failed, by its id. */
+  readonly failures: Map<number, string> = new Map();
   readonly #parts: ClusterParts;
   readonly #balancer: Balancing | undefined;
   readonly #task: PeriodicTask;
@@ -84,6 +88,7 @@ export class ClusterKeeper {
   readonly #lostSinceMs = new Map<NodeId, number>();
   #seen: (Pick<MetaState, "members" | "shards"> & { readonly atMs: number }) | undefined;
   #lookCount = 0;
+  #lastFailure = { reason: "", atMs: -Infinity };
   #apartSinceMs = Infinity;
   #spreadAtMs = -Infinity;
   /** Transfers since `#spreadAtMs`. */
@@ -123,11 +128,16 @@ export class ClusterKeeper {
     const { metaGroup, logger } = this.#parts;
     this.#noteLost();
     if (buggify("keeper_idle")) return;
+    let metaFailure: string | undefined;
     for (const group of this.#dueGroups()) {
+      if (!group.isLeader) this.failures.delete(group.groupId);
       if (!group.isLeader || this.#task.isStopped) continue;
       try {
         await this.#keep(group);
+        if (group !== metaGroup) this.failures.delete(group.groupId);
       } catch (error) {
+        if (group === metaGroup) metaFailure = errorText(error);
+        else this.failures.set(group.groupId, errorText(error));
         if (this.#task.isStopped) return;
         logger.log("info", "keeper_failed", { groupId: group.groupId, reason: String(error) });
       }
@@ -140,8 +150,13 @@ export class ClusterKeeper {
         await this.#balancer?.look(this.#lostSinceMs);
       }
     } catch (error) {
+      this.#lastFailure = { reason: errorText(error), atMs: this.#parts.clock.monotonicMs() };
       logger.log("info", "keeper_failed", { groupId: metaGroup.groupId, reason: String(error) });
     }
+    const { reason, atMs } = this.#lastFailure;
+    if (this.#parts.clock.monotonicMs() - atMs < failureKeptMs) metaFailure ??= reason;
+    if (metaFailure === undefined) this.failures.delete(metaGroup.groupId);
+    else this.failures.set(metaGroup.groupId, metaFailure);
   }
 
   /** Returns the groups for this look. Many shards take turns, except after a change of the members or shards. */

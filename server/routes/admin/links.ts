@@ -298,6 +298,7 @@ export function linkStatistics(view: LinksView | undefined): object {
     copyRatio: Object.fromEntries(link.copies.map(({ direction, part }) => [direction, part])),
     clockOffsetMicros: link.clockAheadMicros,
     conflicts: link.conflictCount,
+    differingKeys: link.differingCount ?? 0,
     ...link.counts,
   });
   return {

@@ -59,7 +59,7 @@ const nodeSchema = objectSchema("NodeOverview", {
   peerAddress: "string",
   ...memberVersionProperties,
   alive: described("boolean", "True if the responding node is connected to it"),
-  reported: described(
+  "reported?": described(
     "boolean",
     "True if it responded in time; otherwise its problems are missing",
   ),

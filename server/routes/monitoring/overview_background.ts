@@ -13,18 +13,37 @@ import { formatSize } from "../../config/values.ts";
 import { withTimes } from "../../wire/errors.ts";
 import { keyShown } from "../../wire/keys.ts";
 import type { NodeFigures } from "./overview_figures.ts";
-import type { ClusterFacts, Finding } from "./overview_problems.ts";
+
+/** The facts that are judged. */
+export interface BackgroundFacts {
+  readonly told: ReadonlyMap<string, Pick<NodeFigures, "jobs" | "standby" | "exceededQuotas">>;
+  /** False hides the errors of jobs and the prefixes of quotas, which may name keys. */
+  readonly isOperator?: boolean;
+}
+
+/** A problem, without its severity. */
+export interface BackgroundProblem {
+  readonly code:
+    | NonNullable<BackgroundJob["problem"]>
+    | "job_failing"
+    | "job_stalled"
+    | "standby_late"
+    | "quota_exceeded";
+  readonly nodes: readonly string[];
+  readonly detail: string;
+  readonly job?: string;
+}
 
 /** An idle primary archives once a minute, so a healthy standby may be that far behind. */
 const standbyLagMsMax = 120_000;
 
 /** Returns the jobs that fail or stall. @param found Problems that a job with the same code would only repeat. */
 export function jobProblems(
-  { told, isOperator = true }: ClusterFacts,
-  found: readonly Finding[],
-): Finding[] {
+  { told, isOperator = true }: BackgroundFacts,
+  found: readonly { readonly code: string }[],
+): BackgroundProblem[] {
   return [...told].flatMap(([name, { jobs = [] }]) =>
-    jobs.flatMap((trouble): Finding[] => {
+    jobs.flatMap((trouble): BackgroundProblem[] => {
       const { job, state, reason } = trouble;
       const known = backgroundJobs[job as JobName] as BackgroundJob | undefined;
       const code = known?.problem ?? (state === "failing" ? "job_failing" : "job_stalled");
@@ -41,7 +60,7 @@ export function jobProblems(
 }
 
 /** Returns a problem if a standby is further behind than its delay explains. */
-export function standbyProblems({ told }: ClusterFacts): Finding[] {
+export function standbyProblems({ told }: BackgroundFacts): BackgroundProblem[] {
   const late = [...told].flatMap(([name, { standby }]) =>
     standby !== undefined && standby.excessLagMs > standbyLagMsMax ? [{ name, ...standby }] : []
   ).sort((left, right) => right.excessLagMs - left.excessLagMs);
@@ -56,7 +75,7 @@ export function standbyProblems({ told }: ClusterFacts): Finding[] {
 }
 
 /** Returns one problem for all exceeded quotas. Every data node measures the same ones. */
-export function quotaProblems({ told, isOperator = true }: ClusterFacts): Finding[] {
+export function quotaProblems({ told, isOperator = true }: BackgroundFacts): BackgroundProblem[] {
   const quotas: NodeFigures["exceededQuotas"] = told.values()
     .map(({ exceededQuotas }) => exceededQuotas).find((one) => one !== undefined);
   if (quotas === undefined) return [];

@@ -7,7 +7,12 @@ import { isFilesReport, type LinkView, type ShardView } from "../../node/mod.ts"
 import { bundleEndMs } from "../../config/certificate_chain.ts";
 import { expiryProblem } from "../../config/certificate_health.ts";
 import { withTimes } from "../../wire/errors.ts";
-import { jobProblems, quotaProblems, standbyProblems } from "./overview_background.ts";
+import {
+  type BackgroundFacts,
+  jobProblems,
+  quotaProblems,
+  standbyProblems,
+} from "./overview_background.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
 import type { Tolerance } from "./overview_tolerance.ts";
@@ -58,16 +63,14 @@ export interface ClusterProblem {
 }
 
 /** A problem before its code has decided its severity. */
-export type Finding = Omit<ClusterProblem, "severity">;
+type Finding = Omit<ClusterProblem, "severity">;
 
 /** The facts that are judged. */
-export interface ClusterFacts {
+export interface ClusterFacts extends BackgroundFacts {
   readonly nodes: readonly { readonly name: string; readonly alive: boolean }[];
   readonly shards: readonly ShardView[];
   readonly archives: readonly ArchiveFigures[];
   readonly tolerance?: Tolerance;
-  /** False hides the errors of jobs and the prefixes of quotas, which may name keys. */
-  readonly isOperator?: boolean;
   /** Undefined if they were not told in time. */
   readonly links?: readonly LinkView[];
   /** Figures by the name of the node, as far as it has told them. */

@@ -21,7 +21,13 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../consensus/mod.ts";
-import { type Clock, type Disk, readFile, removeQuietly } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  JobTracker,
+  readFile,
+  removeQuietly,
+} from "../../../storage/env/mod.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -71,6 +77,7 @@ export interface MetaFile {
 
 /** A {@linkcode StateMachine} over a {@linkcode MetaState}. */
 export class MetaMachine implements StateMachine<AdminOutcome> {
+  readonly checkpoint: JobTracker = new JobTracker();
   readonly headerSizeBytes = headerSizeBytes;
   readonly #config: MetaMachineConfig;
   #applied: MetaFile;
@@ -171,7 +178,9 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
   async flush(): Promise<void> {
     while (this.#flushing !== undefined) await this.#flushing;
     // A raft snapshot may have installed a newer state meanwhile.
-    if (this.#durable.index < this.#applied.index) await this.#keep(this.#applied);
+    if (this.#durable.index < this.#applied.index) {
+      await this.checkpoint.track(this.#keep(this.#applied));
+    }
   }
 
   snapshot(): SnapshotSource {

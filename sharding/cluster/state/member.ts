@@ -210,6 +210,8 @@ export interface ClusterEvent {
     | "replace"
     | "membership"
     | "settings"
+    | "member_lost"
+    | "member_found"
     | "damage"
     | "clock"
     | "recovered"

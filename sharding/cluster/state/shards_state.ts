@@ -26,6 +26,9 @@ import type { ShardLayout } from "./shard_layout.ts";
 /** The group of the first shard; those of the others follow. On disk since format 1: never renumber. */
 export const dataGroupId = 2;
 
+/** The reason in the event of a split or merge that `ankylo cancel` has ended. */
+export const cancelledByOperator = "an operator has cancelled it";
+
 /** Most shards of a cluster. */
 export const shardCountMax = 1_024;
 /** The limit of members whose protocol lacks `manyShards`. */

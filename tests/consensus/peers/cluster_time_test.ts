@@ -243,3 +243,20 @@ Deno.test("ClusterTime compares all clocks only after a response that may change
     equal(setting.aheadMs, aheadMs);
   }
 });
+
+Deno.test("ClusterTime blames no clock when a restarted node reads its first responses late", () => {
+  for (const [timeMs, wanted] of [[0, []], [-60_000, ["apart"]]] as const) {
+    const setting = new Setting();
+    const states: string[] = [];
+    setting.time.observe(({ state }) => states.push(state));
+    // The others answered 0.7 s before this node, busy with its log, reads that.
+    setting.answerMs = 700;
+    for (const nodeId of [2, 3]) setting.others.set(nodeId, { wallMs: -700, timeMs: timeMs - 700 });
+    setting.start([1, 2, 3]);
+    equal(setting.time.view().problem === undefined, wanted.length === 0);
+    setting.answerMs = 0;
+    for (const nodeId of [2, 3]) setting.others.set(nodeId, { wallMs: 0, timeMs });
+    setting.pass(3_000);
+    deepEqual(states, wanted);
+  }
+});

@@ -15,7 +15,6 @@ import {
 } from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import { jobProblems } from "../../../server/routes/monitoring/overview_background.ts";
-import type { NodeFigures } from "../../../server/routes/monitoring/overview_figures.ts";
 import type { FaultRule } from "../../sim/disk_faults.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../backup/archive_fixture.ts";
 
@@ -98,8 +97,8 @@ export async function expectProblem(
   const limitMs = jobFailureMs + jobSampleMs + attemptMs;
   await within(limitMs, () => troubles().some((one) => one.state === state), state);
   const jobs = troubles().filter((one) => one.state === state);
-  const told = new Map([["a", { jobs } as Partial<NodeFigures> as NodeFigures]]);
-  const [found] = jobProblems({ nodes: [], shards: [], archives: [], told }, []);
+  const told = new Map([["a", { jobs }]]);
+  const [found] = jobProblems({ told }, []);
   deepEqual([found.code, found.job], [problem, job]);
   await repair();
   await within(clearMs, () => troubles().length === 0, "healthy again");

@@ -117,6 +117,8 @@ const seldom: readonly string[] = [
   "ankylo_process_garbage_collection_seconds",
   "ankylo_progress_oldest_held_version",
   "ankylo_standby_lag_seconds",
+  "ankylo_standby_delay_seconds",
+  "ankylo_standby_excess_lag_seconds",
   "ankylo_thread_restarts_total",
 ];
 
