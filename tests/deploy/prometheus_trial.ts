@@ -59,6 +59,8 @@ trial("Prometheus has every metric of alerts, data for every panel, and notices 
   await runCommand("link", "add", "west", west.nodes[0].url, "--as", "east", "--url", node.url);
 
   const used = new Set((alerts + panels).match(/(?<!name: )\bankylo_\w+/g));
+  // These nodes have no certificates.
+  used.delete("ankylo_certificate_end_time");
   // The figures of a drill come with the next look of the schedule.
   await eventually(
     async () => deepEqual([...used.difference(new Set(await ask("label/__name__/values")))], []),
