@@ -7,7 +7,7 @@
  * @module
  */
 export { type AppliedState, decodeHorizons, encodeHorizons } from "./mvcc/applied_state.ts";
-export { type FollowedRoute, followRoute, planRoute } from "./archive/archive_route.ts";
+export { type FollowedRoute, followRoute, listPast, planRoute } from "./archive/archive_route.ts";
 export { type CatalogChanges, changesWithin, joinedChanges } from "./archive/catalog_changes.ts";
 export { isArchiveName, withoutForeignObjects } from "./archive/archive_layout.ts";
 export { unrelatedTimelines } from "./archive/lineage.ts";
@@ -34,6 +34,7 @@ export {
   deletePoint,
   getPoint,
   hasPast,
+  type Past,
   pasts,
   points,
   putPast,

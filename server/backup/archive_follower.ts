@@ -7,7 +7,7 @@
  * 3. Once all shards have the whole step, they are told so. Then readers see it.
  * 4. Where the way ends, it looks again a second later. Behind a gap it begins anew with a full backup: keys that this
  *    one lacks were deleted in the gap.
- * 5. When a restore has reached its end, or an operator promotes the standby, the shards are released. They build their
+ * 5. When a restore has reached its end, or a promotion is confirmed (`promotion_run.ts`), the shards are released. They build their
  *    indexes. From then on clients write.
  *
  * A worker may end at any point. The next one has a larger number, ends the step that the last one has begun, and goes on.
@@ -17,7 +17,7 @@
  * @module
  */
 import type { Feature } from "../../consensus/mod.ts";
-import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
+import type { Clock } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
   carriedKeys,
@@ -41,7 +41,11 @@ import {
   versionMax,
   versionName,
 } from "../../storage/mod.ts";
-import { isStandby, type StandbyState } from "../../sharding/cluster/state/standby_state.ts";
+import {
+  isStandby,
+  replayTermsOf,
+  type StandbyState,
+} from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { type Command, encodeCommand } from "../../sharding/shard/commands/command.ts";
 import {
@@ -80,13 +84,17 @@ import {
   valueExpiry,
   withLaterExpiry,
 } from "../../sharding/shard/model/value.ts";
+import { timeOf } from "./archive_event.ts";
 import { archivedJournal } from "./archived_journal.ts";
 import { ImportFeed, type StepSpan } from "./import_feed.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
+import type { ReplayPlace } from "./promotion_check.ts";
+import { hasUnusedPendingLog, type PromotionMeans, PromotionRun } from "./promotion_run.ts";
 import type { ReplayPace } from "./replay_pace.ts";
 import { indexWarnings, pausedText } from "./restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 import { runScratchJob } from "./scratch_job.ts";
+import { impatientStore } from "./timeline_end.ts";
 
 /** A shard, as the worker uses it. */
 export interface FollowingShard {
@@ -128,8 +136,7 @@ export interface FollowerConfig {
   readonly signal: AbortSignal;
   readonly progress: FollowerProgress;
   readonly pace: ReplayPace;
-  /** Tells whether the promotion is that of a switchover: the primary has stopped committing. */
-  isSwitchover?(): boolean;
+  readonly promotion: PromotionMeans;
   /** Returns the state as this node knows it now. */
   standby(): StandbyState | undefined;
   /** Names a reachable member that lacks a feature. */
@@ -140,16 +147,15 @@ export interface FollowerConfig {
   onAttempt(failure: string | undefined): void;
   /** Notes in the replicated state that the cluster is on its own. `position` is absent if nothing was imported. */
   end(reason: string, position?: number): Promise<void>;
-  /** Returns true if a pending log continues the timeline. The next worker reads it. */
-  selectPendingLog?(position: number): Promise<boolean>;
+  /** Called after each poll of a standby, with the reason if the archive has a gap. */
+  onPoll?(gap: string | undefined): void;
+  /** Called between steps: true if replay is paused, and no step is in progress. */
+  onHold?(isHeld: boolean): void;
 }
 
 const lookMs = 1_000;
 const builtLookMs = 25;
 const askMsMax = 5_000;
-const answerMsMax = 10_000;
-/** Failures of the archive after which a promotion goes on without it. */
-const failedCountMax = 3;
 /** Behind a gap, the next full backup takes its time. */
 const gapLookMs = 30_000;
 /**
@@ -170,10 +176,10 @@ export class ArchiveFollower {
   readonly #feeds: readonly ImportFeed[];
   /** The retention rules that the shards have, as text. */
   #rules = "";
-  /** The last time when the way ended before a gap. */
-  #missedAtMs = -Infinity;
-  /** Failures of the archive during a promotion. */
-  #failedCount = 0;
+  /** Set while the way ends before the archive does. */
+  #gap:
+    | { readonly reason: string; readonly pauseMs: number; readonly retryAtMs: number }
+    | undefined;
 
   constructor(config: FollowerConfig) {
     this.#config = config;
@@ -186,34 +192,51 @@ export class ArchiveFollower {
    * @throws {ArchiveError} @throws {ShardError} @throws {StorageError} of the scratch folder. Another worker may go on.
    */
   async run(): Promise<void> {
-    const { signal } = this.#config;
+    const { signal, onHold, onPoll } = this.#config;
     const pendingLog = this.#config.standby()?.pendingLog;
     if (!await this.#begin()) return;
+    let promotion: { readonly number: number | undefined; readonly run: PromotionRun } | undefined;
     for (;;) {
       signal.throwIfAborted();
+      const place = await this.#place();
       const standby = this.#config.standby();
       if (!isStandby(standby) || standby.pendingLog !== pendingLog) return;
-      const { until = Infinity, delayMs, isEnding } = standby;
-      const place = await this.#place();
+      const { until, isEnding, isPaused = false } = standby;
       const { position } = place;
-      const isWhole = position > 0 && position === place.target;
-      // One that stays behind on purpose is promoted with what it has.
-      const isThere = position >= until || (isEnding && delayMs > 0);
-      if (isWhole && isThere) return await this.#release(position);
-      if (isWhole && isEnding && this.#config.isSwitchover?.()) {
+      const isWhole = position === place.target;
+      onHold?.(isPaused && isWhole);
+      if (isEnding) {
+        const number = standby.promotion?.number;
+        if (promotion === undefined || promotion.number !== number) {
+          promotion = { number, run: this.#beginPromotion(standby) };
+        }
+        if (await promotion.run.step(standby, place)) return await this.#release(position);
+      } else if (standby.promotion !== undefined && hasUnusedPendingLog(standby, place)) {
+        await this.#config.promotion.forgetPendingLog(standby.promotion.number);
+      } else if (until === undefined) {
+        await this.#advance(standby, place, this.#limitOf(standby));
+        onPoll?.(this.#gap?.reason);
+        await this.#rest(standby);
+      } else if (isWhole && position >= until) {
         return await this.#release(position);
-      }
-      const hasMoved = await this.#advance(standby, place);
-      const isAtEnd = isWhole && isEnding && !hasMoved;
-      if (isAtEnd && await this.#config.selectPendingLog?.(position)) return;
-      if (isAtEnd) return await this.#release(position);
-      if (!hasMoved && until < Infinity) {
+      } else if (!await this.#advance(standby, place, until)) {
         const reason = `The archive no longer continues from ${versionName(position)}`;
         throw new ArchiveError("not_covered", reason);
       }
-      const isGoal = isEnding || until < Infinity;
-      if (!hasMoved || !isGoal) await this.#rest(standby);
     }
+  }
+
+  #beginPromotion(standby: StandbyState): PromotionRun {
+    const { promotion, store, clock, signal } = this.#config;
+    const advance = (place: ReplayPlace, to: number) => this.#advance(standby, place, to);
+    return new PromotionRun({ ...promotion, store, clock, signal, advance });
+  }
+
+  /** Returns the newest version that a standby may replay now. */
+  #limitOf({ isPaused, delayMs }: StandbyState): number {
+    if (isPaused === true) return 0;
+    // The clocks of the archived cluster may be ahead.
+    return delayMs === 0 ? versionMax : this.#versionNow - delayMs * 1_000;
   }
 
   /** Waits for more in the archive, or for the end. */
@@ -253,43 +276,32 @@ export class ArchiveFollower {
     return this.#feeds.filter((_, shard) => isFollowing(shards[shard].replica.following));
   }
 
-  /** Returns what all shards have. */
-  async #place(): Promise<{ readonly position: number; readonly target: number }> {
-    await catchUp(this.#config, { deadlineMs: this.#config.clock.monotonicMs() + askMsMax });
-    const places = this.#config.shards.map(({ replica }) => replica.following)
-      .filter((following): following is Following => following !== undefined);
-    if (places.length < this.#feeds.length) {
-      throw new ShardError("standby", "Cannot continue: a shard is no longer in standby mode");
-    }
-    const position = Math.min(...places.map((place) => place.position));
-    const target = Math.max(...places.map((place) => place.target));
-    return { position, target };
+  async #place(): Promise<ReplayPlace> {
+    const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
+    const place = await replayPlace(this.#config, { deadlineMs });
+    if (place !== undefined) return place;
+    throw new ShardError("standby", "Cannot continue: a shard is no longer in standby mode");
   }
 
-  /** Brings the next step into all shards. Returns false if the archive has none. */
+  /** Brings the next step into all shards, up to `limit` at most. Returns false if the archive has none. */
   async #advance(
     standby: StandbyState,
-    { position: from, target }: { readonly position: number; readonly target: number },
+    { position: from, target }: ReplayPlace,
+    limit: number,
   ): Promise<boolean> {
-    const { until, delayMs, isEnding } = standby;
-    // The clocks of the archived cluster may be ahead.
-    const newest = delayMs === 0 ? versionMax : this.#versionNow - delayMs * 1_000;
-    const to = Math.max(target, until ?? newest);
-    let route: FollowedRoute | undefined;
-    try {
-      route = await this.#findRoute(`${standby.past}/`, { from, to, isEnding });
-    } catch (error) {
-      const isWhole = from > 0 && from === target;
-      if (!(error instanceof ArchiveError) || !isEnding || !isWhole) throw error;
-      // A standby can be promoted though its archive is gone. But that may pass, and the last writes are there.
-      if (++this.#failedCount === failedCountMax) return false;
-      await pause(lookMs, this.#config);
-      return true;
-    }
+    const to = Math.max(target, limit);
+    if (to <= from) return false;
+    const route = await this.#findRoute(`${standby.past}/`, { ...standby, from, to });
     if (route === undefined) return false;
     try {
       // What a worker has begun must be ended: until then a part of it is here.
-      if (route.reached < target) return false;
+      if (route.reached < target) {
+        this.#noteGap(route);
+        return false;
+      }
+      this.#gap = undefined;
+      // A pause, a longer delay or a target may have been set during the fetch.
+      if (replayTermsOf(this.#config.standby()) !== replayTermsOf(standby)) return true;
       await this.#import(route, { from, isBegun: target > from });
       return true;
     } finally {
@@ -302,28 +314,40 @@ export class ArchiveFollower {
     folder: string,
     { from, to, isEnding }: StepSpan & { readonly isEnding: boolean },
   ): Promise<FollowedRoute | undefined> {
-    const { store, clock } = this.#config;
-    const nowMs = clock.monotonicMs();
-    if (from > 0) {
+    const { store, clock, pace } = this.#config;
+    // A promotion also takes a backup that no log segment follows.
+    if (from > 0 && !isEnding) {
       const after = `${folder}log/${versionName(from)}~`;
-      const isNewest = (await this.#answer(store.list(`${folder}log/`, { after }))).length === 0;
-      const isSoon = !isEnding && !this.#config.pace.isHurried &&
-        nowMs - this.#missedAtMs < gapLookMs;
-      if (isNewest || isSoon) return undefined;
+      const later = await impatientStore(store, clock).list(`${folder}log/`, { after });
+      if (later.length === 0) return this.#gap = undefined;
+      const isSoon = clock.monotonicMs() < (this.#gap?.retryAtMs ?? 0) && !pace.isHurried;
+      if (isSoon) return undefined;
     }
+    let leftOut: readonly string[] = [];
     for (const start of from > 0 ? [from, 0] : [0]) {
       // From the beginning, it may be long and lead nowhere new.
       const isAnew = start < from;
-      if (isAnew && (await planRoute({ store, folder, from: 0, to })).reached <= from) break;
+      const first = isAnew && (await planRoute({ store, folder, from: 0, to })).steps.at(0);
+      if (isAnew && (!first || first.to <= from)) break;
       const route = await runScratchJob(
         () => this.#fetch(folder, { from: start, to }),
         this.#config.signal,
       );
       if (route.reached > from) return route;
+      leftOut = [...leftOut, ...route.leftOut];
       await route.remove();
     }
-    if (from > 0) this.#missedAtMs = nowMs;
+    if (from > 0 || leftOut.length > 0) this.#noteGap({ reached: from, leftOut });
     return undefined;
+  }
+
+  /** Notes that the archive continues, but not from a version. The pause between attempts doubles. */
+  #noteGap({ reached, leftOut }: Pick<FollowedRoute, "reached" | "leftOut">): void {
+    const pauseMs = Math.min(2 * (this.#gap?.pauseMs ?? lookMs / 2), gapLookMs);
+    const cause = leftOut.at(0) ?? "a log segment is missing";
+    const gap = reached === 0 ? "no usable full backup" : `a gap after ${timeOf(reached)}`;
+    const reason = `The archive has ${gap} (${cause}): replay resumes with the next full backup`;
+    this.#gap = { reason, pauseMs, retryAtMs: this.#config.clock.monotonicMs() + pauseMs };
   }
 
   #fetch(folder: string, span: { from: number; to: number }): Promise<FollowedRoute> {
@@ -555,10 +579,10 @@ export class ArchiveFollower {
 
   /** Returns a version above all commits of the old cluster, once this cluster has passed it. */
   async #lastAbandoned(position: number): Promise<number> {
-    const { clock, signal, isSwitchover } = this.#config;
+    const { clock, signal, promotion } = this.#config;
     const now = this.#versionNow;
     // No commit lies above the position, so the clocks need no margin.
-    if (isSwitchover?.()) {
+    if (promotion.isSwitchover()) {
       const last = Math.max(position, now);
       await this.#drawAbove(last);
       return last;
@@ -593,18 +617,11 @@ export class ArchiveFollower {
   /** Returns the newest version in the archive. The old cluster may have told clients of it. */
   async #newestArchived(): Promise<number> {
     try {
-      return await this.#answer(newestVersion(this.#config.store));
+      return await newestVersion(impatientStore(this.#config.store, this.#config.clock));
     } catch (error) {
       if (!(error instanceof ArchiveError)) throw error;
       return 0;
     }
-  }
-
-  /** Waits for the store, but not long: a promotion may wait too. @throws {ArchiveError} */
-  #answer<Result>(answer: Promise<Result>): Promise<Result> {
-    const message = `The archive has not responded for ${answerMsMax / 1_000} s`;
-    const failure = () => new ArchiveError("store_unavailable", message);
-    return withTimeLimit(answer, { clock: this.#config.clock, limitMs: answerMsMax, failure });
   }
 
   /** Has all later versions of this cluster lie above one. */
@@ -632,6 +649,20 @@ export async function catchUp(
       await group.whenApplied(index, options);
     }, { ...options, effect: "read" })
   ));
+}
+
+/** Returns what all shards have; undefined once one was released. @throws {ShardError} */
+export async function replayPlace(
+  config: Pick<FollowerConfig, "shards" | "calls">,
+  options: { readonly deadlineMs: number },
+): Promise<ReplayPlace | undefined> {
+  await catchUp(config, options);
+  const places = config.shards.map(({ replica }) => replica.following)
+    .filter((following): following is Following => following !== undefined);
+  if (places.length < config.shards.length) return undefined;
+  const position = Math.min(...places.map((place) => place.position));
+  const target = Math.max(...places.map((place) => place.target));
+  return { position, target };
 }
 
 /** The living keys that are here, in order. */

@@ -20,6 +20,7 @@ import {
 import type { MadeToken } from "../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
+  inheritedFeatures,
   nothingImported,
 } from "../../sharding/cluster/state/imported_configuration.ts";
 
@@ -105,9 +106,13 @@ export async function readConfiguration(
       ...tokenReport(issuedLater, "issued after that time"),
     ];
   const { settings, quotas } = then ?? nothingImported;
+  // A feature stays in use for good, so the newest snapshot has all of them.
+  const used = (newest ?? then)?.features;
+  const features = inheritedFeatures.filter((name) => Array.isArray(used) && used.includes(name));
   return {
     settings,
     quotas,
+    ...features.length > 0 && { features },
     tokens: refusal === undefined ? valid.flatMap(({ id }) => current.get(id) ?? []) : [],
     version: (then && target?.version) ?? 0,
     tokenVersion: (newest && last?.version) ?? 0,

@@ -1,5 +1,5 @@
 /**
- * Queues changes of settings, quotas and tokens until the archiver writes them.
+ * Queues changes of settings, quotas, tokens and features in use until the archiver writes them.
  *
  * The meta group has no versions, so a snapshot gets the version at which the archiver saw the change. It is written
  * before the log piece that covers that version.
@@ -14,10 +14,13 @@ import {
   putRevocation,
 } from "../../storage/mod.ts";
 import { emptyAccess } from "../../sharding/cluster/state/access_state.ts";
-import type { Configuration } from "../../sharding/cluster/state/imported_configuration.ts";
+import {
+  type Configuration,
+  inheritedFeatures,
+} from "../../sharding/cluster/state/imported_configuration.ts";
 import type { MetaState } from "../../sharding/cluster/state/meta_state.ts";
 
-type ObservedState = Pick<MetaState, "settings" | "access">;
+type ObservedState = Pick<MetaState, "settings" | "access" | "features">;
 
 /** Changes within one such interval share a snapshot. */
 const intervalMicros = 250_000;
@@ -42,14 +45,18 @@ export class ConfigurationLog {
   /** Queues a snapshot if the configuration has changed. */
   observe(state: ObservedState, version: number): void {
     const before = this.#observed;
-    if (state.settings === before?.settings && state.access === before.access) return;
+    const isSame = state.settings === before?.settings && state.access === before.access &&
+      state.features === before.features;
+    if (isSame) return;
     this.#observed = state;
     const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
     for (const id of revokedIds) this.#unwrittenIds.add(id);
+    const features = inheritedFeatures.filter((name) => state.features?.includes(name));
     const configuration = {
       settings,
       quotas,
       tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
+      ...features.length > 0 && { features },
     };
     const text = JSON.stringify(configuration);
     if (text === this.#text) return;

@@ -17,15 +17,7 @@ import {
   ArchiveError,
   type ObjectStore,
   openScratch,
-  pasts,
-  planRoute,
   removeFolder,
-  removeFolderSync,
-  selectPendingLogs,
-  surveyArchive,
-  unrelatedTimelines,
-  versionMax,
-  versionName,
   withPendingLog,
 } from "../../storage/mod.ts";
 import { type AdminOutcome, refused } from "../../sharding/cluster/state/member.ts";
@@ -35,33 +27,48 @@ import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.
 import {
   type FollowRequest,
   isStandby,
+  type PromotionRefusal,
+  replayTermsOf,
   type StandbyChange,
+  type StandbyState,
 } from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { VersionGiver } from "../../sharding/shard/replica/given_versions.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ShardMap } from "../../sharding/shard/model/shard_map.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
+import type { FeatureGateConfig } from "../../sharding/cluster/feature_gate.ts";
 import { type FeatureSources, knownOlderMember } from "../../sharding/cluster/features.ts";
 import {
   ArchiveFollower,
   catchUp,
   type FollowerProgress,
   type FollowingShard,
+  replayPlace,
 } from "./archive_follower.ts";
 import { neverArchived } from "./archived_configuration.ts";
-import { versionOfWallTime } from "./archived_offsets.ts";
 import { endingStore, unlessAborted } from "./ending_store.ts";
-import { untilStopped } from "../../sharding/shard/model/pause.ts";
+import { lazyStore } from "./lazy_store.ts";
+import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
+import { assessPromotion } from "./promotion_check.ts";
+import { finalReport } from "./promotion_run.ts";
 import { ReplayPace } from "./replay_pace.ts";
+import { ReplayStalls, watchPeriodMs } from "./replay_stalls.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 import { noRootToken, StandbyMetadata } from "./standby_metadata.ts";
+import {
+  type PromotionOptions,
+  type PromotionOutcome,
+  type PromotionPlan,
+  StandbyCommands,
+} from "./standby_commands.ts";
+import { findSource, type OpenedArchive } from "./standby_source.ts";
+import { StartupDelay } from "./startup_delay.ts";
+import { impatientStore } from "./timeline_end.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
 
-/** Opens the store of an archive by its URL. `past` is set if the URL names one. @throws {ArchiveError} */
-export type OpenArchive = (
-  url: string,
-) => Promise<{ readonly store: ObjectStore; readonly past?: string }>;
+/** Opens the store of an archive by its URL. @throws {ArchiveError} */
+export type OpenArchive = (url: string) => Promise<OpenedArchive>;
 
 /** The archive that a new cluster is to follow. */
 export interface FollowedArchive {
@@ -85,6 +92,7 @@ export interface StandbyConfig {
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
   readonly channel: FeatureSources["channel"];
+  readonly metaGroup: FeatureGateConfig["sources"]["metaGroup"];
   readonly identity: Pick<NodeIdentity, "nodeId" | "nodeName" | "clusterId" | "founders">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -102,6 +110,8 @@ export interface StandbyView {
   readonly from: string;
   readonly past: string;
   readonly delayMs: number;
+  /** True while an operator has paused the replay. That alone does not set `waiting`. */
+  readonly isPaused: boolean;
   /** The version at which a restore ends; undefined for a standby. */
   readonly until: number | undefined;
   /** The reason why the cluster is on its own; undefined while it follows. */
@@ -119,7 +129,7 @@ export interface StandbyView {
 
 type WorkerReport = Pick<StandbyView, "waiting" | "progress">;
 
-const reportKind = jsonKind<null, WorkerReport>("standby");
+const reportKind = jsonKind<null, WorkerReport & { readonly isHeld?: boolean }>("standby");
 /** Known since version 16. */
 const hurryKind = jsonKind<null, void>("standby_hurry");
 /** A request to hurry lasts for this long, so a caller that is gone leaves nothing behind. */
@@ -127,8 +137,9 @@ const hurryMs = 500;
 const reachLookMs = 5;
 const retryMsMin = 1_000;
 const retryMsMax = 30_000;
-/** A running cluster archives at least once a minute. */
-const idleMicrosMax = 120_000_000;
+/** The scratch folders of the worker and of checks. `own_files.ts` knows both names. */
+const replayFolder = "restore";
+const checkFolder = "drill";
 const lookMs = 25;
 const proposalMsMax = 5_000;
 const notImported: readonly string[] = [
@@ -143,16 +154,18 @@ export class Standby {
   readonly #config: StandbyConfig;
   readonly #progress: FollowerProgress = { doneBytes: 0, totalBytes: 0 };
   readonly #pace: ReplayPace;
-  /** Set once the worker has been woken for a promotion. */
-  #wasEnding = false;
-  /** Set if an operator has asked this node for the promotion. */
-  #isRequested = false;
-  #waiting: string | undefined;
+  readonly #commands: StandbyCommands;
+  readonly #delay: StartupDelay;
+  readonly #stalls: ReplayStalls;
+  /** True while the worker rests because of a pause. */
+  #isHeld = false;
   /** The reason why the last import has to be repeated: a disk may be full. */
   #importFailure: string | undefined;
   #running: Promise<void> | undefined;
   #aborter = new AbortController();
   #isStopped = false;
+  /** Ends the checks of promotions. */
+  readonly #stopping = new AbortController();
   /** Attempts of this node to work, in all terms. */
   #attemptCount = 0;
   #stopObserving = () => {};
@@ -160,6 +173,19 @@ export class Standby {
   constructor(config: StandbyConfig) {
     this.#config = config;
     this.#pace = new ReplayPace(config.clock);
+    this.#stalls = new ReplayStalls(config);
+    this.#commands = new StandbyCommands({
+      ...config,
+      sources: config,
+      directory: `${config.directory}/${checkFolder}`,
+      standby: () => this.#state,
+      open: (url) => endingStore(this.#storeOf(url), this.#stopping.signal),
+      place: (options) => replayPlace(config, options),
+      reach: (version, options) => this.reach(version, options),
+      commit: (command, options) => this.#commit(command, options),
+    });
+    const delayMs = config.follow?.delayMs ?? 0;
+    this.#delay = new StartupDelay({ ...config, delayMs, commands: this.#commands });
   }
 
   /** Starts, and works whenever this node leads the first shard of a cluster that follows. */
@@ -171,22 +197,24 @@ export class Standby {
     if (follow !== undefined && machine.state.standby === undefined && !this.#isToFollow) {
       logger.log("warn", "follow_ignored", { url: follow.url, reason: "the cluster has keys" });
     }
-    calls.handle(
-      reportKind,
-      group,
-      () =>
-        Promise.resolve({
-          waiting: this.#importFailure ?? this.#waiting,
-          progress: this.#progress,
-        }),
-    );
+    calls.handle(reportKind, group, () =>
+      Promise.resolve({
+        waiting: this.#importFailure ?? this.#stalls.reason,
+        progress: this.#progress,
+        isHeld: this.#isHeld,
+      }));
     calls.handle(hurryKind, group, () => Promise.resolve(this.#pace.hurry(hurryMs)));
+    let terms = replayTermsOf(machine.state.standby);
     machine.observe(() => {
-      const isEnding = machine.state.standby?.isEnding === true;
-      if (isEnding !== this.#wasEnding) this.#pace.wake();
-      this.#wasEnding = isEnding;
+      const before = terms;
+      terms = replayTermsOf(machine.state.standby);
+      if (terms !== before) {
+        this.#isHeld = false;
+        this.#pace.wake();
+      }
       this.#look();
     });
+    this.#delay.start();
     this.#stopObserving = group.observe({
       roleChanged: () => {
         this.#aborter.abort();
@@ -200,7 +228,10 @@ export class Standby {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#stopObserving();
+    this.#delay.stop();
+    this.#stopping.abort(new ShardError("stopped", "Cannot check: the node is shutting down"));
     this.#aborter.abort();
+    await this.#commands.inTurn(() => Promise.resolve());
     await this.#running;
   }
 
@@ -224,13 +255,15 @@ export class Standby {
 
   /** The state as this node knows it; undefined if the cluster has never followed an archive. */
   get here(): Omit<StandbyView, keyof WorkerReport> | undefined {
-    const { machine: { state: { standby } }, replica } = this.#config;
+    const { replica } = this.#config;
+    const standby = this.#state;
     if (standby === undefined) return undefined;
     const { from, past, delayMs, until, end } = standby;
     const position = replica.abandoned?.after ?? replica.closedVersion;
     const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
     const notRestored = end === undefined ? undefined : standby.notRestored ?? notImported;
-    return { from, past, delayMs, until, end, notRestored, position, lagMs };
+    const isPaused = end === undefined && standby.isPaused === true;
+    return { from, past, delayMs, isPaused, until, end, notRestored, position, lagMs };
   }
 
   /** Returns the state, with what the worker tells of it; undefined as above. @throws {ShardError} */
@@ -238,9 +271,8 @@ export class Standby {
     const { here } = this;
     if (here === undefined) return undefined;
     if (here.end !== undefined) return { ...here, waiting: undefined, progress: this.#progress };
-    const { shards: [{ group }], calls } = this.#config;
-    const call = { kind: reportKind, group, question: null };
-    return { ...here, ...await calls.atLeader(call, { deadlineMs, effect: "read" }) };
+    const { waiting, progress } = await this.#askWorker({ deadlineMs });
+    return { ...here, waiting, progress };
   }
 
   /**
@@ -297,7 +329,8 @@ export class Standby {
     }
     try {
       const archive = await open(request.from);
-      const found = await this.#findSource(archive, request);
+      const freeBytes = this.#config.disk.freeSpaceBytes(this.#config.directory) ?? Infinity;
+      const found = await findSource(archive, { ...request, freeBytes });
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
       const outdated = knownOlderMember(this.#config, "configurationImport");
@@ -322,14 +355,42 @@ export class Standby {
     }
   }
 
+  /** Checks a promotion, and changes nothing. @throws {ShardError} */
+  planPromotion(
+    options: PromotionOptions & { readonly deadlineMs: number },
+  ): Promise<PromotionPlan | PromotionRefusal> {
+    return this.#commands.plan(options, { deadlineMs: options.deadlineMs });
+  }
+
   /**
-   * Has the cluster go on by itself, with the data that it has. Asked for twice it is done once.
+   * Has the cluster go on by itself, unless that would lose archived writes. Asked for twice it is done once.
+   * The worker may still refuse: see `ended`.
    *
    * @throws {ShardError} `no_leader`, `outcome_unknown`.
    */
-  promote(options: { readonly deadlineMs: number }): Promise<AdminOutcome> {
-    this.#isRequested = true;
-    return this.#propose({ step: "promote" }, options);
+  promote(options: PromotionOptions & { readonly deadlineMs: number }): Promise<PromotionOutcome> {
+    return this.#commands.promote(options, { deadlineMs: options.deadlineMs });
+  }
+
+  /** Pauses the replay, and waits until the deadline for a step in progress to end. @throws {ShardError} */
+  async pause(options: { readonly deadlineMs: number }): Promise<AdminOutcome> {
+    const { clock, machine } = this.#config;
+    const outcome = await this.#commands.change({ step: "pause" }, options);
+    if (!outcome.isDone) return outcome;
+    const lastMs = options.deadlineMs - (options.deadlineMs - clock.monotonicMs()) / 4;
+    while (machine.state.standby?.isPaused === true && clock.monotonicMs() < lastMs) {
+      if ((await this.#askWorker(options)).isHeld === true) break;
+      await clock.sleep(lookMs);
+    }
+    await catchUp(this.#config, options);
+    return outcome;
+  }
+
+  /** Resumes the replay, with another delay if one is given. @throws {ShardError} */
+  async resume(
+    { delayMs, deadlineMs }: { readonly delayMs?: number; readonly deadlineMs: number },
+  ): Promise<AdminOutcome> {
+    return await this.#commands.change({ step: "resume", delayMs }, { deadlineMs });
   }
 
   /**
@@ -353,12 +414,24 @@ export class Standby {
     }
   }
 
-  /** Resolves with the last state once this node sees that the cluster is on its own. */
-  async ended(onProgress: (progress: FollowerProgress) => void): Promise<StandbyView> {
+  /**
+   * Resolves with the last state once this node sees that the cluster is on its own.
+   *
+   * @param promotionNumber From `promote`.
+   * @throws {ShardError} `standby` if the worker refuses that promotion.
+   */
+  async ended(
+    onProgress: (progress: FollowerProgress) => void,
+    promotionNumber?: number,
+  ): Promise<StandbyView> {
     const { clock, replica } = this.#config;
     for (;;) {
       if (this.#isStopped) {
         throw new ShardError("stopped", "Cannot wait: the node is shutting down");
+      }
+      const { number, refusal } = this.#state?.promotion ?? {};
+      if (refusal !== undefined && (number ?? 0) >= (promotionNumber ?? Infinity)) {
+        throw new ShardError("standby", `${refusal.reason}. The cluster remains a standby`);
       }
       // This node may not have applied the request yet, and the work outlasts a change of leader.
       const view = await this.view({ deadlineMs: clock.monotonicMs() + proposalMsMax }).catch(
@@ -371,6 +444,19 @@ export class Standby {
       if (view !== undefined) onProgress(view.progress);
       await clock.sleep(lookMs);
     }
+  }
+
+  /** The replicated state, with a longer delay from this node's settings. */
+  get #state(): StandbyState | undefined {
+    return this.#delay.applyTo(this.#config.machine.state.standby);
+  }
+
+  #askWorker(
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<WorkerReport & { readonly isHeld?: boolean }> {
+    const { shards: [{ group }], calls } = this.#config;
+    const call = { kind: reportKind, group, question: null };
+    return calls.atLeader(call, { deadlineMs, effect: "read" });
   }
 
   /** A new cluster that was started to follow, and has not begun. */
@@ -406,7 +492,7 @@ export class Standby {
   async #tidy(): Promise<void> {
     const { disk, clock, directory, logger } = this.#config;
     try {
-      await removeFolder({ disk, clock, directory });
+      await this.#commands.inTurn(() => removeFolder({ disk, clock, directory }));
     } catch (error) {
       logger.log("warn", "standby_folder_left", { directory, reason: errorText(error) });
     }
@@ -414,21 +500,21 @@ export class Standby {
 
   /** Works until this node is not wanted any more. Failures are told, and tried again. */
   async #work(signal: AbortSignal): Promise<void> {
-    const { clock, logger } = this.#config;
+    const { clock } = this.#config;
+    this.#stalls.reset();
+    this.#isHeld = false;
     // The caller may be inside the apply loop.
     await clock.yield();
     for (let retryMs = retryMsMin; this.#isWanted && !signal.aborted;) {
       const startMs = clock.monotonicMs();
       try {
         await this.#attempt(signal);
-        this.#waiting = undefined;
+        this.#stalls.set("replay", undefined);
       } catch (error) {
         if (error instanceof InvariantError) throw error;
         if (signal.aborted) return;
         this.#importFailure = undefined;
-        const reason = errorText(error);
-        if (reason !== this.#waiting) logger.log("warn", "standby_waits", { reason });
-        this.#waiting = reason;
+        this.#stalls.set("replay", errorText(error));
         // It has worked for a while.
         if (clock.monotonicMs() - startMs > retryMsMax) retryMs = retryMsMin;
         await this.#pace.sleep(retryMs, signal);
@@ -438,7 +524,7 @@ export class Standby {
   }
 
   async #attempt(signal: AbortSignal): Promise<void> {
-    const { open, follow, machine, disk, directory, clock, shards: [{ group }] } = this.#config;
+    const { follow, machine, disk, directory, clock, shards: [{ group }] } = this.#config;
     const deadlineMs = clock.monotonicMs() + retryMsMax;
     if (this.#isToFollow && follow !== undefined) {
       const { url: from, delayMs } = follow;
@@ -450,128 +536,112 @@ export class Standby {
     signal.throwIfAborted();
     const { standby } = machine.state;
     if (!isStandby(standby)) return;
-    if (open === undefined) {
-      throw new ArchiveError("store_refused", "This node cannot open archives");
-    }
-    const { store } = await open(standby.from);
-    const ending = endingStore(store, signal);
+    const store = endingStore(this.#storeOf(standby.from), signal);
     const { past, pendingLog } = standby;
+    const commit = (command: MetaCommand) =>
+      unlessAborted(signal, async () => {
+        const options = { deadlineMs: clock.monotonicMs() + retryMsMax };
+        await this.#commit(command, options);
+        await this.#config.control.refreshAccess(options);
+      });
     const metadata = new StandbyMetadata({
       ...this.#config,
       standby,
-      store: ending,
+      store,
       hasRootToken: this.#config.hasRootToken === true,
       position: () => this.here?.position ?? 0,
-      commit: (command) =>
-        unlessAborted(signal, async () => {
-          const options = { deadlineMs: clock.monotonicMs() + retryMsMax };
-          await this.#commit(command, options);
-          await this.#config.control.refreshAccess(options);
-        }),
+      onPoll: (failure) => this.#stalls.set("configuration", failure),
+      commit,
     });
+    const scratch = openScratch({ disk, directory: `${directory}/${replayFolder}` });
+    let leftBehind: readonly string[] = [];
+    const isSwitchover = (): boolean =>
+      this.#state?.isEnding === true && this.#state.promotion === undefined &&
+      this.#commands.whyLimited === undefined;
     const polling = new AbortController();
     const follower = new ArchiveFollower({
       ...this.#config,
-      store: pendingLog === undefined ? ending : withPendingLog(ending, { past, name: pendingLog }),
-      selectPendingLog: (position) => metadata.selectPendingLog(position),
+      store: pendingLog === undefined ? store : withPendingLog(store, { past, name: pendingLog }),
       signal,
-      scratch: openScratch({ disk, directory }),
+      scratch,
       worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
       progress: this.#progress,
       pace: this.#pace,
-      isSwitchover: () => !this.#isRequested && machine.state.standby?.isEnding === true,
-      standby: () => machine.state.standby,
+      promotion: {
+        isSwitchover,
+        selectPendingLog: (place) => metadata.selectPendingLog(place),
+        assess: (place, target) => {
+          const readsPendingLog = !knownOlderMember(this.#config, "configurationImport");
+          const request = { standby: this.#state ?? standby, place, target, readsPendingLog };
+          return assessPromotion({ ...request, store, scratch, clock });
+        },
+        decide: (number, decision) =>
+          commit({ kind: "standby_control", change: { step: "decide", number, decision } }),
+        forgetPendingLog: (number) =>
+          commit({ kind: "standby_control", change: { step: "forget_pending_log", number } }),
+        report: (lines) => leftBehind = lines,
+      },
+      standby: () => this.#state,
       clusterId: this.#config.identity.clusterId,
       knownOlderMember: (feature) => knownOlderMember(this.#config, feature),
-      onStep: () => this.#waiting = undefined,
+      onStep: () => this.#stalls.set("replay", undefined),
+      onPoll: (gap) => this.#stalls.set("replay", gap),
+      onHold: (isHeld) => this.#isHeld = isHeld,
       onAttempt: (failure) => this.#importFailure = failure,
       end: async (reason, position) => {
         polling.abort();
         await polled;
-        const notRestored = position === undefined ? undefined : await metadata.finish(position);
-        const outcome = await this.#propose({ step: "end", reason, notRestored }, {
+        const omitted = position === undefined ? undefined : await metadata.finish(position);
+        const { lost, warnings } = await finalReport(impatientStore(store, clock), {
+          ...{ past, position: position ?? 0, leftBehind },
+          promotion: machine.state.standby?.promotion,
+        });
+        const change: StandbyChange = {
+          step: "end",
+          reason: [reason, ...warnings].join("; "),
+          notRestored: lost.length === 0 ? omitted : [...lost, ...omitted ?? notImported],
+        };
+        const outcome = await this.#propose(change, {
           deadlineMs: clock.monotonicMs() + retryMsMax,
         });
         if (!outcome.isDone) throw new ArchiveError("invalid_archive", outcome.reason);
       },
     });
-    const polled = metadata.poll(polling.signal).catch((error) => {
-      if (!signal.aborted) this.#config.onFatal(error);
-    });
+    const polled = Promise.all([metadata.poll(polling.signal), this.#watch(store, polling.signal)])
+      .catch((error) => {
+        if (!signal.aborted) this.#config.onFatal(error);
+      });
     try {
       await follower.run();
     } finally {
       polling.abort();
       await polled;
     }
-    removeFolderSync({ disk, directory });
+    await this.#tidy();
   }
 
-  /** Finds the timeline, the recovery target, and the pending log that it lies in. @throws {ArchiveError} */
-  async #findSource(
-    archive: Awaited<ReturnType<OpenArchive>>,
-    { past = archive.past, until: asked, isWallTime, mayBeCommitTime, pendingLog: choice }: Partial<
-      & Pick<FollowRequest, "past" | "until" | "pendingLog">
-      & Record<"isWallTime" | "mayBeCommitTime", boolean>
-    >,
-  ): Promise<
-    Pick<FollowRequest, "past" | "until" | "pendingLog"> | { code: string; reason: string }
-  > {
-    if (asked === undefined) return await this.#findPast(archive, { past });
-    const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
-    const store = selected.reduce(withPendingLog, archive.store);
-    const only = choice === undefined ? past : selected.at(0)?.past ?? past;
-    const until = isWallTime === true
-      ? await versionOfWallTime(store, { wallMicros: asked, mayBeCommitTime, past: only })
-      : asked;
-    const found = await this.#findPast({ store }, { past: only, until });
-    if ("reason" in found) return found;
-    const { until: reached = 0 } = found;
-    if (until === versionMax && ambiguous.some(({ end }) => end > reached)) {
-      return notCovered(
-        'Pending logs of several clusters match: set "pendingLog" to "none", or to a ' +
-          "name that ankylo restore --dry-run lists",
-      );
+  /** Looks for the reasons of a stall that the worker does not see, until the signal is aborted. */
+  async #watch(store: ObjectStore, signal: AbortSignal): Promise<void> {
+    const { clock, replica } = this.#config;
+    const ending = endingStore(store, signal);
+    for (;;) {
+      await pause(watchPeriodMs, { clock, signal });
+      const standby = this.#state;
+      if (signal.aborted || !isStandby(standby) || standby.until !== undefined) return;
+      const position = this.here?.position ?? 0;
+      const replay = { ...this.#progress, standby, position, versionNow: replica.versionNow };
+      try {
+        await this.#stalls.look(ending, replay);
+      } catch (error) {
+        if (!signal.aborted) throw error;
+      }
     }
-    const log = selected.find(({ past, base }) => past === found.past && base < reached);
-    return { ...found, ...log && { pendingLog: log.name } };
   }
 
-  /** Finds the past to follow, and the moment at which a restore ends. @throws {ArchiveError} */
-  async #findPast(
-    { store, past: named }: Awaited<ReturnType<OpenArchive>>,
-    { past = named, until }: { readonly past?: string; readonly until?: number },
-  ): Promise<Pick<FollowRequest, "past" | "until"> | { code: string; reason: string }> {
-    const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
-    if (names.length === 0) return notCovered("The archive contains no cluster yet");
-    if (until === undefined) {
-      const [name] = names;
-      if (names.length === 1) return { past: name };
-      const rivals = await rivalTimelines(store, { name, names, until: versionMax });
-      return rivals.length === 0 ? { past: name } : severalTimelines([...rivals, name]);
-    }
-    let newest = 0;
-    for (const name of names) {
-      const plan = await planRoute({ store, folder: `${name}/`, from: 0, to: until });
-      const { reached, totalBytes } = plan;
-      newest = Math.max(newest, reached);
-      if (reached !== until && (until !== versionMax || reached === 0)) continue;
-      const rivals = past === undefined ? await rivalTimelines(store, { name, names, until }) : [];
-      if (rivals.length > 0) return severalTimelines([...rivals, name]);
-      const { disk, directory } = this.#config;
-      const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
-      // The pieces and the data lie side by side for a while.
-      if (freeBytes >= 2 * totalBytes) return { past: name, until: reached };
-      const reason = `The disk has ${freeBytes} bytes free, and ${2 * totalBytes} are needed`;
-      return { code: "disk_full", reason };
-    }
-    return notCovered(
-      newest === 0
-        ? "The archive has no full backup to start from"
-        : `The archive does not cover that time: the closest earlier restorable time is ${
-          versionName(newest)
-        }`,
-    );
+  /** Returns a store that opens the archive at its first call, so that a promotion can go on without it. */
+  #storeOf(url: string): ObjectStore {
+    const { open = () => Promise.reject(cannotOpen()) } = this.#config;
+    return lazyStore(async () => (await open(url)).store);
   }
 
   /** Proposes a change. The same change twice is one. */
@@ -593,39 +663,6 @@ export class Standby {
   }
 }
 
-function notCovered(reason: string): { code: string; reason: string } {
-  return { code: "not_covered", reason };
-}
-
-function severalTimelines(names: readonly string[]): { code: string; reason: string } {
-  return notCovered(
-    "Several timelines match: append one to the path of the archive's URL, or set " +
-      `"past" to ${names.join(" or ")}`,
-  );
-}
-
-/** Returns the timelines that a restore target could mean as well as the one of a name. */
-async function rivalTimelines(
-  store: ObjectStore,
-  { name, names, until }: {
-    readonly name: string;
-    readonly names: readonly string[];
-    readonly until: number;
-  },
-): Promise<readonly string[]> {
-  const isLatest = until === versionMax;
-  const reachedIn = async (past: string) =>
-    (await planRoute({ store, folder: `${past}/`, from: 0, to: until })).reached;
-  const unrelated = isLatest ? await unrelatedTimelines(store, `${name}/`) : [];
-  const rivals = new Set(unrelated.map(({ folder }) => folder.slice(0, -1)));
-  const end = isLatest ? await concurrentFrom(store, `${name}/`) : until;
-  for (const other of names) if (other !== name && await reachedIn(other) >= end) rivals.add(other);
-  return [...rivals];
-}
-
-/** Returns the version that another timeline must reach to count as running beside this one. */
-async function concurrentFrom(store: ObjectStore, folder: string): Promise<number> {
-  const surveyed = await surveyArchive(store, { prefix: folder });
-  const reach = surveyed.find((one) => one.folder === folder)?.reach ?? [];
-  return Math.max(reach.at(0)?.from ?? 1, (reach.at(-1)?.to ?? 0) - idleMicrosMax);
+function cannotOpen(): ArchiveError {
+  return new ArchiveError("store_refused", "This node cannot open archives");
 }

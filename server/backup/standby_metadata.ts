@@ -4,11 +4,18 @@
  *
  * @module
  */
-import type { Clock, Logger } from "../../storage/env/mod.ts";
-import { ArchiveError, type ObjectStore, selectPendingLogs } from "../../storage/mod.ts";
+import type { Clock } from "../../storage/env/mod.ts";
+import {
+  ArchiveError,
+  type ObjectStore,
+  planRoute,
+  selectPendingLogs,
+  withPendingLog,
+} from "../../storage/mod.ts";
 import { emptyAccess, type MadeToken } from "../../sharding/cluster/state/access_state.ts";
 import {
   type Configuration,
+  inheritedFeatures,
   nothingImported,
   withImport,
 } from "../../sharding/cluster/state/imported_configuration.ts";
@@ -21,7 +28,6 @@ import {
   isConfirmed,
   knownOlderMember,
 } from "../../sharding/cluster/features.ts";
-import { timeOf } from "./archive_event.ts";
 import {
   type ArchivedConfiguration,
   neverArchived,
@@ -35,10 +41,11 @@ export type StandbyMetadataConfig = FeatureSources & {
   readonly standby: StandbyState;
   readonly store: ObjectStore;
   readonly clock: Clock;
-  readonly logger: Logger;
   readonly hasRootToken: boolean;
   /** Returns the version up to which the data has been imported. */
   position(): number;
+  /** Called after each poll, with the reason if it has failed. */
+  onPoll(failure: string | undefined): void;
   /** Commits a command, and waits until it is applied on this node. @throws {ShardError} */
   commit(command: MetaCommand): Promise<void>;
 };
@@ -58,7 +65,6 @@ const batchLengthMax = 262_144;
 export class StandbyMetadata {
   readonly #config: StandbyMetadataConfig;
   readonly #store: ObjectStore;
-  readonly #notRestored: string[] = [];
 
   constructor(config: StandbyMetadataConfig) {
     this.#config = config;
@@ -67,50 +73,45 @@ export class StandbyMetadata {
 
   /** Keeps the configuration of a standby current, until the signal is aborted. */
   async poll(signal: AbortSignal): Promise<void> {
-    const { clock, logger, position, standby } = this.#config;
+    const { clock, onPoll, position, standby } = this.#config;
     const cache = new Map<string, Configuration>();
-    let lastReason = "";
     while (standby.until === undefined && !signal.aborted) {
       try {
         if (position() > 0 && this.#isUpgraded) {
           await this.#import(await unlessAborted(signal, () => this.#read(position(), cache)));
         }
+        onPoll(undefined);
       } catch (error) {
         if (signal.aborted) return;
         if (!(error instanceof ArchiveError) && !(error instanceof ShardError)) throw error;
-        const reason = `the configuration is not current: ${error.message}`;
-        if (reason !== lastReason) logger.log("warn", "standby_waits", { reason });
-        lastReason = reason;
+        onPoll(`the configuration is not current: ${error.message}`);
       }
       await pause(position() > 0 ? pollMs : retryMs, { clock, signal });
     }
   }
 
-  /** Selects the pending log that continues the data of a promoted standby. Returns false if there is none. */
-  async selectPendingLog(position: number): Promise<boolean> {
+  /**
+   * Selects the pending log that continues the data of a promoted standby towards `to`.
+   *
+   * @returns False if there is none. @throws {ArchiveError} @throws {ShardError}
+   */
+  async selectPendingLog(
+    { position, to }: { readonly position: number; readonly to: number },
+  ): Promise<boolean> {
     const { standby: { past, pendingLog, until }, commit } = this.#config;
     if (pendingLog !== undefined || until !== undefined) return false;
-    try {
-      const { selected, ambiguous } = await selectPendingLogs(this.#store, { past });
-      // After the base, this standby may have applied the writes of another cluster.
-      const log = selected.find(({ base }) => position <= base);
-      // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.
-      const older = knownOlderMember(this.#config, "configurationImport");
-      if (log !== undefined && older === undefined) {
-        await commit({ kind: "import", pendingLog: log.name });
-        return true;
-      }
-      for (const { name, end } of [...selected, ...ambiguous]) {
-        this.#notRestored.push(
-          `writes up to ${timeOf(end)} in a pending log that this standby cannot safely apply: ` +
-            `a restore with --pending-log ${name} recovers them`,
-        );
-      }
-    } catch (error) {
-      if (!(error instanceof ArchiveError)) throw error;
-      this.#notRestored.push(`any writes after ${timeOf(position)}: ${error.message}`);
-    }
-    return false;
+    const { selected } = await selectPendingLogs(this.#store, { past });
+    // After the base, this standby may have applied the writes of another cluster.
+    const log = selected.find(({ base }) => position <= base && base < to);
+    // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.
+    const older = knownOlderMember(this.#config, "configurationImport");
+    if (log === undefined || older !== undefined) return false;
+    // It is of no use behind a gap.
+    const store = withPendingLog(this.#store, log);
+    const { reached } = await planRoute({ store, folder: `${past}/`, from: position, to });
+    if (reached <= log.base) return false;
+    await commit({ kind: "import", pendingLog: log.name });
+    return true;
   }
 
   /**
@@ -131,7 +132,7 @@ export class StandbyMetadata {
       if (!(error instanceof ArchiveError) || standby.until !== undefined) throw error;
       const stale = "recent changes of quotas, cluster settings and API tokens, " +
         `including revocations: ${error.message}`;
-      return [...this.#notRestored, stale, neverArchived];
+      return [stale, neverArchived];
     }
     const isUpgraded = this.#isUpgraded;
     await (isUpgraded ? this.#import(archived) : this.#importCompatibly(archived));
@@ -144,7 +145,7 @@ export class StandbyMetadata {
       ? local
       : `${local}, or its issuer is gone and a member that may run an older version was down`;
     return [
-      ...this.#notRestored,
+      ...await this.#inheritFeatures(archived),
       ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), refused),
       ...archived.quotas.filter(({ prefix, sizeBytesMax }) => sizes.get(prefix) !== sizeBytesMax)
         .map(({ prefix }) => `the quota of ${JSON.stringify(prefix)}: ${local}`),
@@ -152,6 +153,19 @@ export class StandbyMetadata {
         .map(([name]) => `the setting ${name}: ${local}`),
       ...archived.notRestored,
     ];
+  }
+
+  /** Enables the features that the archived cluster used, also while a member is down. Returns what it cannot enable. */
+  async #inheritFeatures({ features }: ArchivedConfiguration): Promise<readonly string[]> {
+    const { machine, commit } = this.#config;
+    const omitted: string[] = [];
+    for (const feature of inheritedFeatures) {
+      if (!features?.includes(feature) || machine.state.features?.includes(feature)) continue;
+      const older = knownOlderMember(this.#config, feature);
+      if (older === undefined) await commit({ kind: "feature", feature });
+      else omitted.push(`support for ${feature}: ${older} runs an older version`);
+    }
+    return omitted;
   }
 
   /** The first import waits for absent members, which may be older. Later ones carry revocations, and do not. */

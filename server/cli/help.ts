@@ -50,6 +50,7 @@ export const commandGroups: Readonly<Record<string, readonly string[]>> = {
     "archive",
     "restore",
     "restore-point",
+    "standby",
     "switchover",
     "promote-standby",
     "give-up",

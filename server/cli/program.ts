@@ -40,6 +40,7 @@ import { addLocks } from "./keys/lock_holders.ts";
 import { addLockVerbs } from "./keys/lock_verb.ts";
 import { addMembers, addMembershipVerbs } from "./cluster/members_verb.ts";
 import { addPartition } from "./admin/partition_verb.ts";
+import { addStandby } from "./backup/standby_verb.ts";
 import { addSwitchover } from "./backup/switchover_verb.ts";
 import { addPromoteStandby } from "./backup/promote_standby_verb.ts";
 import { addQueue } from "./keys/queue_verb.ts";
@@ -118,6 +119,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addHot(program, io);
   addGiveUp(program, io);
   addRecoverQuorum(program, io);
+  addStandby(program, io);
   addSwitchover(program, io);
   addPromoteStandby(program, io);
   addKeyVerbs(program, io);

@@ -46,7 +46,10 @@ export interface NodeView {
   /** Says what the disk has no room for; undefined while it has some. */
   readonly shortage: string | undefined;
   /** The node's part in a cluster that takes its data from an archive; undefined without data. */
-  readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
+  readonly standby?: Pick<
+    Standby,
+    "view" | "follow" | "promote" | "planPromotion" | "pause" | "resume" | "ended" | "here"
+  >;
   /** The node's part in a planned switchover; undefined without data. */
   readonly switchover?: SwitchoverPeer;
   /** The background jobs that fail or stall. */

@@ -51,6 +51,7 @@ export {
 } from "../../sharding/cluster/state/member.ts";
 export type { NonVoters, PreviewedCommand } from "../../sharding/cluster/state/member.ts";
 export * from "../../sharding/placement/failure_points.ts";
+export type { PromotionOptions, PromotionPlan } from "../backup/standby_commands.ts";
 export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";
 export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
 export {

@@ -27,6 +27,7 @@ import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import { isSuperseded } from "../../sharding/cluster/state/switchover_state.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
+import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
 import { Standby } from "../backup/standby.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
@@ -160,6 +161,7 @@ export async function openParts(
     machine,
     control,
     channel,
+    metaGroup,
     identity,
     // A cluster that follows an archive has its first shards.
     shards: shards.serving,
@@ -181,6 +183,7 @@ export async function openParts(
     warnOfIgnoredSettings(config, { identity, machine, standby });
   }
   standby?.start();
+  opened.defer(recordProtocol({ ...config, machine, metaGroup, control, channel, identity }));
   archives.start();
   if (holdsData) resharder.start();
   time.observe((view) => control.noteClock(view));
@@ -214,7 +217,8 @@ function warnOfIgnoredSettings(
     ["role", cluster?.introduction().role, (memberOfId(state, identity.nodeId) ?? identity).role],
     ["replicas", replicaCount, state.shards?.replicaCount ?? state.replicaCount],
     ["follow", follow?.url, standby?.isActive === false ? "none" : followed?.from],
-    ["delay", follow?.delayMs, followed?.delayMs],
+    // A longer delay takes effect: see `startup_delay.ts`.
+    ["delay", follow && Math.min(follow.delayMs, followed?.delayMs ?? 0), followed?.delayMs],
   ] as const;
   for (const [setting, given, stored] of settings) {
     if (given === undefined || stored === undefined || given === stored) continue;

@@ -309,7 +309,10 @@ function workOpener(
       fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
       recoveredVersion: () => knownRecoveredVersion({ machine, time: given.time }),
       database,
-      leases: { counts: leases.counts, enable: (deadlineMs) => leases.gate.enable(deadlineMs) },
+      leases: {
+        counts: leases.counts,
+        enable: (deadlineMs) => leases.gate.enable(deadlineMs, { hasData: true }),
+      },
       watches: router.watchesOf(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),

@@ -101,6 +101,20 @@ const queueStats = {
   countedAt: "2026-12-27T11:43:09.601809Z",
 };
 
+const standby = {
+  from: "file:///backups/shop",
+  past: "20261227T114309-0b8d37e5",
+  time: "2026-12-27T11:43:09.497361Z",
+  lagMs: 1200,
+  delay: "0s",
+  paused: false,
+  until: null,
+  ended: null,
+  warnings: [],
+  notRestored: [],
+  waiting: null,
+};
+
 /** The examples by operation. Long arrays and the node's statistics are abridged. */
 export const examples: Readonly<Record<string, Example>> = {
   putKey: { url: "/v1/kv/greeting?ttl=1h", body: "hello", response: { versionstamp } },
@@ -773,27 +787,36 @@ export const examples: Readonly<Record<string, Example>> = {
     url: "/v1/admin/archive?target=file:///backups/old",
     response: { forgotten: true },
   },
-  getStandby: {
-    url: "/v1/admin/standby",
-    response: {
-      from: "file:///backups/shop",
-      past: "20261227T114309-0b8d37e5",
-      time: "2026-12-27T11:43:09.497361Z",
-      lagMs: 1200,
-      delay: "0s",
-      until: null,
-      ended: null,
-      warnings: [],
-      notRestored: [],
-      waiting: null,
-    },
-  },
+  getStandby: { url: "/v1/admin/standby", response: standby },
   startRestore: {
     url: "/v1/admin/standby",
     body: { from: "file:///backups/shop", to: "2026-12-27T11:43:09.497361Z" },
     response: startedJob("restore", { from: "file:///backups/shop" }),
   },
-  promoteStandby: { url: "/v1/admin/standby/promote", response: startedJob("promotion", {}) },
+  promoteStandby: {
+    url: "/v1/admin/standby/promote",
+    body: { force: false },
+    response: startedJob("promotion", {}),
+  },
+  promoteStandbyTo: {
+    url: "/v1/admin/standby/promote/to",
+    body: { to: "latest" },
+    response: startedJob("promotion", {}),
+  },
+  checkPromotion: {
+    url: "/v1/admin/standby/promote/check",
+    body: { to: "latest" },
+    response: {
+      replayedUpTo: standby.time,
+      time: standby.time,
+      archivedUpTo: standby.time,
+      leftBehind: [],
+      warnings: [],
+      refusal: null,
+    },
+  },
+  pauseStandby: { url: "/v1/admin/standby/pause", response: { ...standby, paused: true } },
+  resumeStandby: { url: "/v1/admin/standby/resume", body: { delay: "0s" }, response: standby },
   getSwitchover: { url: "/v1/admin/switchover", response: switchoverStatus },
   runSwitchoverStep: {
     url: "/v1/admin/switchover",

@@ -30,10 +30,17 @@ export class FeatureGate {
     this.#config = config;
   }
 
-  /** Records that the feature is in use. Undefined if that is known. @throws {ShardError} `upgrading` (rejected). */
-  enable(deadlineMs: number): Promise<void> | undefined {
+  /**
+   * Records that the feature is in use. Undefined if that is known.
+   *
+   * @param options.hasData Restored data has the feature, so an unreachable member needs it anyway.
+   * @throws {ShardError} `upgrading` (rejected).
+   */
+  enable(deadlineMs: number, { hasData = false } = {}): Promise<void> | undefined {
     if (this.isEnabled) return undefined;
-    return this.#enabling ??= this.#enable(deadlineMs).finally(() => this.#enabling = undefined);
+    return this.#enabling ??= this.#enable(deadlineMs, hasData).finally(() =>
+      this.#enabling = undefined
+    );
   }
 
   /** Checks that the feature is in use, or no reachable member lacks it. @throws {ShardError} `upgrading`. */
@@ -55,9 +62,10 @@ export class FeatureGate {
     return sources.machine.state.features?.includes(feature) === true;
   }
 
-  async #enable(deadlineMs: number): Promise<void> {
+  async #enable(deadlineMs: number, hasData: boolean): Promise<void> {
     const { sources, feature, proposer } = this.#config;
-    const reason = whyUnconfirmed(sources, feature);
+    if (hasData) this.check();
+    const reason = hasData ? undefined : whyUnconfirmed(sources, feature);
     if (reason !== undefined) throw this.#upgrading(reason);
     try {
       await proposer.propose({ kind: "feature", feature }, { deadlineMs });

@@ -9,6 +9,8 @@
  * | `whyUnconfirmed` | blocks, unless last seen with the feature | work that can wait, or has a fallback |
  * | `knownOlderMember` | is ignored | work that must go on while a member is down |
  *
+ * A member that was not seen since the restart counts as having the version that the meta group has recorded.
+ *
  * Prefer the first. After the second, an older member that returns stops at the new command until it is upgraded.
  *
  * @module
@@ -18,12 +20,15 @@ import {
   type NodeId,
   type PeerChannel,
   peerSupports,
+  protocolVersionMax,
+  protocolVersionMin,
   versionSupports,
 } from "../../consensus/mod.ts";
 import type { NodeIdentity } from "./directory/identity.ts";
 import type { MetaMachine } from "./directory/meta_machine.ts";
 import { type AdminGroup, knownMembers } from "./parts.ts";
 import type { Member } from "./state/member.ts";
+import type { MetaState } from "./state/meta_state.ts";
 
 /** What a node knows of the members and their versions. */
 export interface FeatureSources {
@@ -32,12 +37,25 @@ export interface FeatureSources {
   readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
 }
 
+const markPrefix = "protocol:";
+
+/** Returns the entry of `MetaState.features` that says that all members support a version. Stored: never change. */
+export function protocolMark(version: number): string {
+  return markPrefix + version;
+}
+
+/** Returns the version that all members are recorded to support, and that a node needs to join; 0 for none. */
+export function recordedProtocol({ features = [] }: Pick<MetaState, "features">): number {
+  return Math.max(0, ...features.map(versionOfRecord));
+}
+
 /** Tells whether a member, which may be this node, supported a feature when it was last seen. */
 export function isConfirmed(sources: FeatureSources, nodeId: NodeId, feature: Feature): boolean {
   const { channel, identity } = sources;
-  return nodeId === identity.nodeId
-    ? versionSupports(channel.ownProtocol, feature)
-    : peerSupports(channel, nodeId, feature);
+  if (nodeId === identity.nodeId) return versionSupports(channel.ownProtocol, feature);
+  if (peerSupports(channel, nodeId, feature)) return true;
+  const isUnseen = !channel.isConnected(nodeId) && channel.protocolOf(nodeId) <= protocolVersionMin;
+  return isUnseen && versionSupports(recordedProtocol(sources.machine.state), feature);
 }
 
 /** Tells whether a member is this node or connected, and lacks a feature. */
@@ -75,4 +93,13 @@ export function whyUnconfirmed(
   if (unconfirmed === undefined) return undefined;
   const { nodeId, name } = unconfirmed;
   return `${name} ${channel.isConnected(nodeId) ? "runs an older version" : "is unreachable"}`;
+}
+
+/** Returns the version that an entry of `MetaState.features` implies; 0 for a feature of a later release. */
+function versionOfRecord(name: string): number {
+  if (name.startsWith(markPrefix)) return Number(name.slice(markPrefix.length));
+  for (let version = protocolVersionMin; version <= protocolVersionMax; version++) {
+    if (versionSupports(version, name as Feature)) return version;
+  }
+  return 0;
 }

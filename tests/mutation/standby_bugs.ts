@@ -115,4 +115,12 @@ export const standbyBugs: readonly PlantedBug[] = [
     replace: "isBegun: false",
     tests: ["tests/server/backup/archive_follower_test.ts"],
   },
+  {
+    name: "a fault after the first check of a promotion loses writes",
+    file: "server/backup/promotion_run.ts",
+    find: "refusal === undefined ? { leftBehind } : { refusal }",
+    replace: "{ leftBehind }",
+    tests: ["tests/server/backup/promotion_run_test.ts"],
+    filter: "last segment disappears",
+  },
 ];

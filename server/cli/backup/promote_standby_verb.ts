@@ -5,26 +5,92 @@
  */
 import type { Command } from "commander";
 import type { CliIo } from "../cli_io.ts";
+import { CliError } from "../support/cli_error.ts";
 import { runJob } from "../support/job_follower.ts";
 import { printJson } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
-import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import { requireStandbyControl, standbyPath } from "./standby_verb.ts";
+import { clientOf, moment, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+
+interface PromotionOptions extends ServerVerbOptions {
+  readonly to?: string;
+  readonly force?: boolean;
+  readonly dryRun?: boolean;
+}
+
+/** The response of the check. */
+interface PromotionCheck {
+  readonly time: string | null;
+  readonly archivedUpTo: string | null;
+  readonly leftBehind: readonly string[];
+  readonly warnings: readonly string[];
+  readonly refusal: { readonly detail: string } | null;
+}
 
 export function addPromoteStandby(program: Command, io: CliIo): void {
   const command = program
     .command("promote-standby")
     .description(
-      "promote a standby cluster so that it accepts writes. It stops following the " +
-        "archive. Stop the primary cluster first",
-    );
-  withServer(command, ["promote-standby --url http://standby:4512"]);
-  command.action((options: ServerVerbOptions) => runPromotion(io, options));
+      "promote a standby cluster so that it accepts writes. Refuses if archived writes would be " +
+        "lost, or the archive cannot be read. Stop the primary cluster first",
+    )
+    .option(
+      "--to <time>",
+      "replay up to this time or versionstamp, or `latest`, despite a delay or a pause",
+      (text: string) => text === "latest" ? text : moment(text),
+    )
+    .option("--force", "promote even if archived writes are left behind")
+    .option("--dry-run", "check the promotion and change nothing; fails if it would be refused");
+  withServer(command, [
+    "promote-standby --url http://standby:4512 --dry-run",
+    "promote-standby --url http://standby:4512",
+    "promote-standby --url http://delayed:4512 --to 14:04",
+  ]);
+  command.action(async (options: PromotionOptions) => {
+    const client = clientOf(io, options);
+    if (options.dryRun) await requireStandbyControl(client, "--dry-run");
+    else if (options.to !== undefined) await requireStandbyControl(client, "--to");
+    await (options.dryRun ? runCheck : runPromotion)(io, client, options);
+  });
 }
 
-async function runPromotion(io: CliIo, options: ServerVerbOptions): Promise<void> {
-  const path = "/v1/admin/standby/promote";
-  const result = await runJob(io, clientOf(io, options), { path, name: "promotion" });
-  if (options.output === "json") return await printJson(io, result);
+async function runCheck(
+  io: CliIo,
+  client: ServerCalls,
+  { to, force, output }: PromotionOptions,
+): Promise<void> {
+  const path = `${standbyPath}/promote/check`;
+  const request = { method: "POST", json: { to, force }, isReadOnly: true };
+  const check = await client.json(path, request) as unknown as PromotionCheck;
+  if (output === "json") await printJson(io, check);
+  else for (const warning of check.warnings) io.writeError(`warning: ${warning}\n`);
+  if (check.refusal !== null) throw new CliError("refused", check.refusal.detail);
+  if (output === "json") return;
+  for (const line of check.leftBehind) io.writeError(`warning: ${line}\n`);
+  await io.write(`would promote with data as of ${check.time}; nothing was changed\n`);
+  if (check.archivedUpTo === null) return;
+  await io.write(
+    `the primary last archived at ${check.archivedUpTo}; an idle one archives once a minute\n`,
+  );
+}
+
+async function runPromotion(
+  io: CliIo,
+  client: ServerCalls,
+  { to, force, output }: PromotionOptions,
+): Promise<void> {
+  // An older server ignores the body, so a target goes to a route that it does not have.
+  const path = `${standbyPath}/promote${to === undefined ? "" : "/to"}`;
+  const result = await runJob(io, client, { path, name: "promotion", body: { to, force } });
+  if (result.paused === undefined) {
+    io.writeError("warning: the server runs an older version, which promotes without a check\n");
+  }
+  if (output === "json") return await printJson(io, result);
+  for (const line of result.warnings as string[] | undefined ?? []) {
+    io.writeError(`warning: ${line}\n`);
+  }
   printNotRestored(io, result.notRestored);
   await io.write(`promoted with data as of ${result.time}; the cluster now accepts writes\n`);
+  await io.write("make sure that the old primary is not running, and redirect the clients\n");
 }

@@ -5,7 +5,11 @@
  */
 import { type Feature, PeerCallError, versionSupports } from "../../../consensus/mod.ts";
 import { jsonKind, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { knownOlderMember, whyUnconfirmed } from "../../../sharding/cluster/features.ts";
+import {
+  knownOlderMember,
+  recordedProtocol,
+  whyUnconfirmed,
+} from "../../../sharding/cluster/features.ts";
 import {
   checkIntroduction,
   type JoinQuestion,
@@ -130,6 +134,11 @@ async function forwardJoin(
     if (versionSupports(asked.protocolVersion ?? 0, feature) || !isInUse(parts)) continue;
     const message = `${who.name} runs an older version, ${reason}: upgrade it first`;
     throw new PeerCallError("refused", message);
+  }
+  const recorded = recordedProtocol(machine.state);
+  if ((asked.protocolVersion ?? 0) < recorded) {
+    const reason = `and this cluster requires peer protocol ${recorded}: upgrade it first`;
+    throw new PeerCallError("refused", `${who.name} runs an older version, ${reason}`);
   }
   const deadlineMs = clock.monotonicMs() + joinMsMax;
   const question = { ...who, ...asked.hasThreads && { hasThreads: true as const } };

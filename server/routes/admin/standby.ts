@@ -3,13 +3,30 @@
  *
  * @module
  */
-import { endWarningsOf, type Standby, type StandbyView, versionMax } from "../../node/mod.ts";
+import {
+  endWarningsOf,
+  type PromotionOptions,
+  type PromotionPlan,
+  type Standby,
+  type StandbyView,
+  versionMax,
+} from "../../node/mod.ts";
 import { pastName } from "../../archive/archive_tasks.ts";
+import type { NodeView } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import { boolean, givenMoment, readFields, required, schemaOf, text } from "../../wire/fields.ts";
+import {
+  boolean,
+  duration,
+  type Field,
+  givenMoment,
+  readFields,
+  required,
+  schemaOf,
+  text,
+} from "../../wire/fields.ts";
 import {
   described,
   durationSchema,
@@ -30,6 +47,51 @@ const restoreFields = {
   pendingLog: text,
 };
 
+const promotionTarget: Field<NonNullable<PromotionOptions["to"]>> = {
+  ...givenMoment,
+  rule: `latest, ${givenMoment.rule}`,
+  parse: (given) => given === "latest" ? given : givenMoment.parse(given),
+};
+const promotionFields = { force: boolean };
+const targetFields = { to: required(promotionTarget), force: boolean };
+const checkFields = { to: promotionTarget, force: boolean };
+const resumeFields = { delay: duration() };
+
+const standbySchema = objectSchema("Standby", {
+  from: described("string", "URL of the archive"),
+  past: described("string", "Source timeline"),
+  time: described(
+    nullable(time),
+    "Point in time restored so far; null until there is data",
+  ),
+  lagMs: described("number", "Time since then"),
+  delay: described(durationSchema, "Configured apply delay"),
+  paused: described("boolean", "True while an operator has paused the replay"),
+  until: described(nullable(time), "Recovery target; null for a standby"),
+  ended: described("string|null", "Why the standby or restore ended"),
+  warnings: described(
+    listSchema({ type: "string" }),
+    "Once it has ended: paused partition rules, failed indexes, a primary that was still writing",
+  ),
+  notRestored: described(
+    listSchema({ type: "string" }),
+    "What was not restored, such as writes that a promotion left behind; set at the end",
+  ),
+  waiting: described("string|null", "Why replay is stalled, if it is"),
+});
+
+const checkSchema = objectSchema("PromotionCheck", {
+  replayedUpTo: described(nullable(time), "Point in time replayed so far"),
+  time: described(nullable(time), "Point in time at which the standby would be promoted"),
+  archivedUpTo: described(nullable(time), "End of the archive; null if it cannot be read"),
+  leftBehind: described(listSchema({ type: "string" }), "Writes that would not be replayed"),
+  warnings: listSchema({ type: "string" }),
+  refusal: described(
+    nullable(objectSchema("PromotionRefusal", { reason: "string", detail: "string" })),
+    "Set if the promotion would be refused",
+  ),
+});
+
 /** Time for which an order may wait for the archive. */
 const orderMsMax = 60_000;
 
@@ -42,35 +104,9 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       operation: "getStandby",
       traits: traits.dataRead,
       summary: "Get the progress of a standby or a restore",
-      answer: objectSchema("Standby", {
-        from: described("string", "URL of the archive"),
-        past: described("string", "Source timeline"),
-        time: described(
-          nullable(time),
-          "Point in time restored so far; null until there is data",
-        ),
-        lagMs: described("number", "Time since then"),
-        delay: described(durationSchema, "Configured apply delay"),
-        until: described(nullable(time), "Recovery target; null for a standby"),
-        ended: described("string|null", "Why the standby or restore ended"),
-        warnings: described(
-          listSchema({ type: "string" }),
-          "Paused partition rules and failed indexes, once it has ended",
-        ),
-        notRestored: described(
-          listSchema({ type: "string" }),
-          "What could not be restored; set at the end",
-        ),
-        waiting: described("string|null", "Why replay is stalled, if it is"),
-      }),
+      answer: standbySchema,
       problems: ["not_found", "no_leader"],
-      async handle(exchange) {
-        const view = await standbyOf(exchange).view({ deadlineMs: exchange.deadlineMs });
-        if (view === undefined) {
-          throw new RequestError("not_found", "The cluster is not a standby");
-        }
-        return exchange.answerObject(standbyObject(view));
-      },
+      handle: answerStandby,
     }),
     route({
       method: "POST",
@@ -109,45 +145,146 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/standby/promote",
       operation: "promoteStandby",
       traits: traits.dataAdmin,
-      summary: "Promote a standby to a writable cluster",
+      summary: "Promote a standby to a writable cluster, unless archived writes would be lost",
+      body: { title: "Promotion", ...schemaOf(promotionFields) },
       ...jobResponse,
       problems: ["refused", "no_leader"],
       async handle(exchange) {
-        const standby = standbyOf(exchange);
-        checkDone(await standby.promote({ deadlineMs: exchange.deadlineMs }));
-        return jobs.start(exchange, {
-          kind: "promotion",
-          parameters: {},
-          run: async (onProgress) => standbyObject(await standby.ended(onProgress)),
-        });
+        const { value } = await exchange.readMessage({ isOptional: true });
+        return await startPromotion(exchange, jobs, readFields(promotionFields, value));
+      },
+    }),
+    // Releases before 0.3.0 ignore the body of the route above, so a target or a dry run must never go there.
+    route({
+      method: "POST",
+      path: "/v1/admin/standby/promote/to",
+      operation: "promoteStandbyTo",
+      traits: traits.dataAdmin,
+      summary: "Replay up to a target despite a delay or a pause, and promote the standby there",
+      body: { title: "TargetedPromotion", ...schemaOf(targetFields) },
+      ...jobResponse,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        const { value } = await exchange.readMessage();
+        return await startPromotion(exchange, jobs, readFields(targetFields, value));
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/standby/promote/check",
+      operation: "checkPromotion",
+      traits: traits.dataRead,
+      summary: "Check a promotion without changing anything",
+      body: { title: "PlannedPromotion", ...schemaOf(checkFields) },
+      answer: checkSchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const deadlineMs = exchange.startedAtMs + orderMsMax;
+        const request = { ...readFields(checkFields, value), deadlineMs };
+        const plan = await standbyOf(exchange).planPromotion(request);
+        if ("code" in plan) throw refusalError(plan);
+        return exchange.answerObject(checkObject(plan));
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/standby/pause",
+      operation: "pauseStandby",
+      traits: traits.dataAdmin,
+      summary: "Pause the replay of a standby",
+      answer: standbySchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        checkDone(await standbyOf(exchange).pause({ deadlineMs: exchange.deadlineMs }));
+        return await answerStandby(exchange);
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/standby/resume",
+      operation: "resumeStandby",
+      traits: traits.dataAdmin,
+      summary: "Resume the replay of a standby, optionally with another delay",
+      body: { title: "StandbyResumption", ...schemaOf(resumeFields) },
+      answer: standbySchema,
+      problems: ["refused", "no_leader"],
+      async handle(exchange) {
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const { delay: delayMs } = readFields(resumeFields, value);
+        checkDone(await standbyOf(exchange).resume({ delayMs, deadlineMs: exchange.deadlineMs }));
+        return await answerStandby(exchange);
       },
     }),
   ]);
 }
 
-function standbyOf({ context: { node } }: Exchange): Pick<
-  Standby,
-  "view" | "follow" | "promote" | "ended"
-> {
+async function answerStandby(exchange: Exchange): Promise<Response> {
+  const view = await standbyOf(exchange).view({ deadlineMs: exchange.deadlineMs });
+  if (view === undefined) throw new RequestError("not_found", "The cluster is not a standby");
+  return exchange.answerObject(standbyObject(view));
+}
+
+async function startPromotion(
+  exchange: Exchange,
+  jobs: Jobs,
+  options: PromotionOptions,
+): Promise<Response> {
+  const standby = standbyOf(exchange);
+  const deadlineMs = exchange.startedAtMs + orderMsMax;
+  const { number, plan, ...outcome } = await standby.promote({ ...options, deadlineMs });
+  checkDone(outcome);
+  return jobs.start(exchange, {
+    kind: "promotion",
+    parameters: {},
+    async run(onProgress) {
+      const view = await standby.ended(onProgress, number);
+      if (number !== undefined || plan === undefined) return standbyObject(view);
+      // The replicated state has no record of the check while a member may be older.
+      const notRestored = [...new Set([...plan.leftBehind, ...view.notRestored ?? []])];
+      const warnings = [...endWarningsOf(view.end), ...plan.warnings];
+      return { ...standbyObject(view), notRestored, warnings };
+    },
+  });
+}
+
+function standbyOf({ context: { node } }: Exchange): NonNullable<NodeView["standby"]> {
   // Nodes without data pass these requests on.
   if (node.standby !== undefined) return node.standby;
   throw new RequestError("not_found", "This operation requires a data node");
 }
 
-function checkDone(outcome: Awaited<ReturnType<Standby["promote"]>>): void {
-  if (outcome.isDone) return;
-  const { code, reason } = outcome;
-  throw new RequestError("refused", `Operation refused: ${withTimes(reason)}`, { reason: code });
+function checkDone(outcome: Awaited<ReturnType<Standby["follow"]>>): void {
+  if (!outcome.isDone) throw refusalError(outcome);
+}
+
+function refusalError({ code, reason }: { code: string; reason: string }): RequestError {
+  return new RequestError("refused", `Operation refused: ${withTimes(reason)}`, { reason: code });
+}
+
+function checkObject(plan: PromotionPlan): Record<string, unknown> {
+  const { position, reaches, archiveEnd = 0, leftBehind, warnings, refusal, isVerified } = plan;
+  const timeOrNull = (version: number) => version === 0 ? null : timeText(version);
+  const unread = "not all segments could be read in time: the promotion verifies the rest";
+  return {
+    replayedUpTo: timeOrNull(position),
+    time: timeOrNull(reaches),
+    archivedUpTo: timeOrNull(archiveEnd),
+    leftBehind,
+    warnings: isVerified ? warnings : [...warnings, unread],
+    refusal: refusal === undefined ? null : { reason: refusal.code, detail: refusal.reason },
+  };
 }
 
 function standbyObject(view: StandbyView): Record<string, unknown> {
-  const { from, past, position, lagMs, delayMs, until, end, waiting } = view;
+  const { from, past, position, lagMs, delayMs, isPaused, until, end, waiting } = view;
   return {
     from,
     past,
     time: position === 0 ? null : timeText(position),
     lagMs: Math.round(lagMs),
     delay: durationText(delayMs),
+    paused: isPaused,
     until: until === undefined ? null : timeText(until),
     ended: end ?? null,
     warnings: endWarningsOf(end),

@@ -14,7 +14,12 @@ export interface Configuration {
   readonly settings: ClusterSettings;
   readonly quotas: readonly Quota[];
   readonly tokens: readonly MadeToken[];
+  /** Those of {@linkcode inheritedFeatures} that were in use. Absent for none, and in archives of earlier releases. */
+  readonly features?: readonly string[];
 }
+
+/** The gated features that a cluster takes over with the data of an archive (`feature_gate.ts`). */
+export const inheritedFeatures = ["leases", "patches"] as const;
 
 /** The result of all imports so far. */
 export interface ImportedConfiguration extends Omit<Configuration, "tokens"> {

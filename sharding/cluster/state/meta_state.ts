@@ -50,6 +50,7 @@ import {
   stepOf,
   withShardsChange,
 } from "./shards_state.ts";
+import { type StandbyControlChange, withStandbyControl } from "./standby_control.ts";
 import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
 import {
   isFenced,
@@ -161,6 +162,8 @@ export type MetaCommand =
   /** Known since version 5 of the peers' protocol: older programs stop before it. */
   | { readonly kind: "archive"; readonly change: ArchiveChange; readonly event?: EventText }
   | { readonly kind: "standby"; readonly change: StandbyChange }
+  /** Known since version 16. */
+  | { readonly kind: "standby_control"; readonly change: StandbyControlChange }
   /** Known since version 7 of the peers' protocol. */
   | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Known since version 9. */
@@ -237,7 +240,7 @@ export const emptyMetaState: MetaState = {
 export function restoredMetaState(
   reason: string,
   { windowEnd, atMicros }: Pick<MetaState, "windowEnd"> & Pick<ClusterEvent, "atMicros">,
-  { settings, quotas, tokens }: Configuration = { ...nothingImported, tokens: [] },
+  { settings, quotas, tokens, features }: Configuration = { ...nothingImported, tokens: [] },
 ): MetaState {
   const access = { ...emptyAccess, quotas, tokens, isClosed: tokens.length > 0 };
   const state: MetaState = {
@@ -246,6 +249,7 @@ export function restoredMetaState(
     windowEnd,
     settings,
     ...quotas.length + tokens.length > 0 && { access },
+    ...features && { features },
   };
   return withEvent(state, text("restored", "", reason), atMicros);
 }
@@ -355,6 +359,15 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       // What comes from an archive is in no log here. So another past begins once the cluster is on its own.
       const archives = isStandby(standby) ? [] : state.archives;
       const next = { ...state, standby, archives };
+      return done(
+        event === undefined ? next : withEvent(next, text("standby", "", event), atMicros),
+      );
+    }
+    case "standby_control": {
+      const changed = withStandbyControl(state.standby, command.change);
+      if ("code" in changed) refused(changed.code, changed.reason);
+      const { standby, event } = changed;
+      const next = { ...state, standby };
       return done(
         event === undefined ? next : withEvent(next, text("standby", "", event), atMicros),
       );

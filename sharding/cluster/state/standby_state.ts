@@ -20,7 +20,7 @@ export interface FollowRequest {
   readonly until?: number;
   /** Time that a restore adds to the life of each key that was alive at `until`. */
   readonly renewMicros?: number;
-  /** The pending log that is read after its base, instead of the timeline. It never changes once it is set. */
+  /** The pending log that is read after its base, instead of the timeline. It is final once a part of it was replayed. */
   readonly pendingLog?: string;
   /** Set if a restore brings API tokens back. A standby always takes them. */
   readonly withTokens?: true;
@@ -32,9 +32,45 @@ export interface StandbyState extends FollowRequest {
   readonly isEnding: boolean;
   /** Set once the cluster is on its own: the reason. */
   readonly end?: string;
+  /** Known since version 16, as is `promotion`. */
+  readonly isPaused?: true;
+  /** Absent for the promotion of a switchover, or of a cluster with an older member. */
+  readonly promotion?: Promotion;
   readonly imported?: ImportedConfiguration;
   /** Set at the end, unless a member ran an older version. */
   readonly notRestored?: readonly string[];
+}
+
+/** How far a promotion replays: up to a version, to the end of the archive, or no further. */
+export type ReplayTarget = number | "latest" | "current";
+
+/** A promotion that has passed its first check. */
+export interface PromotionRequest {
+  /** Counts the promotions of this standby, from 1. */
+  readonly number: number;
+  readonly target: ReplayTarget;
+  /** The version that the check found reachable. */
+  readonly reaches: number;
+  readonly isForced: boolean;
+  readonly warnings: readonly string[];
+}
+
+/** The reason why a promotion does not take place. */
+export interface PromotionRefusal {
+  readonly code: string;
+  readonly reason: string;
+}
+
+/** The worker's decision, once it has replayed all that it can. */
+export type PromotionDecision =
+  | { readonly leftBehind: readonly string[] }
+  | { readonly refusal: PromotionRefusal };
+
+/** The last promotion of a standby. */
+export interface Promotion extends PromotionRequest {
+  /** Set once it is confirmed: descriptions of the writes that it omits. */
+  readonly leftBehind?: readonly string[];
+  readonly refusal?: PromotionRefusal;
 }
 
 /** A change of the state. */
@@ -51,6 +87,12 @@ export type StandbyOutcome =
 /** Tells whether a cluster takes its data from an archive. */
 export function isStandby(standby: StandbyState | undefined): standby is StandbyState {
   return standby !== undefined && standby.end === undefined;
+}
+
+/** Returns a text that changes whenever the standby has to reconsider how far it may replay. */
+export function replayTermsOf(standby: StandbyState | undefined): string {
+  return [standby?.isEnding, standby?.isPaused, standby?.delayMs, standby?.promotion?.number]
+    .join();
 }
 
 /**
@@ -86,7 +128,9 @@ export function withStandby(
   if (standby.end !== undefined) return { standby };
   if (change.step === "promote") {
     if (standby.isEnding) return { standby };
-    return { standby: { ...standby, isEnding: true }, event: "promotion was requested" };
+    // An earlier promotion may have been refused.
+    const { promotion: _, ...following } = standby;
+    return { standby: { ...following, isEnding: true }, event: "promotion was requested" };
   }
   const { reason, notRestored } = change;
   return { standby: { ...standby, end: reason, ...notRestored && { notRestored } }, event: reason };

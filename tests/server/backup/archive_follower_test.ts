@@ -107,7 +107,7 @@ Deno.test("ArchiveFollower stays behind by its delay, and is promoted with what 
   const { version } = found;
   equal(version <= clock.wallMicros() - delayMs * 1_000, true);
   deepEqual(found.keys, pairs.at(version));
-  done(await scheduler.until(standbyOf(member).promote(member.soon)));
+  done(await scheduler.until(standbyOf(member).promote({ ...member.soon, force: true })));
   await ended(member);
   const kept = member.node.database.abandoned?.after ?? 0;
   equal(kept < version + 60_000_000, true);
@@ -305,6 +305,14 @@ function bareFollower(
     signal: new AbortController().signal,
     progress: { doneBytes: 0, totalBytes: 0 },
     pace: new ReplayPace(given.clock),
+    promotion: {
+      isSwitchover: () => false,
+      selectPendingLog: () => Promise.resolve(false),
+      assess: () => Promise.reject(new Error("It is not promoted")),
+      decide: () => Promise.resolve(),
+      forgetPendingLog: () => Promise.resolve(),
+      report: () => {},
+    },
     standby: () => undefined,
     onStep: () => {},
     onAttempt: () => {},

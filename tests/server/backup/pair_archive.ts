@@ -152,6 +152,15 @@ export async function ended(member: SimMember): Promise<string | undefined> {
   return end;
 }
 
+/** Tells whether a node has applied the request for a promotion, and no refusal since. */
+export function isEnding({ node }: SimMember): boolean {
+  const last = node.cluster.events({ limit: 1_000 }).toSorted((left, right) =>
+    left.sequence - right.sequence
+  )
+    .findLast(({ reason }) => reason.startsWith("promotion was"));
+  return last?.reason.startsWith("promotion was requested") === true;
+}
+
 /** Fails unless an order was carried out. */
 export function done(outcome: AdminOutcome): void {
   equal(outcome.isDone, true, JSON.stringify(outcome));

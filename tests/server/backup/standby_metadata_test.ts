@@ -1,13 +1,14 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { neverArchived } from "../../../server/backup/archived_configuration.ts";
 import type { AccessChange } from "../../../sharding/cluster/state/access_state.ts";
 import { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import { versionMax } from "../../../storage/mod.ts";
+import { isLongRun } from "../../support/share.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";
 import { foundersOf, SimMember } from "../../sharding/cluster/sim_members.ts";
 import { ArchivedCluster, target } from "./archive_fixture.ts";
 import { configurationOf, digestsOf, tokenOf } from "./configuration_fixture.ts";
-import { done, standbyOf } from "./pair_archive.ts";
+import { done, isEnding, standbyOf } from "./pair_archive.ts";
 
 const { settings, quotas } = configurationOf(2 ** 40);
 
@@ -50,15 +51,20 @@ async function openOther(
   return (await world.scheduler.until(Promise.all(opening)))[0];
 }
 
-async function report(member: SimMember): Promise<string> {
-  const { notRestored = [] } = await member.scheduler.until(standbyOf(member).ended(() => {}));
+async function report(member: SimMember, promotionNumber?: number): Promise<string> {
+  const { notRestored = [] } = await member.scheduler.until(
+    standbyOf(member).ended(() => {}, promotionNumber),
+  );
   deepEqual(member.fatal, []);
   return notRestored.join("\n");
 }
 
-async function promote(member: SimMember): Promise<string> {
-  done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
-  return await report(member);
+async function promote(member: SimMember, { force = false } = {}): Promise<string> {
+  const outcome = await member.scheduler.until(
+    standbyOf(member).promote({ ...member.soon, force }),
+  );
+  done(outcome);
+  return await report(member, outcome.number);
 }
 
 Deno.test("a standby takes tokens, revocations, quotas and settings, and its promotion applies a pending log", async () => {
@@ -85,7 +91,7 @@ Deno.test("a standby takes tokens, revocations, quotas and settings, and its pro
     2 ** 40,
   );
   primary.store.isAway = true;
-  match(await promote(delayed), /including revocations: Nobody can reach/);
+  match(await promote(delayed, { force: true }), /including revocations: Nobody can reach/);
   deepEqual(digestsOf(delayed.node.cluster.access), ["c1"]);
 });
 
@@ -132,7 +138,8 @@ Deno.test("a promotion reports, and does not apply, the pending log of disks tha
   await primary.start([["a", image]]);
   await primary.put("other", "clone");
   await primary.run(3_000);
-  match(await promote(standby), /a restore with --pending-log \d/);
+  await rejects(promote(standby), /writes_left_behind.*--pending-log \d/);
+  match(await promote(standby, { force: true }), /a restore with --pending-log \d/);
   deepEqual([await standby.text("k"), await standby.text("other")], ["original", undefined]);
 });
 
@@ -172,4 +179,46 @@ Deno.test("a promotion or restore with an older member down brings the configura
     }
     deepEqual([hasImport, back.fatal], [false, []]);
   }
+});
+
+Deno.test("a promotion refuses a corrupt pending log without selecting it, and stops at a target inside a sound one", async () => {
+  await using primary = await openPrimary();
+  const standby = await openOther(primary, { delayMs: 0 });
+  await primary.start([["a", primary.kill("a")]]);
+  const micros = Number((await primary.put("k", "wanted")).split("@")[1]);
+  await primary.put("k", "mistake");
+  await primary.run(3_000);
+  primary.kill("a");
+  const { store } = primary;
+  const get = store.get.bind(store);
+  store.get = (name) =>
+    /pending.*sst$/.test(name) ? Promise.resolve(new Uint8Array(99)) : get(name);
+  await rejects(promote(standby), /writes_left_behind.*corrupt/);
+  store.get = get;
+  done(
+    await standby.scheduler.until(standbyOf(standby).promote({ ...standby.soon, to: { micros } })),
+  );
+  match(await report(standby), /later than the target/);
+  equal(await standby.text("k"), "wanted");
+});
+
+Deno.test("a standby returns to its timeline if the selected pending log turns out to be corrupt", {
+  ignore: !isLongRun,
+}, async () => {
+  await using primary = await openPrimary();
+  const standby = await openOther(primary, { delayMs: 0 });
+  await primary.start([["a", primary.kill("a")]]);
+  await primary.put("k", "pending");
+  await primary.run(3_000);
+  const { store } = primary;
+  const get = store.get.bind(store);
+  store.get = (name) =>
+    /pending.*sst$/.test(name) && isEnding(standby)
+      ? Promise.resolve(new Uint8Array(99))
+      : get(name);
+  await rejects(promote(standby), /corrupt.*remains a standby/);
+  await primary.shipping();
+  const version = Number((await primary.put("k", "later")).split("@")[1]);
+  await primary.until(() => (standbyOf(standby).here?.position ?? 0) >= version, 40_000);
+  equal(await standby.text("k"), "later");
 });

@@ -16,6 +16,7 @@ import {
   ended,
   follows,
   has,
+  isEnding,
   openThree,
   PairArchive,
   seen,
@@ -205,7 +206,9 @@ async function weather(seed: number): Promise<void> {
   await pairs.log(1);
   const [member] = members;
   while (standbyOf(member).here?.position === 0) await scheduler.until(clock.sleep(100));
-  done(await scheduler.until(standbyOf(member).promote(member.soon)));
+  const force = given.standby.follow.delayMs > 0;
+  const deadlineMs = member.clock.monotonicMs() + 60_000;
+  done(await scheduler.until(standbyOf(member).promote({ deadlineMs, force })));
   for (const one of members) await ended(one);
   const kept = member.node.database.abandoned?.after ?? 0;
   if (given.standby.follow.delayMs === 0) equal(kept, pairs.position);
@@ -227,20 +230,21 @@ Deno.test("Standby takes the last writes along though its archive fails for a mo
   const pairs = await PairArchive.begun();
   const [member] = await openThree(pairs, { url, delayMs: 0 });
   await follows(member, pairs);
-  done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
-  // It looks within a second.
+  done(await member.scheduler.until(standbyOf(member).pause(member.soon)));
   await pairs.log(3);
   const { store } = pairs;
-  const list = store.list.bind(store);
-  store.list = () => {
-    store.list = list;
+  const get = store.get.bind(store);
+  store.get = (name) => {
+    if (!name.includes("/log/") || !isEnding(member)) return get(name);
+    store.get = get;
     return Promise.reject(new ArchiveError("store_unavailable", "Away"));
   };
+  done(await member.scheduler.until(standbyOf(member).promote({ ...member.soon, to: "latest" })));
   await ended(member);
   equal(member.node.database.abandoned?.after, pairs.position);
 });
 
-Deno.test("Standby is promoted after about a minute though its archive is silent", async () => {
+Deno.test("Standby is promoted by force after about a minute though its archive is silent", async () => {
   const pairs = await PairArchive.begun();
   const [member] = await openThree(pairs, { url, delayMs: 0 });
   const { scheduler, clock } = member;
@@ -248,7 +252,7 @@ Deno.test("Standby is promoted after about a minute though its archive is silent
   pairs.store.list = () => new Promise(() => {});
   await scheduler.until(clock.sleep(40_000));
   const startMs = scheduler.nowMs;
-  done(await scheduler.until(standbyOf(member).promote(member.soon)));
+  done(await scheduler.until(standbyOf(member).promote({ ...member.soon, force: true })));
   await ended(member);
   equal(scheduler.nowMs - startMs < 90_000, true, `${scheduler.nowMs - startMs}`);
   equal(member.node.database.abandoned?.after, pairs.position);

@@ -75,7 +75,7 @@ const acrossShards = transaction({
   mutations: [..."abcdef"].map((key) => ({ op: "set", key, value })),
 });
 
-// Guarantee: BAK-7
+// Guarantee: BAK-8
 scenario("the old primary refuses every change, and answers repeats and reads", {
   east: { shardCount: 3 },
 }, async (pair) => {

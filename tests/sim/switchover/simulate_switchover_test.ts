@@ -2,7 +2,7 @@ import { ok } from "node:assert/strict";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { simulateSwitchover } from "./simulate_switchover.ts";
 
-// Guarantee: BAK-7
+// Guarantee: BAK-8
 Deno.test(
   "an interrupted switchover loses no write, and one cluster at most accepts writes",
   withShare({ few: 1, ci: 30 }, async (share) => {

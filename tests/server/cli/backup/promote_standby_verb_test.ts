@@ -1,8 +1,9 @@
-import { equal, match } from "node:assert/strict";
+import { deepEqual, equal, match } from "node:assert/strict";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { versionMax } from "../../../../storage/mod.ts";
+import { isLongRun } from "../../../support/share.ts";
 import { writeArchive } from "../archive_folder.ts";
-import { withNode } from "../harness.ts";
+import { withNode, withStub } from "../harness.ts";
 
 Deno.test("promote-standby ends `serve --follow`: writes are refused before, and taken after it", async () => {
   const archive = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
@@ -34,4 +35,62 @@ Deno.test("promote-standby says if the cluster follows no archive", async () => 
     equal(exitCode, 1);
     match(stderr, /is not a standby/);
   });
+});
+
+Deno.test(
+  "promote-standby refuses an emptied archive, also in a dry run, and says what --force omits",
+  { ignore: !isLongRun },
+  async () => {
+    const folder = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
+    await using cleanup = new AsyncDisposableStack();
+    cleanup.defer(() => Deno.remove(folder, { recursive: true }));
+    await writeArchive(`${folder}/archive`);
+    await withNode(async (run) => {
+      const clock = new SystemClock();
+      while (!/replayed up to\W+20/.test((await run(["standby"])).stdout)) await clock.sleep(20);
+      match((await run(["standby", "pause"])).stdout, /^paused with data as of 2026-/);
+      match((await run(["standby"])).stdout, /state\W+paused/);
+      match((await run(["standby", "resume", "--delay", "0s"])).stdout, /^resumed/);
+      match(
+        (await run(["promote-standby", "--dry-run", "--to", "latest"])).stdout,
+        /^would promote/,
+      );
+      match(
+        (await run(["promote-standby", "--to", "2020-01-01T00:00:00Z"])).stderr,
+        /cannot return to 2020/,
+      );
+      await Deno.rename(`${folder}/archive`, `${folder}/away`);
+      await Deno.mkdir(`${folder}/archive`);
+      for (const flags of [[], ["--dry-run"]]) {
+        const { exitCode, stderr } = await run(["promote-standby", ...flags]);
+        equal(exitCode, 1);
+        match(stderr, /^ankylo: refused: .*after 2026-.*unmounted.*--force/);
+      }
+      equal((await run(["promote-standby", "--dry-run", "--force"])).exitCode, 0);
+      equal((await run(["put", "x", "1"])).exitCode, 1);
+      match(
+        (await run(["promote-standby", "--force"])).stderr,
+        /not restored: any writes after 2026-/,
+      );
+      equal((await run(["put", "x", "1"])).exitCode, 0);
+    }, { follow: `file://${folder}/archive` });
+  },
+);
+
+Deno.test("promote-standby sends no dry run and no target to the route of an older server", async () => {
+  // With `paused`, the first request has reached a newer node than the second.
+  for (const standby of [{}, { paused: false }]) {
+    const paths: string[] = [];
+    await withStub(({ path }) => {
+      paths.push(path);
+      if (path === "/v1/admin/standby") return Response.json(standby);
+      return Response.json({ code: "not_found", detail: "No such route" }, { status: 404 });
+    }, async (run) => {
+      for (const flags of [["--dry-run"], ["--to", "latest"]]) {
+        equal((await run(["promote-standby", ...flags])).exitCode, 1);
+      }
+    });
+    equal(paths.length, "paused" in standby ? 4 : 2);
+    deepEqual(paths.filter((path) => path.endsWith("/promote")), []);
+  }
 });

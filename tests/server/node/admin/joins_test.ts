@@ -32,6 +32,11 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["exactJson", /exact numbers/, () => ({ usesExactJson: yes })],
   ["leases", /leases/, (parts) => withState(parts, { features: ["leases"] })],
   ["patches", /range checks/, (parts) => withState(parts, { features: ["patches"] })],
+  [
+    "standbyControl",
+    /peer protocol 16/,
+    (parts) => withState(parts, { features: ["protocol:16"] }),
+  ],
   ["patches", /were restored/, (parts) => linked(parts, { isRestored: true })],
   ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],

@@ -14,6 +14,7 @@ const view: StandbyView = {
   from: "file:///backup",
   past: "shop-3f2a91c4",
   delayMs: 3_600_000,
+  isPaused: false,
   until: undefined,
   end: undefined,
   position: 1_790_000_000_000_001,
@@ -29,6 +30,9 @@ function withStandby(work: Partial<NonNullable<NodeView["standby"]>>) {
     view: () => Promise.resolve(view),
     follow: done,
     promote: done,
+    pause: done,
+    resume: done,
+    planPromotion: () => Promise.resolve({ code: "no_standby", reason: "It is none" }),
     ended: () => Promise.resolve({ ...view, end: "over" }),
     ...work,
   };
@@ -43,6 +47,7 @@ Deno.test("getStandby shows the archive, and the time whose data clients see", a
     time: "2026-09-21T14:13:20.000001Z",
     lagMs: 12,
     delay: "1h",
+    paused: false,
     until: null,
     ended: null,
     warnings: [],
@@ -112,4 +117,22 @@ Deno.test("startRestore and promoteStandby say why the cluster refuses", async (
   await problem(await h.send("POST", `${path}/promote`), 409, "refused");
   const job = await (await withStandby({}).send("POST", `${path}/promote`)).json();
   equal(job.kind, "promotion");
+});
+
+Deno.test("promoteStandby takes no target and no dry run, which an older server would ignore", async () => {
+  const asked: unknown[] = [];
+  const h = withStandby({
+    promote: ({ to, force }) => {
+      asked.push([to, force]);
+      return Promise.resolve({ isDone: true });
+    },
+  });
+  for (const body of [{ to: "latest" }, { dryRun: true }]) {
+    await problem(await h.post(`${path}/promote`, body), 400, "invalid_request");
+  }
+  await problem(await h.post(`${path}/promote/to`, { to: "soon" }), 400, "invalid_request");
+  await h.post(`${path}/promote`, { force: true });
+  await h.post(`${path}/promote/to`, { to: "latest" });
+  await problem(await h.post(`${path}/promote/check`, {}), 409, "refused");
+  deepEqual(asked, [[undefined, true], ["latest", undefined]]);
 });

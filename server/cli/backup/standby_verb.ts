@@ -1,0 +1,85 @@
+/**
+ * `ankylo standby`: shows, pauses and resumes the replay of a standby cluster.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "../cli_io.ts";
+import { CliError } from "../support/cli_error.ts";
+import { printJson, printPairs } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "../support/verb_options.ts";
+
+/** The route of a standby. */
+export const standbyPath = "/v1/admin/standby";
+
+export function addStandby(program: Command, io: CliIo): void {
+  const command = program
+    .command("standby")
+    .description("show, pause or resume the replay of a standby cluster")
+    .helpCommand(false);
+  withExamples(command, ["standby", "standby pause", "standby resume"]);
+
+  const status = command
+    .command("status", { isDefault: true })
+    .description("show how far the standby has replayed, and why it waits");
+  withServer(status, ["standby status --url http://standby:4512"]);
+  status.action((options: ServerVerbOptions) => runStatus(io, options));
+
+  const pause = command
+    .command("pause")
+    .description("stop replaying the archive until `standby resume`, also across restarts");
+  withServer(pause, ["standby pause --url http://standby:4512"]);
+  pause.action((options: ServerVerbOptions) => runChange(io, "pause", options));
+
+  const resume = command
+    .command("resume")
+    .description("continue replaying the archive")
+    .option("--delay <duration>", "change the replay delay", duration);
+  withServer(resume, ["standby resume", "standby resume --delay 30m"]);
+  resume.action((options: ServerVerbOptions) => runChange(io, "resume", options));
+}
+
+/** Fails unless the server knows pauses, targets and dry runs. @throws {CliError} `unsupported` */
+export async function requireStandbyControl(client: ServerCalls, what: string): Promise<void> {
+  if ((await client.json(standbyPath)).paused !== undefined) return;
+  const message = `Cannot use ${what}: the server runs an older version; nothing was changed`;
+  throw new CliError("unsupported", message);
+}
+
+async function runStatus(io: CliIo, options: ServerVerbOptions): Promise<void> {
+  const standby = await clientOf(io, options).json(standbyPath);
+  if (options.output === "json") return await printJson(io, standby);
+  const { from, past, time, delay, paused, waiting, ended } = standby;
+  await printPairs(io, [
+    ["archive", from],
+    ["timeline", past],
+    ["replayed up to", time ?? "nothing yet"],
+    ["delay", delay],
+    ["state", ended ?? (paused === true ? "paused" : "following")],
+    ...waiting === null ? [] : [["waiting", waiting] as const],
+  ]);
+}
+
+async function runChange(
+  io: CliIo,
+  step: "pause" | "resume",
+  options: ServerVerbOptions & { readonly delay?: string },
+): Promise<void> {
+  const client = clientOf(io, options);
+  await requireStandbyControl(client, `standby ${step}`);
+  const request = { method: "POST", json: { delay: options.delay } };
+  const standby = await client.json(`${standbyPath}/${step}`, request);
+  if (options.output === "json") return await printJson(io, standby);
+  await io.write(
+    step === "pause"
+      ? `paused ${standby.time === null ? "without data" : `with data as of ${standby.time}`}\n`
+      : `resumed with a delay of ${standby.delay}\n`,
+  );
+}
