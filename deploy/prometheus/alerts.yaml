@@ -212,6 +212,14 @@ groups:
           summary: "The standby {{ $labels.instance }} is {{ $value | humanizeDuration }} behind, beyond its delay"
           runbook: docs/runbooks/background_jobs.md#a-standby-is-stalled-or-late
 
+      - alert: AnkyloSwitchoverUnfinished
+        expr: ankylo_switchover_unfinished > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} may refuse writes: a switchover is unfinished"
+          runbook: docs/runbooks/background_jobs.md#a-switchover-is-unfinished
+
       - alert: AnkyloQuotaExceeded
         expr: ankylo_quotas_exceeded > 0
         for: 1m

@@ -555,9 +555,7 @@ export class Standby {
     });
     const scratch = openScratch({ disk, directory: `${directory}/${replayFolder}` });
     let leftBehind: readonly string[] = [];
-    const isSwitchover = (): boolean =>
-      this.#state?.isEnding === true && this.#state.promotion === undefined &&
-      this.#commands.whyLimited === undefined;
+    const isSwitchover = (): boolean => this.#state?.isSwitchover === true;
     const polling = new AbortController();
     const follower = new ArchiveFollower({
       ...this.#config,

@@ -272,7 +272,7 @@ export class Switchover implements SwitchoverPeer {
 
   async #reach(version: number, options: Deadline): Promise<void> {
     const { standby } = this.#config;
-    const { position = 0, delayMs = 0, end } = standby.here ?? {};
+    const { position = 0, delayMs = 0, isPaused = false, end } = standby.here ?? {};
     if (position >= version) return;
     if (end !== undefined) {
       const message = `The standby was promoted with data as of ${position}, ` +
@@ -280,8 +280,11 @@ export class Switchover implements SwitchoverPeer {
       throw new SwitchoverError("promoted", message);
     }
     if (delayMs > 0) {
-      const message = "The standby is delayed, so it would not have the last commit in time";
+      const message = "The standby is delayed: run `ankylo standby resume --delay 0s`";
       throw new SwitchoverError("delayed", message);
+    }
+    if (isPaused) {
+      throw new SwitchoverError("paused", "The standby is paused: run `ankylo standby resume`");
     }
     const reached = await standby.reach(version, options);
     if (reached >= version) return;

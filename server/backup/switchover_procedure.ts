@@ -244,6 +244,9 @@ export class SwitchoverProcedure {
         throw new SwitchoverError("other_cluster", "Another cluster has responded as the standby");
       }
       if (found.standby?.state === "promoted") return found.standby;
+      if (found.standby?.state !== "promoting") {
+        throw new SwitchoverError("refused", "A concurrent promotion by hand has been refused");
+      }
       const waitedMs = clock.monotonicMs() - startMs;
       await clock.sleep(Math.min(pollMsMax, Math.max(pollMsMin, Math.ceil(waitedMs / 10))));
     }

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { isSuperseded } from "../../sharding/cluster/state/switchover_state.ts";
 import type { JobState } from "../../storage/env/mod.ts";
 import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
@@ -123,10 +124,10 @@ function moveState({ machine: { state: { shards } }, identity, host }: NodeParts
 }
 
 function* archiveJobs(
-  { archives, holdsData, standby }: NodeParts,
+  { archives, holdsData, standby, machine }: NodeParts,
   targets: readonly ArchiveTarget[],
 ): Iterable<JobSample> {
-  if (!holdsData || standby?.isActive === true) return;
+  if (!holdsData || standby?.isActive === true || isSuperseded(machine.state.switchover)) return;
   for (const { target } of targets) {
     const status = archives.status(target);
     if (status === undefined) {
@@ -151,6 +152,9 @@ function standbySource(parts: NodeParts): JobSource {
   return function* () {
     const { standby, shards, clock } = parts;
     const here = standby?.here;
+    if (here === undefined && standby?.isActive === true) {
+      yield ["standby_replay", { failure: standby.reason }];
+    }
     if (here === undefined || here.end !== undefined || shards.at(0)?.group.isLeader !== true) {
       state = undefined;
       return;

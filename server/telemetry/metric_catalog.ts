@@ -180,6 +180,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "gauge",
     "Replay lag of a standby cluster; absent otherwise",
   ],
+  switchover_unfinished: ["gauge", "1 while a switchover or its abort is in progress"],
   standby_delay_seconds: ["gauge", "Configured apply delay of a standby that has data"],
   standby_excess_lag_seconds: [
     "gauge",

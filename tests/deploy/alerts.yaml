@@ -195,6 +195,10 @@ tests:
         values: "0+60x30"
       - series: 'ankylo_standby_excess_lag_seconds{instance="b"}'
         values: "65x30"
+      - series: 'ankylo_switchover_unfinished{instance="a"}'
+        values: "1x30"
+      - series: 'ankylo_switchover_unfinished{instance="b"}'
+        values: "0x29 1"
       - series: 'ankylo_standby_lag_seconds{instance="b"}'
         values: "3665x30"
       - series: 'ankylo_replica_lag_seconds{instance="a"}'
@@ -232,6 +236,7 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloReplicasDiffer",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloReplicasDiffer",instance="c"}' }
           - { value: 1, labels: '{alertname="AnkyloStandbyLate",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloSwitchoverUnfinished",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloReplicaLate",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloMemberBehind",member="a"}' }
           - { value: 1, labels: '{alertname="AnkyloQuotaExceeded",instance="a"}' }

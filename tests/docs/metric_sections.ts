@@ -67,7 +67,7 @@ export const metricSections: readonly MetricSection[] = [
   },
   {
     title: "Cluster",
-    paths: /^(raft|member|replica|cluster|damage|host|transport|standby)_/,
+    paths: /^(raft|member|replica|cluster|damage|host|transport|standby|switchover)_/,
     note: "A single node reports these too. `group` is `meta` or `data`.",
   },
   {

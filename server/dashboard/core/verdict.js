@@ -13,6 +13,9 @@ export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems
   const living = voters.filter(({ alive }) => alive);
   const silent = nodes.filter(({ alive }) => !alive);
   const [worst] = problems;
+  if (worst?.code.startsWith("switch")) {
+    return { tone: worst.severity, headline: "Read-only", detail: `${worst.detail}.` };
+  }
   if (!canWrite) {
     const needed = Math.floor(voters.length / 2) + 1;
     return {
@@ -111,6 +114,9 @@ const nextSteps = {
   drill_failed: "Read the reason in ankylo archive status, and take a new full backup",
   replicas_differ: "Run ankylo check on each replica, and replace the node that differs",
   standby_stalled: "Check that the standby can read the archive; see /v1/admin/standby for details",
+  standby_paused: "Run ankylo standby resume, or promote it",
+  switchover_unfinished: "Repeat ankylo switchover, or run it with --abort",
+  switched_over: "Redirect all clients, then shut this cluster down",
   standby_late: "Check that the primary is archiving, and that the standby can read the archive",
   archive_unprotected: "Take a full backup now with ankylo backup full",
   job_failing: "Correct the cause; most jobs then retry by themselves",
@@ -146,6 +152,9 @@ const runbooks = {
   replicas_differ: "background_jobs",
   standby_stalled: "background_jobs",
   standby_late: "background_jobs",
+  standby_paused: "background_jobs",
+  switchover_unfinished: "background_jobs",
+  switched_over: "background_jobs",
   archive_unprotected: "restore",
   job_failing: "background_jobs",
   job_stalled: "background_jobs",

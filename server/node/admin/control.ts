@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { isReadOnly } from "../../../sharding/cluster/state/switchover_state.ts";
+import { isReadOnly, isSwitchedOver } from "../../../sharding/cluster/state/switchover_state.ts";
 import {
   type ClockView,
   type NodeId,
@@ -187,6 +187,12 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   /** Set by the owner of the data. */
   set damage(damage: string | undefined) {
     this.#damage = damage;
+  }
+
+  get switchover(): ClusterAdmin["switchover"] {
+    const { switchover } = this.#parts.machine.state;
+    if (!isSwitchedOver(switchover)) return undefined;
+    return { successor: switchover.successor, isDone: switchover.phase === "done" };
   }
 
   get successor(): string | undefined {

@@ -1,5 +1,5 @@
 /**
- * Problems of background work: failing and stalled jobs, a late standby and exceeded quotas.
+ * Problems of background work: failing and stalled jobs, a late standby, a switchover and exceeded quotas.
  *
  * @module
  */
@@ -16,7 +16,10 @@ import type { NodeFigures } from "./overview_figures.ts";
 
 /** The facts that are judged. */
 export interface BackgroundFacts {
-  readonly told: ReadonlyMap<string, Pick<NodeFigures, "jobs" | "standby" | "exceededQuotas">>;
+  readonly told: ReadonlyMap<
+    string,
+    Pick<NodeFigures, "jobs" | "standby" | "switchover" | "exceededQuotas">
+  >;
   /** False hides the errors of jobs and the prefixes of quotas, which may name keys. */
   readonly isOperator?: boolean;
 }
@@ -28,6 +31,9 @@ export interface BackgroundProblem {
     | "job_failing"
     | "job_stalled"
     | "standby_late"
+    | "standby_paused"
+    | "switched_over"
+    | "switchover_unfinished"
     | "quota_exceeded";
   readonly nodes: readonly string[];
   readonly detail: string;
@@ -59,8 +65,11 @@ export function jobProblems(
   );
 }
 
-/** Returns a problem if a standby is further behind than its delay explains. */
+/** Returns a problem if a standby is paused, or further behind than its delay explains. */
 export function standbyProblems({ told }: BackgroundFacts): BackgroundProblem[] {
+  if (told.values().some(({ standby }) => standby?.isPaused)) {
+    return [{ code: "standby_paused", nodes: [], detail: "The standby's replay is paused" }];
+  }
   const late = [...told].flatMap(([name, { standby }]) =>
     standby !== undefined && standby.excessLagMs > standbyLagMsMax ? [{ name, ...standby }] : []
   ).sort((left, right) => right.excessLagMs - left.excessLagMs);
@@ -72,6 +81,18 @@ export function standbyProblems({ told }: BackgroundFacts): BackgroundProblem[] 
     nodes: late.map(({ name }) => name).sort(),
     detail: `The standby is ${durationText(excessLagMs)} behind ${from}${beyond}`,
   }];
+}
+
+/** Returns a problem if a switchover has made the cluster read-only. */
+export function switchoverProblems({ told }: BackgroundFacts): BackgroundProblem[] {
+  const known = [...told.values()].flatMap(({ switchover }) => switchover ?? []);
+  if (known.length === 0) return [];
+  const { successor, isDone } = known.find(({ isDone }) => isDone) ?? known[0];
+  const target = successor === "" ? "" : ` to ${successor}`;
+  const detail = isDone
+    ? `The cluster is read-only after a switchover${target}`
+    : `A switchover${target} or its abort is unfinished, so writes may be refused`;
+  return [{ code: isDone ? "switched_over" : "switchover_unfinished", nodes: [], detail }];
 }
 
 /** Returns one problem for all exceeded quotas. Every data node measures the same ones. */

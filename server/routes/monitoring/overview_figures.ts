@@ -66,6 +66,7 @@ export interface NodeFigures extends PeerFigures {
   readonly jobs?: readonly JobTrouble[];
   /** Absent unless the node is a standby that has data. */
   readonly standby?: StandbyFigures;
+  readonly switchover?: AppContext["cluster"]["switchover"];
   /** The number of exceeded quotas, and the first one. Absent if there is none. */
   readonly exceededQuotas?:
     & Pick<QuotaUse, "prefix" | "usedBytes" | "sizeBytesMax">
@@ -78,15 +79,16 @@ export interface StandbyFigures {
   readonly delayMs: number;
   /** The lag beyond the delay. */
   readonly excessLagMs: number;
+  readonly isPaused?: boolean;
 }
 
 /** Returns the lag of a standby; undefined while it has no data, and during a restore. */
 export function standbyFigures({ standby }: Pick<NodeView, "standby">): StandbyFigures | undefined {
   const here = standby?.here;
   if (here === undefined || here.end !== undefined) return undefined;
-  const { from, until, position, lagMs, delayMs } = here;
+  const { from, until, position, lagMs, delayMs, isPaused } = here;
   if (until !== undefined || position === 0) return undefined;
-  return { from, delayMs, excessLagMs: Math.max(0, Math.round(lagMs - delayMs)) };
+  return { from, delayMs, isPaused, excessLagMs: Math.max(0, Math.round(lagMs - delayMs)) };
 }
 
 /** Returns the figures of this node. */
@@ -129,6 +131,7 @@ export function figuresOf(
     certificateProblems: node.certificates?.problems(clock.wallMicros() / 1_000),
     jobs: node.jobs?.troubles,
     standby: standbyFigures(node),
+    switchover: cluster.switchover,
     ...exceeded.length > 0 && { exceededQuotas: { ...exceeded[0], count: exceeded.length } },
     ...peerFigures({ cluster, config, peers }),
   };

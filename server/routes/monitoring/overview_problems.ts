@@ -12,6 +12,7 @@ import {
   jobProblems,
   quotaProblems,
   standbyProblems,
+  switchoverProblems,
 } from "./overview_background.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 import { brokenLinks, shardsWithoutOracle } from "./overview_peers.ts";
@@ -27,13 +28,16 @@ export const problemCodes = [
   "data_damaged",
   "replicas_differ",
   "certificate_expired",
+  "switchover_unfinished",
   "disk_full",
+  "switched_over",
   "node_silent",
   "peer_link_down",
   "disk_slow",
   "shard_lagging",
   "disk_filling",
   "standby_stalled",
+  "standby_paused",
   "standby_late",
   "archive_late",
   "archive_unprotected",
@@ -205,6 +209,7 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   for (const { nodes, detail } of facts.tolerance?.avoidable ?? []) {
     add("single_point_of_failure", nodes, detail);
   }
+  found.push(...switchoverProblems(facts));
   found.push(...standbyProblems(facts), ...quotaProblems(facts), ...jobProblems(facts, found));
   const rankOf = (code: Finding["code"]) => problemCodes.indexOf(code);
   return found.sort((left, right) => rankOf(left.code) - rankOf(right.code)).map((

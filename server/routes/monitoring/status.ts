@@ -200,6 +200,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
     standby: { lagMs: standbyLag(node)?.lagMs, delayMs, excessLagMs },
+    switchover: { unfinished: Number(server.context.cluster.switchover?.isDone === false) },
     replicaLagMs: lagMs,
     job: jobStatistics(jobs),
     encryptionBytes: encryption.bytesByKeyId,

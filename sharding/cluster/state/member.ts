@@ -368,6 +368,8 @@ export interface ClusterAdmin {
   readonly removal: string | undefined;
   /** URL of the standby, once a switchover has made this cluster read-only. */
   readonly successor?: string;
+  /** Set while a switchover keeps some shard from accepting writes. */
+  readonly switchover?: { readonly successor: string; readonly isDone: boolean };
   /** The voters that are there, while this node knows no leader of a group. */
   readonly leaderless: string | undefined;
   /** The damage of this node's data; undefined while none is known. */

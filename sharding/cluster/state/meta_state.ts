@@ -439,7 +439,8 @@ function takeOver(
   const { standby, cancelledTakeoverId = 0 } = state;
   if (step === "promote") {
     if (id <= cancelledTakeoverId) refused("aborted", "The switchover was aborted");
-    return applied(state, { kind: "standby", change: { step: "promote" } }, atMicros);
+    const change = { step, isSwitchover: true } as const;
+    return applied(state, { kind: "standby", change }, atMicros);
   }
   if (!isStandby(standby) || standby.isEnding) refused("promoted", "The standby has been promoted");
   return done({ ...state, cancelledTakeoverId: Math.max(cancelledTakeoverId, id) });

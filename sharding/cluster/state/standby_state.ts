@@ -36,6 +36,8 @@ export interface StandbyState extends FollowRequest {
   readonly isPaused?: true;
   /** Absent for the promotion of a switchover, or of a cluster with an older member. */
   readonly promotion?: Promotion;
+  /** Set if a switchover has requested the promotion: the standby has the primary's last commit. */
+  readonly isSwitchover?: true;
   readonly imported?: ImportedConfiguration;
   /** Set at the end, unless a member ran an older version. */
   readonly notRestored?: readonly string[];
@@ -76,7 +78,7 @@ export interface Promotion extends PromotionRequest {
 /** A change of the state. */
 export type StandbyChange =
   | { readonly step: "follow"; readonly request: FollowRequest }
-  | { readonly step: "promote" }
+  | { readonly step: "promote"; readonly isSwitchover?: true }
   | { readonly step: "end"; readonly reason: string; readonly notRestored?: readonly string[] };
 
 /** The outcome of a change: the new state and what the events tell of it, or the reason why there is none. */
@@ -130,7 +132,11 @@ export function withStandby(
     if (standby.isEnding) return { standby };
     // An earlier promotion may have been refused.
     const { promotion: _, ...following } = standby;
-    return { standby: { ...following, isEnding: true }, event: "promotion was requested" };
+    const cause = change.isSwitchover && { isSwitchover: true as const };
+    return {
+      standby: { ...following, ...cause, isEnding: true },
+      event: "promotion was requested",
+    };
   }
   const { reason, notRestored } = change;
   return { standby: { ...standby, end: reason, ...notRestored && { notRestored } }, event: reason };

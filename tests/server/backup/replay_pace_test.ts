@@ -37,7 +37,7 @@ Deno.test("Standby.reach() hurries the worker, and a switchover's promotion neve
   };
   const startMs = scheduler.nowMs;
   const control = members[1].node.cluster as unknown as MetaProposer;
-  const command = { kind: "standby", change: { step: "promote" } } as const;
+  const command = { kind: "standby", change: { step: "promote", isSwitchover: true } } as const;
   done(await scheduler.until(control.propose(command, members[1].soon)));
   await ended(members[1]);
   equal(scheduler.nowMs - startMs < 300, true, `${scheduler.nowMs - startMs} ms of virtual time`);

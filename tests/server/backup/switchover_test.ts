@@ -4,7 +4,7 @@ import type { SwitchoverPeer, SwitchoverStep } from "../../../server/backup/swit
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { type Site, type SiteOptions, Sites } from "../../sim/switchover/sites.ts";
-import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
+import { identity, putJson, putText, transaction } from "../../support/sharding/entry_building.ts";
 import { isLongRun } from "../../support/share.ts";
 
 /** A primary with the key `k`, and a standby. */
@@ -148,7 +148,10 @@ scenario(
 scenario("a promotion that arrives after the abort has no effect", {}, async (pair) => {
   const { east, west } = pair;
   const promote = await pair.stopBefore("promote");
+  const { node: { cluster } } = east.members.get("east0") ?? fail();
+  deepEqual(cluster.switchover, { successor: "http://west", isDone: false });
   ok(await pair.abort());
+  equal(cluster.switchover, undefined);
   await rejects(pair.send(west, promote), { code: "aborted" });
   deepEqual([await write(east), await write(west)], ["committed", "standby"]);
   await pair.switchOver();
@@ -247,6 +250,22 @@ scenario("a standby that is promoted after the checks leaves the primary alone",
   await west.insist(({ standby }, options) => (standby ?? fail()).promote(options));
   await rejects(pair.procedure().switchOver(plan), { code: "promoted" });
   equal(await write(east), "committed");
+});
+
+scenario("neither cluster reports a failing job after a switchover", {
+  east: { shardCount: 2 },
+  isLong: true,
+}, async (pair) => {
+  const { sites, east, west } = pair;
+  equal(await write(east, putJson("short", {}, 5_000_000)), "committed");
+  await west.insist(({ standby }, options) => (standby ?? fail()).pause(options));
+  await rejects(pair.switchOver(), { code: "paused" });
+  await west.insist(({ standby }, options) => (standby ?? fail()).resume(options));
+  await pair.switchOver();
+  await sites.clock.sleep(400_000);
+  for (const { node } of [...east.members.values(), ...west.members.values()]) {
+    deepEqual(node.jobs.troubles, []);
+  }
 });
 
 scenario("a switchover says why it waits after a restart", { isLong: true }, async (pair) => {

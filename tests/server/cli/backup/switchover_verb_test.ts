@@ -44,6 +44,8 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
         for (const change of [["put", "k", "x"], ["quota", "set", "r/", "1MiB"]]) {
           match((await onEast(...change)).stderr, new RegExp(`read-only .*${west.url}`));
         }
+        const { problems } = JSON.parse((await onEast("status", "-o", "json")).stdout);
+        equal(problems[0].code, "switched_over");
         const stale = await onEast("get", "k");
         equal(stale.stdout.trim(), "last");
         match(stale.stderr, /^warning: former_primary: /);

@@ -73,6 +73,18 @@ Deno.test("A standby is late two minutes beyond its delay, but not before it has
   }
 });
 
+Deno.test("A paused standby and an unfinished switchover are problems", async () => {
+  const here = { from: "s3://a", position: 1, delayMs: 0, lagMs: 0, isPaused: true };
+  using h = serving({ standby: { here } as NodeView["standby"] });
+  const switchover = { successor: "http://west", isDone: false };
+  Object.assign(h.server.context.cluster, { switchover });
+  deepEqual(
+    (await h.problems()).map(({ code }) => code),
+    ["switchover_unfinished", "standby_paused"],
+  );
+  match(await h.metrics(), /^ankylo_switchover_unfinished 1$/m);
+});
+
 Deno.test("An exceeded quota is a problem until it is raised", async () => {
   const shards = [{ start: 0, end: hashCount, sizesBytes: [2_000] }];
   using h = serving({ prefixBytes: () => Promise.resolve(shards) });
