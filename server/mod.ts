@@ -6,7 +6,8 @@
  * would not help.
  *
  * To stop, it says 503 on `/readyz`, ends streams, takes no new connections, finishes the requests in
- * work, hands its leaderships over and closes the node. A stop during the start breaks the start off.
+ * work, completes the archives, hands its leaderships over and closes the node. A stop during the start breaks
+ * the start off.
  * Requests that take longer than `stopTimeout`, and answers that nobody reads, end with the process.
  *
  * A reload reads the files with secrets again. One that cannot be used changes nothing.
@@ -41,6 +42,8 @@ export type { HostParts } from "./assemble.ts";
 
 // Time that a stop leaves clients to read their last answers.
 const readMsMax = 2_000;
+/** The end of `stopTimeout` that requests leave to the archives, but at most half of it. */
+const archiveReserveMs = 3_000;
 /** Health checks by which load balancers choose a node. */
 const healthPaths: readonly string[] = ["/readyz", "/readyz/replicas", "/leader", "/replica"];
 
@@ -72,7 +75,11 @@ export interface Server {
    * The log says what has changed, and why a part has not. Never rejects.
    */
   reload(): Promise<void>;
-  /** Finishes the requests in work and closes the node. Does nothing on a node that does not run. */
+  /**
+   * Finishes the requests in work, completes the archives and closes the node. If an archive cannot be completed
+   * within `stopTimeout`, it logs the error `archive_incomplete` and still resolves. Does nothing on a node that does
+   * not run.
+   */
   stop(): Promise<void>;
   /** Answers a request to the API without a socket. Never rejects. */
   fetch(request: Request): Promise<Response>;
@@ -302,21 +309,26 @@ class NodeServer implements Server {
   }
 
   async #closeAssembly(assembly: Assembly): Promise<void> {
-    const { logger, close } = assembly;
+    const { logger, clock, close } = assembly;
     logger.log("info", "server_stopping");
-    await this.#drain(assembly, this.#listener);
-    await close();
+    const timeoutMs = this.#options.config.number("stopTimeout");
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    const reserveMs = assembly.hasArchives() ? Math.min(archiveReserveMs, timeoutMs / 2) : 0;
+    await this.#drain(assembly, timeoutMs - reserveMs);
+    // A node that has failed can commit nothing, so waiting would not help.
+    await close(this.#isFatal ? 0 : Math.max(0, deadlineMs - clock.monotonicMs()));
     logger.log("info", "server_stopped");
   }
 
   /**
-   * Waits for the requests in work, at most for `stopTimeout`, and then a moment for clients that still
+   * Waits for the requests in work, at most for `limitMs`, and then a moment for clients that still
    * read their answers. Connections left over need not be cut: nothing is written any more.
    */
   async #drain(
     { clock, logger, requests, frontHost }: Assembly,
-    listener: ApiListener | Fronts | undefined,
+    limitMs: number,
   ): Promise<void> {
+    const listener = this.#listener;
     const fronts = listener instanceof Fronts ? listener : undefined;
     const timers = new Set<Timer>();
     let isOver = false;
@@ -326,7 +338,7 @@ class NodeServer implements Server {
       });
     const isCut = await Promise.race([
       (listener?.shutdown() ?? requests.idle()).then(() => false),
-      cutAfter(this.#options.config.number("stopTimeout")),
+      cutAfter(limitMs),
       Promise.all([requests.idle(), fronts?.idle()]).then(() => cutAfter(readMsMax)),
     ]);
     isOver = true;

@@ -79,6 +79,12 @@ export interface ArchiverConfig {
   readonly lastWindow: number;
 }
 
+/**
+ * How soon a node can archive: it is the archiver, could continue the timeline at once, or would first have to check
+ * for clones. On the wire.
+ */
+export type ArchiverStanding = "working" | "warm" | "cold";
+
 /** The work of this node since it has claimed the place. */
 interface Shift {
   readonly epoch: number;
@@ -101,6 +107,8 @@ const stoppedWaitsMs = { gone: 250, busy: 500, cold: 500 } as const;
 const vacantLookMs = 125;
 /** A node that has just claimed the archive gets this long to start. */
 const startMsMax = 2_000;
+/** Time for which a stopping node's request overrides the waits before a claim. */
+const hurriedMs = 2_000;
 const proposalMsMax = 5_000;
 const reachMsMax = 10_000;
 /** A node that stops tells its last position if that takes no longer. */
@@ -172,6 +180,9 @@ export class Archiver {
   #olderName: string | undefined;
   readonly #stopping = new AbortController();
   #running: Promise<void> | undefined;
+  /** Ends the pause between two attempts to claim. */
+  #resting = new AbortController();
+  #hurriedUntilMs = -Infinity;
   /** The revocations that this node writes in place of an older archiver. */
   readonly #revocations = new ConfigurationLog();
   #revoking: Promise<void> | undefined;
@@ -196,6 +207,16 @@ export class Archiver {
     return this.#shift?.shipping.isStuck === false && own?.isDraining === false;
   }
 
+  /** Undefined if this node cannot become the archiver. */
+  get standing(): ArchiverStanding | undefined {
+    const { node: { machine: { state }, identity }, target: { target } } = this.#config;
+    if (this.#stopping.signal.aborted) return undefined;
+    if (this.#shift !== undefined) return "working";
+    const own = state.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    if (own?.machine !== undefined && state.shards?.replicaCount === undefined) return undefined;
+    return this.#isWarm(archiveOf(state.archives, target)) ? "warm" : "cold";
+  }
+
   get #scratchDirectory(): string {
     return `${this.#directory}/scratch`;
   }
@@ -204,9 +225,16 @@ export class Archiver {
     this.#running = this.#run();
   }
 
+  /** Claims the archive at once if nobody works for it. */
+  hurry(): void {
+    this.#hurriedUntilMs = this.#config.node.clock.monotonicMs() + hurriedMs;
+    this.#resting.abort();
+  }
+
   /** Stops. Resolves within moments, whatever the store does. */
   async stop(): Promise<void> {
     this.#stopping.abort(stopped());
+    this.#resting.abort();
     this.#shift?.end.abort(this.#stopping.signal.reason);
     await this.#running;
     await this.#revoking;
@@ -247,18 +275,21 @@ export class Archiver {
       if (signal.aborted) return;
       const isVacant = node.isStandby?.() !== true &&
         (this.#freeSinceMs < Infinity || node.machine.state.clusterId === "");
-      await pause(isVacant ? vacantLookMs : lookMs, { clock, signal });
+      const isHurried = clock.monotonicMs() < this.#hurriedUntilMs;
+      this.#resting = new AbortController();
+      const resting = { clock, signal: this.#resting.signal };
+      await pause(isVacant || isHurried ? vacantLookMs : lookMs, resting);
     }
   }
 
   /** Claims the place if it is free. Only an accepted claim counts: the state may tell of an earlier life. */
   async #claim(): Promise<ArchiveState | undefined> {
-    const { node, target: { target }, startedMicros } = this.#config;
+    const { node, target: { target } } = this.#config;
     const { machine: { state: { archives, clusterId } }, identity, random } = node;
     // Until the first leader has written the state, it may be that of another cluster.
     if (clusterId !== identity.clusterId || node.isStandby?.() === true) return undefined;
     const known = archiveOf(archives, target);
-    const isWarm = known === undefined || (known.isCompared && known.atMicros > startedMicros);
+    const isWarm = this.#isWarm(known);
     if (!await this.#isFree(known, isWarm)) return undefined;
     const place = { archiverId: identity.nodeId, epoch: (known?.epoch ?? 0) + 1 };
     if (known !== undefined) {
@@ -268,6 +299,10 @@ export class Archiver {
     const past = newPastName(node.replica.versionNow, random);
     const began = { at, reason: "new" } as const;
     return await this.#change(undefined, { ...place, past, began, position: at, isCompared: true });
+  }
+
+  #isWarm(known: ArchiveState | undefined): boolean {
+    return known === undefined || (known.isCompared && known.atMicros > this.#config.startedMicros);
   }
 
   /** Tells whether nobody works for the archive, and has not for so long that this node may. */
@@ -313,7 +348,7 @@ export class Archiver {
       ? stoppedWaitsMs
       : { gone: goneMs, busy: busyWaitMs, cold: coldWaitMs };
     const waitMs = gone + busy * ledPart + (isWarm ? 0 : cold);
-    if (nowMs - this.#freeSinceMs < waitMs) return false;
+    if (nowMs - this.#freeSinceMs < waitMs && nowMs >= this.#hurriedUntilMs) return false;
     this.#freeSinceMs = Infinity;
     // An older program would stop at the first archive.
     const older = state.archives.length > 0 ? undefined : knownOlderMember(node, "archives");

@@ -13,9 +13,11 @@ import type { AdminOutcome } from "../../sharding/cluster/state/member.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
+import { flushArchive, type FlushProgress, type FlushRequest } from "./archive_flush.ts";
 import { type ArchiveTarget, isAnyFull, newestOf } from "./archive_work.ts";
 import {
   Archiver,
+  type ArchiverStanding,
   type ArchivingNode,
   isArchiving,
   removeUnknown,
@@ -165,6 +167,30 @@ export class Archives implements ArchiveAdmin {
     const limitMs = Math.max(0, deadlineMs - clock.monotonicMs());
     await withTimeLimit(shipping.archived(wanted), { clock, limitMs, failure });
     return wanted;
+  }
+
+  /** Returns, by target, how soon this node can archive. */
+  standings(): Record<string, ArchiverStanding> {
+    return Object.fromEntries(
+      [...this.#archivers].flatMap(([target, { archiver: { standing } }]) =>
+        standing === undefined ? [] : [[target, standing]]
+      ),
+    );
+  }
+
+  /** Brings an archive up to date for a stopping node. @throws {ShardError} `not_archiver`. */
+  async flush(request: FlushRequest): Promise<FlushProgress> {
+    const { target } = request;
+    const archiver = this.#archivers.get(target)?.archiver;
+    if (archiver === undefined) {
+      throw new ShardError(
+        "not_archiver",
+        `Cannot archive to ${target}: it is not configured here`,
+      );
+    }
+    const { signal } = this.#stopping;
+    const status = (): ArchiveStatus | undefined => this.status(target);
+    return await flushArchive({ node: this.#config, archiver, signal, status }, request);
   }
 
   async forget(

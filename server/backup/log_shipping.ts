@@ -112,6 +112,8 @@ interface Waiter {
 
 const idleMs = 60_000;
 const commitMs = 10_000;
+/** The pause between two pieces while a job waits for the log. */
+const awaitedPauseMs = 50;
 const watchMs = 70_000;
 const watchPauseMs = 5_000;
 /** Time for which a listing may be old. */
@@ -145,6 +147,7 @@ export class LogShipping {
   /** The newest moment that can be restored; 0 for none. */
   #restorable = 0;
   #isProtected = false;
+  #isSurveyed = false;
   #phase: ArchivePhase = "comparing";
   readonly #waiters = new Set<Waiter>();
   #pausing: { readonly timer: Timer; resolve(): void } | undefined;
@@ -207,6 +210,16 @@ export class LogShipping {
   /** The state as this node knows it: the position may not be committed yet. */
   get state(): ArchiveState {
     return { ...this.#state, position: this.#shipped };
+  }
+
+  /** Every write up to this version is in the timeline or in the pending log, but for gaps. */
+  get coveredVersion(): number {
+    return Math.max(this.#shipped, this.#pending?.covered ?? 0);
+  }
+
+  /** False until this node has listed the archive, and so knows whether it has a full backup. */
+  get isSurveyed(): boolean {
+    return this.#isSurveyed;
   }
 
   get shippedBytes(): number {
@@ -311,6 +324,7 @@ export class LogShipping {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#waiters.add({ version, resolve, reject });
     this.#wake();
+    this.#pending?.hurry(version);
     await promise;
   }
 
@@ -404,7 +418,8 @@ export class LogShipping {
         const isIdle = newestOf(this.#config.work) <= Math.max(this.#shipped, this.#quiet);
         if (isIdle || clock.monotonicMs() - this.#committedAtMs >= commitMs) await this.#commit();
       }
-      await this.#pause(Math.max(1, startMs + everyMs - clock.monotonicMs()));
+      const pauseMs = this.#waiters.size > 0 ? Math.min(everyMs, awaitedPauseMs) : everyMs;
+      await this.#pause(Math.max(1, startMs + pauseMs - clock.monotonicMs()));
     }
   }
 
@@ -697,6 +712,7 @@ export class LogShipping {
     const newest = reachOf([...pieces, log]).at(-1)?.to ?? 0;
     this.#restorable = Math.max(this.#restorable, newest);
     this.#isProtected = newest >= to;
+    this.#isSurveyed = true;
   }
 
   get #reading() {

@@ -41,6 +41,8 @@ export interface PendingShippingConfig {
 }
 
 const retryMs = 500;
+/** The pause between two pieces while somebody waits for a version. */
+const hurriedPauseMs = 50;
 /** An idle cluster writes a piece this often, so that a clone can tell it from one that has stopped. */
 const heartbeatMs = 15_000;
 /** The previous archiver of the same cluster may go on for this long. */
@@ -63,6 +65,9 @@ export class PendingShipping {
   #writtenAtMs = -Infinity;
   #covered = 0;
   #hasDiverged = false;
+  #wanted = 0;
+  /** Ends the pause between two pieces. */
+  #resting = new AbortController();
 
   constructor(config: PendingShippingConfig) {
     this.#config = config;
@@ -77,8 +82,15 @@ export class PendingShipping {
     return this.#hasDiverged ? 0 : this.#covered;
   }
 
+  /** Writes the log up to a version without the usual pause. */
+  hurry(version: number): void {
+    this.#wanted = Math.max(this.#wanted, version);
+    this.#resting.abort();
+  }
+
   async stop(): Promise<void> {
     this.#stopping.abort(new ShardError("stopped", "Cannot write the pending log: it is closed"));
+    this.#resting.abort();
     await this.#running;
   }
 
@@ -124,7 +136,11 @@ export class PendingShipping {
         }
         nextMs = clock.monotonicMs() + retryMs * Math.min(failureCount, 10);
       }
-      await pause(Math.max(1, nextMs - clock.monotonicMs()), { clock, signal });
+      if (signal.aborted) return;
+      const isHurried = failureCount === 0 && this.#wanted > this.#covered;
+      const pauseMs = Math.min(nextMs - clock.monotonicMs(), isHurried ? hurriedPauseMs : Infinity);
+      this.#resting = new AbortController();
+      await pause(Math.max(1, pauseMs), { clock, signal: this.#resting.signal });
     }
   }
 
@@ -153,9 +169,9 @@ export class PendingShipping {
     await configuration.writeRevocations(this.#store);
     await this.#offsets.write(this.#store, { folder, samples: work.offsets?.samples() ?? [] });
     const after = this.#ends.at(-1) ?? this.#base;
-    const isDue = configuration.has(after, Infinity) ||
+    const isDue = this.#wanted > this.#covered || configuration.has(after, Infinity) ||
       work.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;
-    const through = await this.#closed(isDue ? after : undefined);
+    const through = await this.#closed(isDue ? Math.max(after, this.#wanted) : undefined);
     if (through <= after) return false;
     const part = await readLog({ ...work, owner: work.target }, { after, through });
     if (part === undefined || part.through === after) return false;
