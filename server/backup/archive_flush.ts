@@ -32,6 +32,8 @@ export interface FlushProgress {
   readonly archivedVersion: number;
   /** Set if no full backup leads to the end of the log. */
   readonly lacksBackup?: boolean;
+  /** The last error of the store, while its calls fail. */
+  readonly failure?: string;
   /** Why `version` is not archived yet. Absent once it is. */
   readonly reason?: string;
 }
@@ -114,16 +116,17 @@ function progressOf(
   const failure = phase === "waiting" ? waiting : undefined;
   if (!shipping.isSurveyed) {
     const reason = failure ?? noVersion ?? "the store did not respond";
-    return { version, archivedVersion: shipping.coveredVersion, reason };
+    return { version, archivedVersion: shipping.coveredVersion, failure, reason };
   }
   if (!isProtected) {
     const archivedVersion = rpoMs === undefined ? 0 : node.replica.versionNow - rpoMs * 1_000;
     const reason = failure ?? noVersion ?? "no full backup leads to the end of the log yet";
-    return { version, archivedVersion, lacksBackup: true, reason };
+    return { version, archivedVersion, lacksBackup: true, failure, reason };
   }
   const archivedVersion = shipping.coveredVersion;
   if (version !== undefined && archivedVersion >= version) return { version, archivedVersion };
-  return { version, archivedVersion, reason: failure ?? noVersion ?? "the upload did not finish" };
+  const reason = failure ?? noVersion ?? "the upload did not finish";
+  return { version, archivedVersion, failure, reason };
 }
 
 /** An idle cluster loses nothing if its store is unreachable, or if an older archiver only reports its position. */

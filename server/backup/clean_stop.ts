@@ -233,7 +233,7 @@ export class CleanStop {
       return node.logger.log("info", "archive_complete", { archive, through: from });
     }
     if (status === "left") {
-      const reason = progress?.reason;
+      const reason = progress?.failure;
       const level = reason === undefined ? "info" : "warn";
       return node.logger.log(level, "archive_left_to_others", { archive, from, reason });
     }

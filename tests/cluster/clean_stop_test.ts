@@ -68,7 +68,7 @@ Deno.test("SIGTERM of all nodes under load archives every acknowledged write", l
       "--data-dir",
       `${folder}/data`,
     ]);
-    equal(restore.code, 0, restore.stderr);
+    equal(restore.exitCode, 0, restore.stderr);
     const restored = await spawnServe(folder);
     try {
       for (const key of acknowledged) {
