@@ -185,8 +185,10 @@ export interface Assembly {
   serve(port: Port): ServedDatabase;
   /** Uses other tokens and certificates from now on. */
   renew(credentials: Credentials): void;
-  /** Closes the node. Called once, when no request is in work any more. */
-  close(): Promise<void>;
+  /** Tells whether closing needs time to complete an archive. */
+  hasArchives(): boolean;
+  /** Closes the node. Called once, when no request is in work any more. @param archiveMs The time for the archives. */
+  close(archiveMs: number): Promise<void>;
 }
 
 /**
@@ -266,7 +268,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   await node.cluster.created;
   const { leaderless, damage } = node.cluster;
   if (transport === undefined && damage === undefined && leaderless !== undefined) {
-    await node.close();
+    await node.close({ archiveMs: 0 });
     executor.close();
     throw new Error(`Cannot open ${dataDirectory} as a single node: ${leaderless}`);
   }
@@ -413,12 +415,13 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
       threads.renew(forThreads(renewed));
     },
-    close: async () => {
+    hasArchives: () => archives.length > 0 || node.archives.states().length > 0,
+    close: async (archiveMs) => {
       garbageCheck.stop();
       protection?.close();
       context.meter?.close();
       await requests.audit.close();
-      await Promise.all([threads.close(), node.close()]);
+      await Promise.all([threads.close(archiveMs), node.close({ archiveMs })]);
       caller.close();
       executor.close();
     },
@@ -429,7 +432,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     const apiUrl = options.advertisedUrl();
     await threads.open(node, { setup, address, apiUrl, credentials: forThreads(credentials) });
   } catch (error) {
-    await assembly.close();
+    await assembly.close(0);
     throw error;
   }
   return assembly;

@@ -110,6 +110,8 @@ export const protocolSince = {
   standbyControl: 16,
   /** Voters are chosen by zone, so a data node may stay a learner (`sharding/placement/voters.ts`). */
   reserves: 16,
+  /** A stopping node has the others pause their writes and complete the archives (`server/backup/clean_stop.ts`). */
+  cleanStop: 16,
 } as const;
 
 /** The name of a protocol feature. */

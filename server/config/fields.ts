@@ -597,7 +597,7 @@ const limitFields = withShapes([
   {
     name: "stopTimeout",
     kind: "duration",
-    description: "maximum time to wait for in-flight requests at shutdown",
+    description: "maximum time to finish requests and complete the archives at shutdown",
     default: 10 * secondMs,
     bounds: [0, 10 * minuteMs],
   },

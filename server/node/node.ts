@@ -107,6 +107,7 @@ export class Node {
   readonly #parts: NodeParts;
   readonly #config: NodeConfig;
   readonly #opened: AsyncDisposableStack;
+  #closed: Promise<void> | undefined;
 
   private constructor(
     config: NodeConfig,
@@ -138,7 +139,7 @@ export class Node {
     });
     const database = new LocalDatabase({
       replica,
-      leader,
+      leader: parts.writes.guard(leader),
       gate: new StandbyGate({
         gate,
         replica,
@@ -427,9 +428,14 @@ export class Node {
     await Promise.all(this.#parts.shards.map(({ engine }) => engine.flush()));
   }
 
-  /** Finishes the running work and closes everything. Does nothing the second time. */
-  close(): Promise<void> {
-    return this.#opened.disposeAsync();
+  /**
+   * Completes the archives, finishes the running work and closes everything. Does nothing the second time.
+   *
+   * @param options.archiveMs The time for the archives.
+   */
+  close({ archiveMs = 10_000 }: { readonly archiveMs?: number } = {}): Promise<void> {
+    return this.#closed ??= this.#parts.cleanStop.run(this.#config.clock.monotonicMs() + archiveMs)
+      .finally(() => this.#opened.disposeAsync());
   }
 }
 

@@ -18,7 +18,9 @@
  */
 import type { Engine } from "../../storage/mod.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
-import { Archives } from "../backup/archives.ts";
+import { Archives, type ArchivesConfig } from "../backup/archives.ts";
+import { CleanStop } from "../backup/clean_stop.ts";
+import { WriteHold } from "../backup/write_hold.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
@@ -54,6 +56,8 @@ export interface NodeParts extends StatisticsSources {
   /** Those of all shards here, also of shards that do not serve yet. */
   readonly trees: readonly Engine[];
   readonly archives: Archives;
+  readonly cleanStop: CleanStop;
+  readonly writes: WriteHold;
   readonly calls: GroupCalls;
   /** Takes work that ends only with the groups and the channel. */
   readonly stopping: Promise<void>[];
@@ -89,6 +93,10 @@ export async function openParts(
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
   const formerShards = new FormerShards();
+  const writes = new WriteHold({
+    ...{ nodeId, clock, channel, closing: config.cluster?.closing },
+    hasArchives: () => machine.state.archives.length > 0 || (config.archives?.length ?? 0) > 0,
+  });
   const { router, control, shards, placed, sampler, leases } = openShards(config, {
     ...held,
     formerShards,
@@ -97,8 +105,9 @@ export async function openParts(
     options,
     opened,
     stopping,
+    writes,
   });
-  const archives = new Archives({
+  const archiving: ArchivesConfig = {
     ...config,
     machine,
     metaGroup,
@@ -118,8 +127,19 @@ export async function openParts(
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
     jobsOf: (work, schedule) => new ArchiveJobs(work, schedule),
-  });
+  };
+  const archives = new Archives(archiving);
   opened.defer(() => archives.stop());
+  const cleanStop = new CleanStop({
+    ...{ node: archiving, channel, writes, archives, handOverMs: options.handOverMs },
+    shardGroups: () =>
+      router.isPlaced
+        ? router.placed.shards
+        : identity.role === "router"
+        ? []
+        : shards.serving.map(({ group }) => group),
+    isRemoved: () => control.removal !== undefined,
+  });
   const resharder = new Resharder({
     ...config,
     identity,
@@ -199,6 +219,8 @@ export async function openParts(
       return shards.all.map(({ engine }) => engine);
     },
     calls,
+    cleanStop,
+    writes,
     leases,
     stopping,
     formerShards,

@@ -6,6 +6,7 @@
 import { hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
 import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../backup/placed_data.ts";
+import type { WriteHold } from "../backup/write_hold.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { hintsOf } from "../../sharding/cluster/bootstrap/founding.ts";
 import { groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
@@ -37,6 +38,7 @@ interface Given extends Held, Setting {
   readonly formerShards: FormerShards;
   readonly calls: GroupCalls;
   readonly holdsData: boolean;
+  readonly writes: WriteHold;
   /** Takes work that ends only with the groups and the channel. */
   readonly stopping: Promise<void>[];
 }
@@ -286,7 +288,7 @@ function workOpener(
   const { nodeId, clusterId } = identity;
   const servingCount = groups.shards.filter(({ replica }) => replica.isServing).length;
   const database = new LocalDatabase({
-    ...{ replica: router.replica, leader: router.leader, gate: router.gate },
+    ...{ replica: router.replica, leader: given.writes.guard(router.leader), gate: router.gate },
     ...{ watches: router.watches, clock, valueSizeBytesMax: 0, nodeName: config.nodeName },
     identify: (touched) => router.identify(touched),
     placed: router.placed.reads,

@@ -117,12 +117,14 @@ export class DataThreads {
     for (const { port } of this.#threads) port.note("renew", credentials);
   }
 
-  /** Has all hand their leaderships over and close, at once. */
-  async close(): Promise<void> {
+  /** Has all hand their leaderships over and close, at once. @param archiveMs The time for the archives. */
+  async close(archiveMs = 0): Promise<void> {
     await Promise.all(
       this.#threads.map(async ({ port, worker }) => {
         // One that has failed is told of already.
-        await port.call("close").catch((error) => port.isClosed || this.#config.onFatal(error));
+        await port.call("close", archiveMs).catch((error) =>
+          port.isClosed || this.#config.onFatal(error)
+        );
         port.close();
         worker.terminate();
       }),

@@ -71,13 +71,14 @@ function serve(start: ThreadStart): void {
     assembly?.renew(credentials);
   });
   port.handle("closing", () => closing.abort());
-  port.handle("close", async () => {
+  port.handle("close", async (archiveMs: number) => {
     closing.abort();
     await opening?.catch(() => {});
     if (assembly === undefined) return;
     const { requests, clock } = assembly;
+    const deadlineMs = clock.monotonicMs() + archiveMs;
     await Promise.race([requests.idle(), clock.sleep(config.number("handOver"))]);
-    await assembly.close();
+    await assembly.close(Math.max(0, deadlineMs - clock.monotonicMs()));
   });
 }
 

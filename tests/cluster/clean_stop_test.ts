@@ -33,7 +33,7 @@ function untilProtected(nodes: readonly NodeProcess[]): Promise<void> {
   return until("the first backup", () => Promise.resolve(isProtected()), { waitMsMax: 120_000 });
 }
 
-// Guarantee: BAK-7
+// Guarantee: BAK-9
 Deno.test("SIGTERM of all nodes under load archives every acknowledged write", long, async () => {
   await withFolder(async (folder) => {
     const archive = `file://${folder}/archive`;

@@ -151,6 +151,13 @@ export const backupBugs: readonly PlantedBug[] = [
     tests: ["tests/server/backup/found_store_test.ts"],
   },
   {
+    name: "a node that ends the majority lets the others write during its last flush",
+    file: "server/backup/stop_peers.ts",
+    find: "writes.set(source, hold);",
+    replace: "writes.set(source, undefined);",
+    tests: ["tests/server/backup/clean_stop_test.ts"],
+  },
+  {
     ...archiver,
     name: "a copy of a cluster does not watch before it writes",
     find: "isCompared: isWarm }",

@@ -51,7 +51,7 @@ async function checkComplaint(cluster: StoppingCluster, reason: RegExp): Promise
   match(cluster.complaints.map(({ fields }) => fields.reason).join(), reason);
 }
 
-// Guarantee: BAK-7
+// Guarantee: BAK-9
 Deno.test("a single node archives its last writes when it stops", async () => {
   const cluster = await StoppingCluster.open({ names: ["a"] });
   cluster.write();
@@ -60,7 +60,7 @@ Deno.test("a single node archives its last writes when it stops", async () => {
   await cluster.checkComplete();
 });
 
-// Guarantee: BAK-7
+// Guarantee: BAK-9
 Deno.test(
   "nodes that stop under load, together or one by one, archive every acknowledged write",
   long,

@@ -97,6 +97,7 @@ export class SimMember {
       /** Distance of its clock from the true time at its start. */
       readonly clockAheadMs?: number;
       readonly diskLatencyMs?: number;
+      readonly logger?: NodeConfig["logger"];
       /** The archives that it can open, and the one to follow. */
       readonly standby?: Pick<NodeConfig, "openArchive" | "follow" | "hasRootToken">;
     } = {},
@@ -116,6 +117,7 @@ export class SimMember {
       clockAheadMs,
       indexWork,
       diskLatencyMs = 0.2,
+      logger = silentLogger,
       ...others
     } = more;
     const { address = name, advertised = address, ...way } = others;
@@ -140,7 +142,7 @@ export class SimMember {
       clock,
       // One that starts anew draws something else, or a lost disk would come back with its nonce.
       random: new SeededRandom(++world.startCount),
-      logger: silentLogger,
+      logger,
       dataDirectory,
       options: {
         log: { segmentSizeBytes, logSizeBytesMax: 4 * segmentSizeBytes },
