@@ -102,7 +102,7 @@ trial(
       const nameServer = { ipAddr: "127.0.0.1" };
       const found = await Deno.resolveDns("leader.db.example.", "A", { nameServer });
       equal(found.length, 1);
-      await sh(`curl -f http://${found[0]}:4512/leader`);
+      await sh(`curl -f --max-time 0.5 http://${found[0]}:4512/leader`);
     };
     const follow = (what: string) =>
       Promise.all([
@@ -115,6 +115,11 @@ trial(
     await follow("kill -9");
     killed.start();
     await killed.whenReady();
+    const frozen = await cluster.leader();
+    frozen.pause();
+    await follow("SIGSTOP");
+    frozen.resume();
+    await follow("SIGCONT");
     const lost = await cluster.leader();
     const place = cluster.nodes.indexOf(lost);
     await cluster.cut([0, 1, 2].flatMap((other) => [`${place}>${other}`, `${other}>${place}`]));

@@ -8,14 +8,9 @@ import { isIPv4 } from "node:net";
 import { formatHostPort, parseListenAddress } from "../../config/values.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
-import {
-  type ClusterShape,
-  composeFile,
-  dnsFile,
-  haproxyFile,
-  keepalivedFile,
-  prometheusFile,
-} from "./gen_files.ts";
+import { composeFile, dnsFile, keepalivedFile, prometheusFile } from "./gen_files.ts";
+import { haproxyFile } from "./gen_haproxy.ts";
+import type { ClusterShape } from "./gen_shape.ts";
 import type { MemberRow } from "../cluster/members_verb.ts";
 import { printJson } from "../support/output.ts";
 import {

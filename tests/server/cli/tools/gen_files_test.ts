@@ -3,10 +3,10 @@ import { parse } from "npm:yaml@2.9.1";
 import {
   composeFile,
   dnsFile,
-  haproxyFile,
   keepalivedFile,
   prometheusFile,
 } from "../../../../server/cli/tools/gen_files.ts";
+import { haproxyFile } from "../../../../server/cli/tools/gen_haproxy.ts";
 
 const members = ["data", "data", "witness", "learner"].map((role, index) => (
   { name: "abcd"[index], role, zone: "1", url: `http://10.0.0.${index + 1}:4512` }
@@ -24,13 +24,27 @@ Deno.test("haproxyFile() takes nodes with data, checks certificates, and spreads
     file,
     /server b b.example:443 ssl verify required ca-file "\/ca" verifyhost b.example\n +server d/,
   );
-  doesNotMatch(file, /server c |use-server/);
+  doesNotMatch(file, /server c |leader\//);
 });
 
 Deno.test("keepalivedFile() asks its own node, and talks to the other data nodes", () => {
   const options = { node: "b", address: "10.0.0.9", interface: "eth1", routerId: 7 };
   match(keepalivedFile(shape, options), /10.0.0.2:4512\/leader[^]*unicast_peer \{\s+10.0.0.1\s+\}/);
   throws(() => keepalivedFile(shape, { ...options, node: "c" }), /the data nodes are a, b$/);
+});
+
+Deno.test("a file either needs no access to the CA file, or says who does", () => {
+  const secure = {
+    ...shape,
+    members: members.map((member) => ({ ...member, url: member.url.replace("http", "https") })),
+    caPath: "/etc/ankylo/ca.pem",
+  };
+  const options = { node: "b", address: "10.0.0.9", interface: "eth1", routerId: 7 };
+  doesNotMatch(keepalivedFile(secure, options), /ca\.pem/);
+  for (const file of [dnsFile(secure), prometheusFile(secure)]) {
+    match(file, /^# .* able to read "\/etc\/ankylo\/ca.pem"/m);
+  }
+  doesNotMatch(dnsFile(secure), /--insecure/);
 });
 
 Deno.test("an address that cannot work is refused", () => {

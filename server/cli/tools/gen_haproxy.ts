@@ -1,0 +1,134 @@
+/**
+ * The file that `ankylo gen haproxy` prints.
+ *
+ * @module
+ */
+import { isIP } from "node:net";
+import { type ClusterShape, linesOf, quoted, renewal, targetsOf } from "./gen_shape.ts";
+
+/**
+ * Returns `haproxy.cfg`.
+ *
+ * A server of HAProxy has one check, but a node needs several: one that stops new requests quickly, and one that closes
+ * connections only if the node is silent while others work. So the checks of the two backends with traffic ask a
+ * frontend of HAProxy itself, which combines the probes of all nodes.
+ */
+export function haproxyFile(
+  shape: ClusterShape,
+  { listen, balance, maxLag }: Readonly<Record<"listen" | "balance" | "maxLag", string>>,
+): string {
+  const targets = targetsOf(shape, ["data", "learner"]);
+  const servers = linesOf(targets, ({ name, scheme, host, port }) => {
+    const line = `  server ${name} ${host}:${port}`;
+    if (scheme === "http") return line;
+    // HAProxy finds only names in a certificate, no addresses.
+    const named = isIP(host.replaceAll(/[[\]]/g, "")) === 0 ? ` verifyhost ${host}` : "";
+    return `${line} ssl verify required ca-file ${quoted(shape.caPath ?? "@system-ca")}${named}`;
+  });
+  const forEach = (lineOf: (name: string) => string): string =>
+    linesOf(targets, ({ name }) => `  ${lineOf(name)}`);
+  const verdictsOf = (backend: string): string =>
+    `\
+  option httpchk
+  http-check send meth GET uri-lf /${backend}/%[srv_name]
+  http-check send-state
+  http-check disable-on-404
+  default-server check addr ${socket} inter 200ms fall 60 rise 1 on-marked-down shutdown-sessions`;
+  // The name of an abstract socket has at most 107 bytes.
+  const socket = `abns@ankylo-${listen.replaceAll(/\W+/g, "-").slice(-90)}`;
+  // With several shards every data node leads some.
+  const hasOneLeader = shape.shardCount <= 1;
+  const leaderProbe = `
+backend leader
+  option httpchk GET /leader
+  default-server check inter 200ms fall 1 rise 1
+${servers}
+`;
+  return `\
+# One address for the whole cluster, http://${listen}. For TLS, add \`ssl crt FILE\` to its \`bind\`.
+${renewal}
+
+defaults
+  mode http
+  # This includes the TLS handshake with a busy node.
+  timeout connect 4s
+  timeout check 2s
+  # A watch may be idle for a long time.
+  timeout client 1h
+  timeout server 1h
+  # Retry on another node after a connection failure, and after a lost response if the request
+  # is idempotent.
+  retries 3
+  option redispatch 1
+  retry-on conn-failure empty-response
+
+frontend ankylo
+  bind ${listen}
+  # Nodes reject the h2c upgrade that Java's HttpClient requests by default.
+  http-request del-header Upgrade
+  acl reads method GET HEAD
+  acl repeats req.hdr(Idempotency-Key) -m found
+  http-request disable-l7-retry unless reads or repeats
+  acl has_replica nbsrv(replicas) gt 0
+  use_backend replicas if reads has_replica
+  default_backend nodes
+
+# Up-to-date replicas. Reads are linearizable on all of them by default.
+backend replicas
+  balance ${balance}
+${verdictsOf("replicas")}
+${servers}
+
+# Ready nodes. Without any, as in an election, the live ones, which queue requests until there is
+# a leader. If no node answers its probes in time, all of them.
+backend nodes
+  balance ${balance}
+${verdictsOf("nodes")}
+  acl is_empty nbsrv(nodes) eq 0
+${
+    forEach((name) =>
+      `use-server ${name} if ${hasOneLeader ? `{ srv_is_up(leader/${name}) } or ` : ""}is_empty`
+    )
+  }
+${servers}
+
+# Answers the checks of the two backends above, from the probes below:
+#   200  Send requests to the node.
+#   404  Send no new requests, and let the running ones finish.
+#   503  The node is silent while another is ready. After 12 seconds (inter times fall), close its
+#        connections. Keep that time above the nodes' --stop-timeout.
+frontend verdicts
+  bind ${socket}
+  acl has_ready nbsrv(ready) gt 0
+  acl has_live nbsrv(live) gt 0
+  acl is_unused req.fhdr(X-Haproxy-Server-State) -m beg NOLB DOWN
+${
+    linesOf(targets, ({ name }) =>
+      `\
+  http-request return status 200 if { path /replicas/${name} } { srv_is_up(fresh/${name}) }
+  http-request return status 200 if { path /nodes/${name} } { srv_is_up(ready/${name}) }
+  http-request return status 200 if { path /nodes/${name} } { srv_is_up(live/${name}) } !has_ready
+  http-request return status 404 if { path_end /${name} } { srv_is_up(live/${name}) }`)
+  }
+  http-request return status 200 if { path_beg /nodes/ } !has_ready !has_live
+  http-request return status 503 if has_ready is_unused
+  http-request return status 404
+
+# The remaining backends only probe the nodes. They receive no requests.
+backend live
+  option httpchk GET /livez
+  timeout check 4s
+  default-server check inter 2s downinter 500ms fall 1 rise 1
+${servers}
+
+backend ready
+  option httpchk GET /readyz
+  default-server check inter 1s fastinter 200ms downinter 500ms fall 2 rise 1
+${servers}
+
+backend fresh
+  option httpchk GET /replica?max_lag=${maxLag}
+  default-server check inter 1s fastinter 200ms downinter 500ms fall 2 rise 1
+${servers}
+${hasOneLeader ? leaderProbe : ""}`;
+}
