@@ -81,19 +81,29 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     operation: "getReplica",
     traits: traits.localUnaudited,
     summary: "Check that the node's replication lag is within max_lag",
-    parameters: { max_lag: "Maximum acceptable replication lag; unlimited by default" },
+    parameters: {
+      max_lag:
+        "Maximum acceptable replication lag, on a standby behind its primary; unlimited by default",
+    },
     query: { max_lag: duration() },
     answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),
     problems,
     async handle(exchange, { max_lag: lagMsMax = Infinity }) {
-      const { lagMs = Infinity, absence } = await machineState(exchange.context);
-      const { closing, cluster: { removal } } = exchange.context;
+      const { lagMs: replicaLagMs = Infinity, absence } = await machineState(exchange.context);
+      const { closing, cluster: { removal }, node } = exchange.context;
+      // A standby's replicas can be in step with each other and far behind the primary.
+      const standby = node.standby?.here;
+      const isFollowing = standby !== undefined && standby.end === undefined;
+      const lagMs = isFollowing ? Math.max(replicaLagMs, standby.lagMs) : replicaLagMs;
       const refuse = (code: ProblemCode, reason: string, details?: ProblemDetails) =>
         exchange.problem(code, `Replica unavailable: ${reason}`, { replica: false, ...details });
       if (closing.aborted) return refuse("stopping", "the server is stopping");
       if (removal !== undefined) return refuse("removed", removal);
       if (lagMs === Infinity) {
         return refuse("no_leader", absence || "this node holds no data, or none yet");
+      }
+      if (isFollowing && standby.position === 0) {
+        return refuse("no_leader", "the standby has no data of its primary yet");
       }
       const wholeMs = Math.round(lagMs);
       return lagMs > lagMsMax

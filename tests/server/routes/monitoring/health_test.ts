@@ -134,3 +134,18 @@ Deno.test("a removed node says so, and only answers requests about itself", asyn
     equal((await (await h.send("GET", path)).json()).removed, h.cluster.removal);
   }
 });
+
+Deno.test("/replica counts the lag of a standby behind its primary, until it is promoted", async () => {
+  const here = { lagMs: 153_000, position: 1, end: undefined as string | undefined };
+  const standby = { here } as unknown as NonNullable<ReturnType<typeof idleNode>["standby"]>;
+  const h = harness({}, idleNode({ standby }));
+  const lagOf = async (path: string) => (await (await h.send("GET", path)).json()).lagMs;
+  const late = await problem(await h.send("GET", "/replica?max_lag=2s"), 503, "no_leader");
+  equal(late.lagMs, 153_000);
+  equal((await h.send("GET", "/replica?max_lag=5m")).status, 200);
+  equal(await lagOf("/replica"), 153_000);
+  here.position = 0;
+  await problem(await h.send("GET", "/replica"), 503, "no_leader");
+  here.end = "promoted";
+  equal(await lagOf("/replica?max_lag=2s"), 0);
+});
