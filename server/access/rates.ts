@@ -103,7 +103,10 @@ export async function operationCountOf(
 ): Promise<number> {
   try {
     if (countOperations !== undefined) return await countOperations(body, parsed);
-  } catch {
+  } catch (error) {
+    // A node with more memory might accept the body, whose operations would then go uncounted.
+    const code = error instanceof RequestError ? error.code : undefined;
+    if (code === "request_too_large" || code === "overloaded") throw error;
     // The node that gets it says what is wrong with it.
   }
   return 1;

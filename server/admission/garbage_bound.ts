@@ -45,7 +45,8 @@ export interface Heap {
   startCollection(): void;
 }
 
-const ownHeap: Heap = {
+/** The heap of this thread. */
+export const ownHeap: Heap = {
   usage: () => Deno.memoryUsage(),
   // `gc()` would block the thread for the whole collection. A large allocation starts incremental marking instead,
   // and never becomes resident because it is released untouched.

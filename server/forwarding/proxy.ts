@@ -22,6 +22,7 @@
 import { type CallEffect, isUncertain, retry, ShardError, untilReplaced } from "../node/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import { operationCountOf } from "../access/rates.ts";
+import { bodyExpansions } from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -115,7 +116,11 @@ export class Proxy {
         "Cannot serve the request: this node holds no data, and the request was already forwarded",
       );
     }
-    const limits = { sizeBytesMax: batchSizeBytesMax, code: "request_too_large" } as const;
+    const limits = {
+      sizeBytesMax: batchSizeBytesMax,
+      code: "request_too_large",
+      expansion: bodyExpansions.passed,
+    } as const;
     const waitMs = traits.isLongPoll ? waitMsIn(exchange.query) : 0;
     if (waitMs > 0) {
       const endMs = exchange.startedAtMs + timeoutMsMax;

@@ -4,12 +4,13 @@
  *
  * A large body takes memory as it arrives. If its declared length counted, a few clients that send
  * nothing could keep all others out. Small bodies are not counted, so that they get in beside large
- * ones.
+ * ones. A body that the node could not process within its memory limit is refused by its length.
  *
  * @module
  */
 import { type Clock, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
+import { bodyExpansions } from "../admission/request_memory.ts";
 import { RequestError } from "../wire/errors.ts";
 import { takeBufferedBody } from "../wire/fast_request.ts";
 import type { Shares } from "./shares.ts";
@@ -23,6 +24,8 @@ export interface BodyLimits {
   readonly sizeBytesMax: number;
   /** Code of the error for a larger body. */
   readonly code: "value_too_large" | "request_too_large";
+  /** Peak memory for each of its bytes; `bodyExpansions.stored` by default. */
+  readonly expansion?: number;
   /** Set if many connections send large bodies. */
   readonly isCrowded?: boolean;
 }
@@ -38,6 +41,10 @@ export interface BodyOwner {
   reservedSizeBytes: number;
   readonly caller: Pick<Caller, "tenant" | "isEnded">;
   header(name: string): string | null;
+  /** Returns the size of the largest body that fits within the memory limit. */
+  fittingSizeBytes?(limits: BodyLimits): number;
+  /** Raises the memory reserved for processing the body to a total, or throws. */
+  reserveMemory?(totalBytes: number): void;
   /** May delay the result of `read`. A callback, because a further promise is measurable on a put. */
   bodyReceived?(
     bytes: Uint8Array<ArrayBuffer>,
@@ -109,9 +116,11 @@ export class BodyReader {
   async #readChunks(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
     const { body } = owner.request;
     if (body === null) return received(owner, new Uint8Array(0));
-    const reader = limits.isCrowded === true
-      ? smallReads(body, Number(owner.header("content-length")))
-      : body.getReader();
+    const fittingBytes = owner.fittingSizeBytes?.(limits) ?? Infinity;
+    const declaredBytes = Number(owner.header("content-length"));
+    if (declaredBytes > fittingBytes) throw beyondMemory(fittingBytes, `${declaredBytes} bytes`);
+    const { expansion = bodyExpansions.stored } = limits;
+    const reader = limits.isCrowded === true ? smallReads(body, declaredBytes) : body.getReader();
     const cancel = () => void reader.cancel().catch(() => undefined);
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
@@ -123,7 +132,12 @@ export class BodyReader {
         cancel();
         throw tooLarge(limits, `more than ${limits.sizeBytesMax} bytes`);
       }
+      if (sizeBytes > fittingBytes) {
+        cancel();
+        throw beyondMemory(fittingBytes, `more than ${fittingBytes} bytes`);
+      }
       this.#reserve(owner, value.length);
+      owner.reserveMemory?.(expansion * sizeBytes);
       chunks.push(value);
     }
     if (
@@ -299,6 +313,15 @@ function tooLarge({ code, sizeBytesMax }: BodyLimits, found: string): RequestErr
     code,
     `Cannot accept a body of ${found}: the limit is ${sizeBytesMax} bytes`,
     { limit: sizeBytesMax },
+  );
+}
+
+function beyondMemory(limit: number, found: string): RequestError {
+  return new RequestError(
+    "request_too_large",
+    `Cannot accept a body of ${found}: this node's memory limit allows ${limit} bytes; ` +
+      "split the request, or raise the limit",
+    { limit },
   );
 }
 

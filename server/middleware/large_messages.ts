@@ -7,9 +7,12 @@
  * @module
  */
 import { finishSteps, joinInSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
+import { bodyExpansions } from "../admission/request_memory.ts";
+import { BodySurvey, type SurveyLimits } from "../wire/body_survey.ts";
 import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
 import { packInSteps, unpackInSteps } from "../wire/message_pack.ts";
+import { surveyMessagePack } from "../wire/message_pack_survey.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Message } from "./request_parsing.ts";
 import { parseExactJsonInSteps } from "../wire/exact_json.ts";
@@ -23,18 +26,32 @@ const encoder = new TextEncoder();
 /** The last large response in the queue of each server. Never rejects. */
 const queues = new WeakMap<object, Promise<unknown>>();
 
+/** What a route expects of a body that may be large. */
+export type MessageShape = Pick<SurveyLimits, "fields" | "hasIndependentItems">;
+
 /** As `Exchange.readMessage`, for a body that may be large. */
-export async function readLargeMessage(exchange: Exchange, sizeBytesMax: number): Promise<Message> {
+export async function readLargeMessage(
+  exchange: Exchange,
+  sizeBytesMax: number,
+  shape: MessageShape = {},
+): Promise<Message> {
   const bytes = await exchange.resources.readBody({ sizeBytesMax, code: "request_too_large" });
-  return parseLargeMessage(exchange, bytes);
+  return parseLargeMessage(exchange, bytes, shape);
 }
 
-/** As `Exchange.messageOf`, for a body that may be large. Numbers keep their digits. */
+/**
+ * As `Exchange.messageOf`, for a body that may be large. Numbers keep their digits.
+ *
+ * @param shape By default, that of any route.
+ */
 export function parseLargeMessage(
   exchange: Exchange,
   bytes: Uint8Array,
+  shape: MessageShape = { hasIndependentItems: true },
 ): Message | Promise<Message> {
-  if (bytes.length > smallSizeBytesMax) return parseInSlices(exchange, bytes);
+  if (bytes.length > Math.min(smallSizeBytesMax, exchange.resources.unscannedBytesMax)) {
+    return parseInSlices(exchange, bytes, shape);
+  }
   // Even a small body needs several steps if it has thousands of long numbers.
   let rest: Steps<unknown> | undefined;
   const message = exchange.messageOf(bytes, (text) => {
@@ -55,12 +72,26 @@ async function finishParsing(
   return { ...message, value: exchange.asked };
 }
 
-async function parseInSlices(exchange: Exchange, bytes: Uint8Array): Promise<Message> {
+async function parseInSlices(
+  exchange: Exchange,
+  bytes: Uint8Array,
+  shape: MessageShape,
+): Promise<Message> {
   const form = formOfBody(exchange.header("content-type"));
-  const steps = form === "json" ? parseJsonInSteps(bytes) : unpackInSteps(bytes);
-  const { clock } = exchange.context;
+  const { clock, config: { valueSizeBytesMax } } = exchange.context;
+  const survey = new BodySurvey({
+    ...shape,
+    valueSizeBytesMax,
+    reserve: (heapBytes) =>
+      exchange.resources.reserveMemory(bodyExpansions.stored * bytes.length, heapBytes),
+  });
+  exchange.resources.checkResidentMemory();
   // This turn may already have copied the body.
   await clock.yield();
+  if (form === "msgpack") await runSteps(surveyMessagePack(bytes, survey), clock);
+  const steps = form === "json"
+    ? parseJsonInSteps(bytes, survey)
+    : unpackInSteps(bytes, survey.skipped);
   exchange.asked = await runSteps(steps, clock);
   return { form, bytes, value: exchange.asked };
 }

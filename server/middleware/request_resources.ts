@@ -13,6 +13,11 @@ import {
   smallBodyBytes,
   type Workload,
 } from "../admission/controller.ts";
+import {
+  bodyExpansions,
+  type MemoryUser,
+  type RequestMemory,
+} from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { batchOperationCountMax } from "../wire/limits.ts";
@@ -36,6 +41,7 @@ export interface ResourcePools {
   /** Requests in progress, queued ones included. */
   readonly inWorkCount: number;
   readonly bodies: BodyReader;
+  readonly memory: RequestMemory;
   readonly answers: AnswerMemory;
   readonly reads: ReadTurns;
   readonly authenticator: { readonly isShared: boolean; look(): void };
@@ -64,7 +70,7 @@ const chunkedSizeBytes = 65_536;
 const crowdedCount = 32;
 
 /** The resources of one request. `release` must follow once it has been answered. */
-export class RequestResources implements Applicant, BodyOwner {
+export class RequestResources implements Applicant, BodyOwner, MemoryUser {
   readonly request: Request;
   readonly startedAtMs: number;
   /** The admission queue of its route. */
@@ -77,11 +83,12 @@ export class RequestResources implements Applicant, BodyOwner {
   arrivalMs: number | undefined;
   /** Time that it has only waited for a change. */
   waitedMs = 0;
-  // `Applicant` and `BodyOwner` describe these four.
+  // `Applicant`, `BodyOwner` and `MemoryUser` describe these five.
   isUnsheddable = false;
   queuedMs = 0;
   slot: Slot | undefined;
   reservedSizeBytes = 0;
+  workingSizeBytes = 0;
 
   readonly #pools: ResourcePools;
   readonly #user: ResourceUser;
@@ -127,6 +134,7 @@ export class RequestResources implements Applicant, BodyOwner {
   /** Returns the memory of the body, the place and the admission slot. */
   release(status: number, nowMs: number): void {
     if (this.reservedSizeBytes > 0) this.#pools.bodies.release(this);
+    if (this.workingSizeBytes > 0) this.#pools.memory.release(this);
     this.#leave(status, nowMs);
   }
 
@@ -145,10 +153,30 @@ export class RequestResources implements Applicant, BodyOwner {
     if (workload === undefined) return bodies.read(this, limits);
     const length = this.header("content-length");
     const sizeBytes = length === null ? chunkedSizeBytes : parseLength(length);
-    const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax;
+    const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax &&
+      sizeBytes <= this.fittingSizeBytes(limits);
     return isLarge && !this.isUnsheddable
       ? this.#upload(workload, sizeBytes, limits)
       : bodies.read(this, limits, length);
+  }
+
+  fittingSizeBytes({ expansion = bodyExpansions.stored }: BodyLimits): number {
+    return this.#pools.memory.bodySizeBytesMax(expansion);
+  }
+
+  /** @throws {RequestError} as {@linkcode RequestMemory.reserve} does. */
+  reserveMemory(bodyBytes: number, heapBytes?: number): void {
+    this.#pools.memory.reserve(this, bodyBytes, heapBytes);
+  }
+
+  /** @throws {RequestError} as {@linkcode RequestMemory.checkResident} does. */
+  checkResidentMemory(): void {
+    this.#pools.memory.checkResident(this);
+  }
+
+  /** Size of the largest body that may be parsed without an estimate of its elements. */
+  get unscannedBytesMax(): number {
+    return this.#pools.memory.unscannedBytesMax;
   }
 
   /** Waits for admission, now that the cost is known. */

@@ -19,6 +19,7 @@ import {
   type AdmissionStatus,
 } from "../admission/controller.ts";
 import { MemoryGuard } from "../admission/memory_guard.ts";
+import { RequestMemory } from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
@@ -78,6 +79,7 @@ export class RequestServer implements ExchangeHost {
   readonly timeouts: Timeouts;
   readonly admission: AdmissionController;
   readonly bodies: BodyReader;
+  readonly memory: RequestMemory;
   readonly answers: AnswerMemory;
   readonly reads: ReadTurns;
   readonly streams: Shares;
@@ -126,7 +128,9 @@ export class RequestServer implements ExchangeHost {
     this.cursors = new Shares(config.cursorCountMax, isShared);
     this.rates = new Rates(clock, commons);
     this.quotas = new Quotas(context);
-    this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax), clock);
+    this.memory = new RequestMemory(config.memoryLimitBytes, share);
+    const bodyMemory = share(Math.min(config.bodySizeBytesInFlightMax, this.memory.budgetBytes));
+    this.bodies = new BodyReader(this.timeouts, bodyMemory, clock);
     const answerMemory = share(config.answerSizeBytesInFlightMax);
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
     this.reads = new ReadTurns(context, share(config.readSizeBytesInFlightMax));

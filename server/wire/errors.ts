@@ -146,7 +146,7 @@ export const problemKinds = {
   request_too_large: {
     status: 413,
     title: "Request too large",
-    description: "The body exceeds the route's size limit.",
+    description: "The body exceeds the route's size limit, or cannot fit the node's memory limit.",
   },
   value_too_large: {
     status: 413,

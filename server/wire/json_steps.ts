@@ -8,16 +8,26 @@
  * @module
  */
 import type { Steps } from "../../storage/env/mod.ts";
+import type { BodySurvey } from "./body_survey.ts";
 import { RequestError } from "./errors.ts";
 import { parseExactJsonInSteps } from "./exact_json.ts";
-import { ArrayScanner } from "./json_bytes.ts";
+import { ArrayScanner } from "./json_survey.ts";
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Returns what `parseExactJson` would. @throws {RequestError} `invalid_request`. */
-export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): Steps<unknown> {
-  const scanner = new ArrayScanner(bytes, stepSizeBytes);
+/**
+ * Returns what `parseExactJson` would, with an error in the place of each item that the survey skips.
+ *
+ * @throws {RequestError} `invalid_request`, or the refusal of the survey.
+ */
+export function* parseJsonInSteps(
+  bytes: Uint8Array,
+  survey: BodySurvey,
+  stepSizeBytes = 65_536,
+): Steps<unknown> {
+  const scanner = new ArrayScanner(bytes, survey, stepSizeBytes);
   while (scanner.advance()) yield;
+  if (scanner.isInsideValue) throw malformed(`at byte ${bytes.length}`, "it ends inside a value");
   const arrays: unknown[][] = [];
   /** The body, with the content of each array replaced by its number. */
   let outline = "";
@@ -25,6 +35,11 @@ export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): St
   for (const cuts of scanner.arrays) {
     const items: unknown[] = [];
     for (let at = 1; at < cuts.length; at++) {
+      const skipped = survey.skipped.get(cuts[at - 1] + 1);
+      if (skipped !== undefined) {
+        items.push(skipped.error);
+        continue;
+      }
       const where = `in the elements after byte ${cuts[at - 1]}`;
       const some = (yield* parse(
         `[${decodeBody(bytes.subarray(cuts[at - 1] + 1, cuts[at]))}]`,

@@ -10,6 +10,7 @@ import { isUtf8 } from "node:buffer";
 import { type Options, Packr, Unpackr } from "npm:msgpackr@2.1.3/index-no-eval";
 import { jsonDepthMax } from "../node/mod.ts";
 import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
+import type { SkippedItem } from "./body_survey.ts";
 import { RequestError } from "./errors.ts";
 
 /** A larger array element is validated and decoded in separate steps. */
@@ -131,8 +132,15 @@ export function* packInSteps(body: object): Steps<Uint8Array[]> {
   return chunks;
 }
 
-/** As `unpackMessage`, with a step for each element of the arrays in a map. */
-export function* unpackInSteps(bytes: Uint8Array): Steps<unknown> {
+/**
+ * As `unpackMessage`, with a step for each element of the arrays in a map.
+ *
+ * @param skipped Elements that are replaced with their errors, by their start.
+ */
+export function* unpackInSteps(
+  bytes: Uint8Array,
+  skipped?: ReadonlyMap<number, SkippedItem>,
+): Steps<unknown> {
   const map = itemsAt(bytes, 0, { short: 0x80, long: 0xde });
   if (map === undefined) return unpackMessage(bytes);
   let position = map.start;
@@ -151,6 +159,12 @@ export function* unpackInSteps(bytes: Uint8Array): Steps<unknown> {
     else {
       const items: unknown[] = body[name] = [];
       for (position = array.start; items.length < array.count; yield) {
+        const oversized = skipped?.get(position);
+        if (oversized !== undefined) {
+          items.push(oversized.error);
+          position = oversized.end;
+          continue;
+        }
         const item = next(2);
         if (item.bytes.length > smallItemSizeBytesMax) yield;
         items.push(decode(item));
@@ -165,7 +179,7 @@ export function* unpackInSteps(bytes: Uint8Array): Steps<unknown> {
 }
 
 /** Reads the head of a map or an array, by the first tags of that type; undefined for another type. */
-function itemsAt(
+export function itemsAt(
   bytes: Uint8Array,
   position: number,
   tags: { readonly short: number; readonly long: number },
@@ -179,8 +193,8 @@ function itemsAt(
 
 const prototypeName = new TextEncoder().encode("__proto__");
 
-// Bytes after the first one, for 0xc0 to 0xdf. -1: the type is refused. -2: a length follows.
-const fixedSizes: readonly number[] = [
+/** Bytes after the first one, for 0xc0 to 0xdf. -1: the type is refused. -2: a length follows. */
+export const fixedSizes: readonly number[] = [
   0, // nil
   -1, // never used
   0, // false
@@ -266,7 +280,8 @@ function skipMany(bytes: Uint8Array, items: Items): number {
   return position;
 }
 
-function readLength(bytes: Uint8Array, position: number, sizeBytes: number): number {
+/** Reads a big-endian length. @throws {RequestError} if the message ends first. */
+export function readLength(bytes: Uint8Array, position: number, sizeBytes: number): number {
   within(bytes, position + sizeBytes);
   let length = 0;
   for (let index = 0; index < sizeBytes; index++) length = length * 256 + bytes[position + index];
@@ -278,6 +293,7 @@ function within(bytes: Uint8Array, position: number): number {
   return position;
 }
 
-function malformed(reason: string): RequestError {
+/** Returns the error for a body that is not valid MessagePack. */
+export function malformed(reason: string): RequestError {
   return new RequestError("invalid_request", `Cannot read the MessagePack body: ${reason}`);
 }

@@ -101,6 +101,7 @@ const batchFields = {
     list({ anyOf: [schemaOf(operationFields), enqueueSchema] }, batchOperationCountMax),
   ),
 };
+const batchShape = { fields: batchFields, hasIndependentItems: true };
 const status = { const: 200 };
 const result = {
   anyOf: [
@@ -138,7 +139,7 @@ export const batchRoutes: readonly Route[] = [route({
   problems: writeProblems,
   async handle(exchange, query) {
     const { deadlineMs, caller, context: { clock, database } } = exchange;
-    const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax);
+    const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax, batchShape);
     const given = await runSteps(readBatch(exchange, value), clock);
     exchange.touched = { asked: given as Asked };
     exchange.resources.countOperations(given.length);
@@ -200,6 +201,7 @@ function readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | En
   return mapInSteps(
     readFields(batchFields, body).operations,
     (given, index) => {
+      if (given instanceof RequestError) return given;
       try {
         const where = `operations[${index}]`;
         const enqueue = readEnqueue(exchange, given, where);

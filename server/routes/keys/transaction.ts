@@ -94,6 +94,7 @@ const transactionFields = {
   reads: list(readSchema, transactionReadCountMax),
   label: labelField,
 };
+const transactionShape = { fields: transactionFields };
 
 /** Route of transactions. */
 export const transactionRoutes: readonly Route[] = [route({
@@ -133,7 +134,11 @@ export const transactionRoutes: readonly Route[] = [route({
     "patch_too_complex",
   ],
   async handle(exchange) {
-    const { form, bytes, value } = await readLargeMessage(exchange, transactionSizeBytesMax);
+    const { form, bytes, value } = await readLargeMessage(
+      exchange,
+      transactionSizeBytesMax,
+      transactionShape,
+    );
     const { clock } = exchange.context;
     const fields = readFields(transactionFields, value);
     const command = await runSteps(readTransaction(fields, exchange), clock);

@@ -1,13 +1,15 @@
 import { deepEqual, ok, throws } from "node:assert/strict";
+import { BodySurvey } from "../../../server/wire/body_survey.ts";
 import { parseJsonInSteps } from "../../../server/wire/json_steps.ts";
 import { finishSteps } from "../../../storage/env/mod.ts";
 import * as fc from "../../support/fast_check.ts";
 import { parseExactJson } from "../../../server/wire/exact_json.ts";
 
 const encoder = new TextEncoder();
+const survey = (): BodySurvey => new BodySurvey({ valueSizeBytesMax: 1, reserve() {} });
 
 function checkSame(text: string): void {
-  const parse = () => finishSteps(parseJsonInSteps(encoder.encode(text), 1));
+  const parse = () => finishSteps(parseJsonInSteps(encoder.encode(text), survey(), 1));
   let wanted: unknown;
   try {
     wanted = parseExactJson(text);
@@ -30,5 +32,5 @@ Deno.test("parseJsonInSteps() agrees with parseExactJson(), also with one charac
 
 Deno.test("parseJsonInSteps() takes steps for scanning and for parsing", () => {
   const bytes = encoder.encode(JSON.stringify({ list: new Array(1_000).fill(123_456_789) }));
-  ok([...parseJsonInSteps(bytes, 100)].length >= 199);
+  ok([...parseJsonInSteps(bytes, survey(), 100)].length >= 199);
 });

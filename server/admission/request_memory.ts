@@ -1,0 +1,150 @@
+/**
+ * Divides the memory that large requests need while they are parsed, replicated and applied.
+ *
+ * `memory_guard.ts` reacts to memory that is already in use, and its last resort affects every client. One body can
+ * grow faster than that. So a large request reserves an estimate first, and is refused if that does not fit.
+ *
+ * @module
+ */
+import { RequestError } from "../wire/errors.ts";
+import { type Heap, ownHeap } from "./garbage_bound.ts";
+
+const mebibyte = 1_048_576;
+/** Resident size of an idle node. */
+const runtimeBytes = 128 * mebibyte;
+/** Connections are dropped at 90% of the limit, and storage takes a quarter of it. */
+const freeRatio = 0.65;
+/** Smaller requests reserve nothing: admission control bounds their number. */
+const unreservedBytesMax = 16 * mebibyte;
+/** Admission control sees only the size of a body, so a request with more parsed elements reserves in any case. */
+const unreservedHeapBytesMax = 2 * mebibyte;
+/** Bodies that need no scan take at most this many times their size, if 16 are parsed at once. */
+const unscannedExpansion = 16 * 128;
+const unscannedBytesMin = 32_768;
+/** Resident size, as a part of the limit, that a large request may be expected to reach. */
+const residentRatioMax = 0.88;
+/** V8 may enlarge its young generation during a large request. */
+const heapGrowthBytes = 16 * mebibyte;
+
+/** Peak memory for each byte of a body. */
+export const bodyExpansions = {
+  /** Its values are decoded, encoded into commands, logged and stored. */
+  stored: 8,
+  /** It is forwarded, or consumed in bounded parts. */
+  passed: 2,
+} as const;
+
+/** A supply that all threads share, by tenant. */
+export interface MemorySupply {
+  readonly used: number;
+  usedBy(tenant: string): number;
+  hasRoom(tenant: string, amount: number): boolean;
+  take(tenant: string, amount: number): void;
+  give(tenant: string, amount: number): void;
+}
+
+/** A request that reserves memory. */
+export interface MemoryUser {
+  readonly caller: { readonly tenant: string };
+  /** Set by {@linkcode RequestMemory} alone. */
+  workingSizeBytes: number;
+}
+
+/** The memory for the large requests of a node. */
+export class RequestMemory {
+  /** Memory for all of them together. */
+  readonly budgetBytes: number;
+  /** Size of the largest body that may be parsed without an estimate of its elements. */
+  readonly unscannedBytesMax: number;
+  readonly #limitBytes: number;
+  readonly #supply: MemorySupply;
+  readonly #heap: Heap;
+  /** Reservations that have ended since the last collection. */
+  #releasedBytes = 0;
+
+  constructor(
+    memoryLimitBytes: number,
+    supplyOf: (sizeBytes: number) => MemorySupply,
+    heap: Heap = ownHeap,
+  ) {
+    this.#limitBytes = memoryLimitBytes;
+    this.#heap = heap;
+    this.budgetBytes = Math.max(unreservedBytesMax, freeRatio * memoryLimitBytes - runtimeBytes);
+    this.unscannedBytesMax = Math.max(unscannedBytesMin, this.budgetBytes / unscannedExpansion);
+    this.#supply = supplyOf(this.budgetBytes);
+  }
+
+  /** Returns the size of the largest body that fits while no other large request runs. */
+  bodySizeBytesMax(expansion: number): number {
+    return Math.floor(this.budgetBytes / expansion);
+  }
+
+  /**
+   * Raises the reservation of a request. `release` must follow.
+   *
+   * @param bodyBytes Memory for the body so far, and for its copies.
+   * @param heapBytes Memory for its parsed elements.
+   * @throws {RequestError} `request_too_large` if it can never fit, `overloaded` if it does not fit now.
+   */
+  reserve(user: MemoryUser, bodyBytes: number, heapBytes = 0): void {
+    if (bodyBytes <= unreservedBytesMax && heapBytes <= unreservedHeapBytesMax) return;
+    const totalBytes = bodyBytes + heapBytes;
+    const addedBytes = totalBytes - user.workingSizeBytes;
+    if (addedBytes <= 0) return;
+    if (totalBytes > this.budgetBytes) {
+      throw new RequestError(
+        "request_too_large",
+        "Cannot accept the body: its elements do not fit within this node's memory limit; " +
+          "split the request, or raise the limit",
+      );
+    }
+    const supply = this.#supply;
+    const { tenant } = user.caller;
+    // A tenant's share is half of what is free. Its only request may take more, or retrying would never help.
+    const fits = supply.usedBy(tenant) === user.workingSizeBytes
+      ? supply.used + addedBytes <= this.budgetBytes
+      : supply.hasRoom(tenant, addedBytes);
+    if (!fits) {
+      // At once: bodies that arrive side by side would otherwise all be refused in the same turn.
+      this.release(user);
+      throw overloaded();
+    }
+    supply.take(tenant, addedBytes);
+    user.workingSizeBytes = totalBytes;
+  }
+
+  /**
+   * Checks a reservation against the resident size, before the body is parsed. The budget assumes a typical process.
+   *
+   * @throws {RequestError} `overloaded` if other large requests are running, otherwise `request_too_large`.
+   */
+  checkResident({ workingSizeBytes }: MemoryUser): void {
+    if (workingSizeBytes <= unreservedBytesMax) return;
+    // The body is resident already, and some freed memory is reused.
+    const expectedBytes = this.#heap.usage().rss + workingSizeBytes / 2 + heapGrowthBytes;
+    if (expectedBytes <= residentRatioMax * this.#limitBytes) return;
+    if (this.#supply.used > workingSizeBytes) throw overloaded();
+    // The allocator may never return what it has, so only a smaller request is sure to succeed.
+    throw new RequestError(
+      "request_too_large",
+      "Cannot accept the body: this node is too near its memory limit for one of that size; " +
+        "split the request, or raise the limit",
+    );
+  }
+
+  /** Ends the reservation of a request, if it has one. */
+  release(user: MemoryUser): void {
+    if (user.workingSizeBytes === 0) return;
+    this.#supply.give(user.caller.tenant, user.workingSizeBytes);
+    this.#releasedBytes += user.workingSizeBytes;
+    user.workingSizeBytes = 0;
+    if (this.#releasedBytes < this.budgetBytes / 4) return;
+    this.#releasedBytes = 0;
+    // The next request counts on this memory, which V8 might not free until much later.
+    if (this.#heap.usage().rss >= this.#limitBytes / 2) this.#heap.startCollection();
+  }
+}
+
+function overloaded(): RequestError {
+  return new RequestError("overloaded", "Too many large requests are in flight; retry later");
+}
