@@ -8,8 +8,10 @@ import { ago, bytes, count, duration, list, many, percent } from "./words.js";
 const votes = ({ role }) => role === "data" || role === "witness";
 
 /** Returns `{ tone, headline, detail }`; `tone` is `good`, `warning` or `critical`. */
-export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems, nonVoters }) {
-  const voters = nodes.filter((node) => votes(node) && !nonVoters?.includes(node.name));
+export function judge(
+  { nodes, shards, canWrite, canLoseCount, standby, problems, nonVoters = [] },
+) {
+  const voters = nodes.filter((node) => votes(node) && !nonVoters.includes(node.name));
   const living = voters.filter(({ alive }) => alive);
   const silent = nodes.filter(({ alive }) => !alive);
   const [worst] = problems;

@@ -87,10 +87,10 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     },
     query: { max_lag: duration() },
     answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),
-    problems,
+    problems: [...problems, "read_only"],
     async handle(exchange, { max_lag: lagMsMax = Infinity }) {
       const { lagMs: replicaLagMs = Infinity, absence } = await machineState(exchange.context);
-      const { closing, cluster: { removal }, node } = exchange.context;
+      const { closing, cluster: { removal, successor }, node } = exchange.context;
       // A standby's replicas can be in step with each other and far behind the primary.
       const standby = node.standby?.here;
       const isFollowing = standby !== undefined && standby.end === undefined;
@@ -99,6 +99,7 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
         exchange.problem(code, `Replica unavailable: ${reason}`, { replica: false, ...details });
       if (closing.aborted) return refuse("stopping", "the server is stopping");
       if (removal !== undefined) return refuse("removed", removal);
+      if (successor !== undefined) return refuse("read_only", `its successor is ${successor}`);
       if (lagMs === Infinity) {
         return refuse("no_leader", absence || "this node holds no data, or none yet");
       }
@@ -171,9 +172,10 @@ async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
     );
   }
   const { damage, shortage, absence, slowSyncMs } = await machineState(exchange.context);
-  const { clockProblem } = exchange.context.cluster;
+  const { clockProblem, successor } = exchange.context.cluster;
   const warnings = [
     lack,
+    successor && `The cluster is read-only after a switchover to ${successor}`,
     absence && `A data thread is unavailable: ${absence}`,
     damage && `${isFilesReport(damage) ? "Data files were lost" : "Data is corrupt"}: ${damage}`,
     shortage && `The disk is full: ${shortage}`,

@@ -46,6 +46,7 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
         }
         const { problems } = JSON.parse((await onEast("status", "-o", "json")).stdout);
         equal(problems[0].code, "switched_over");
+        equal((await (await fetch(`${east.url}/replica`)).json()).code, "read_only");
         const stale = await onEast("get", "k");
         equal(stale.stdout.trim(), "last");
         match(stale.stderr, /^warning: former_primary: /);
