@@ -13,10 +13,10 @@ import { localTimeText } from "../support/moment_argument.ts";
 import { Progress } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import {
+  clientOf,
   diskOf,
   type KeyOptions,
   moment as serverMoment,
-  rangeClientOf,
   type ServerVerbOptions,
 } from "../support/verb_options.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
@@ -91,7 +91,7 @@ export function keysInArchive(
  *
  * @param source.to A time or a versionstamp; undefined for the present.
  * @param source.folder A temporary directory, which the caller removes.
- * @throws {CliError} `not_covered` if the versions are not retained.
+ * @throws {CliError} `not_covered` if the versions are not retained; `forbidden` unless the token can read them all.
  */
 export async function copyRetainedKeys(
   io: CliIo,
@@ -99,7 +99,7 @@ export async function copyRetainedKeys(
   { to, folder }: { readonly to: string | undefined; readonly folder: string },
 ): Promise<PastKeys & { readonly isEmpty: boolean }> {
   // A broken stream resumes at the session's version, so this client must never see a later one.
-  const client = rangeClientOf(io, options).retryOverload(io);
+  const client = clientOf(io, options).retryOverload(io);
   const prefix = prefixText(options.prefix, options.keyBase64);
   const range = rangeOf(prefix, options.isExactKey);
   const path = `${folder}/retained`;
@@ -112,6 +112,13 @@ export async function copyRetainedKeys(
     const headers = { accept: "application/x-ndjson" };
     const response = await client.send(`/v1/kv${queryOf(first)}`, { headers });
     await response.bytes();
+    // The hidden keys would count as absent at the target.
+    if (response.headers.has("ankylo-cut")) {
+      throw new CliError(
+        "forbidden",
+        "Cannot restore: the token can read only part of the prefix; use a longer prefix",
+      );
+    }
     const at = response.headers.get("ankylo-session") ?? "";
     const version = parseVersionstamp(at);
     if (version === undefined) {
@@ -131,8 +138,13 @@ export async function copyRetainedKeys(
     if (isEmpty) await checkRetention(client, { prefix, version });
     return { version, origin: "retained", isEmpty, entries: () => exactEntries(linesOf(path)) };
   } catch (error) {
-    throw notRetained(error) ?? error;
+    throw notRetained(error, options) ?? error;
   }
+}
+
+/** Returns the error for a target that retained versions cannot provide. */
+export function notCovered(reason: string, cause?: unknown): CliError {
+  return new CliError("not_covered", `Cannot restore from retained versions: ${reason}`, { cause });
 }
 
 /** Writes lines to a file that only this user can read. */
@@ -165,14 +177,20 @@ async function* chunksOf(lines: AsyncIterable<string>): AsyncGenerator<string, v
 
 /**
  * Refuses a target beyond the retention period. Until its first vacuum, a cluster reads any time before its creation as
- * empty, and `--delete-new` would then delete every key.
+ * empty, and `--delete-new` would then delete every key. A token that cannot check this cannot see the archive either,
+ * which may hold the keys of an earlier cluster.
  */
 async function checkRetention(
   client: ServerCalls,
   { prefix, version }: { readonly prefix: string; readonly version: number },
 ): Promise<void> {
   const answer = await client.json("/v1/admin/retention", { accepted: [403] });
-  if (answer.code === "forbidden") return;
+  if (answer.code === "forbidden") {
+    throw notCovered(
+      "they have no such key at the target, and this token cannot check that they cover it; " +
+        "check --to, or use `ankylo del` to delete the present keys",
+    );
+  }
   const rules = (answer.rules as Record<string, string | undefined>[]).filter((rule) => {
     const ruled = prefixText(rule.prefix ?? rule.prefixBase64, rule.prefix === undefined);
     return ruled.startsWith(prefix) || prefix.startsWith(ruled);
@@ -183,17 +201,16 @@ async function checkRetention(
 }
 
 /** Translates the server's refusal of an old version. */
-function notRetained(error: unknown): CliError | undefined {
+function notRetained(error: unknown, { isExactKey }: KeySelection): CliError | undefined {
   if (!(error instanceof CliError) || !/^version_(vacuumed|abandoned)$/.test(error.code)) return;
   const oldest = parseVersionstamp(`${(error.cause as { oldest?: string } | undefined)?.oldest}`);
-  return notCovered(oldest === undefined ? error.message : earliestText(oldest), error);
+  if (oldest === undefined) return notCovered(error.message, error);
+  // The restore reads a range, which such a rule does not extend.
+  const advice = isExactKey === true ? "; under a versions=N rule, try `ankylo undelete`" : "";
+  return notCovered(`${earliestText(oldest)}, which advances with the clock${advice}`, error);
 }
 
 function earliestText(version: number): string {
   return `the target is beyond the retention period; the earliest possible one is ` +
     `${localTimeText(version)} (--to ${versionstampText(version)})`;
-}
-
-function notCovered(reason: string, cause?: unknown): CliError {
-  return new CliError("not_covered", `Cannot restore from retained versions: ${reason}`, { cause });
 }

@@ -19,7 +19,7 @@ import { localTimeText, readMoment, withLocalTimes } from "../support/moment_arg
 import { clientOf } from "../support/verb_options.ts";
 import { UncoveredError } from "./archive_moment.ts";
 import type { ArchiveOptions } from "./archive_options.ts";
-import { copyRetainedKeys, keysInArchive } from "./past_keys.ts";
+import { copyRetainedKeys, keysInArchive, notCovered } from "./past_keys.ts";
 import { showPlan, showRetainedPlan } from "./restore_plan.ts";
 import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
 import { openRestoreSource } from "./restore_source.ts";
@@ -84,7 +84,7 @@ async function sourcesFor(io: CliIo, options: LiveOptions): Promise<readonly Sou
   const isStalled = archives.every((one) => one.protected === false || Boolean(one.waiting));
   // Only the archive knows whether a restore point has this name.
   const isRetainedFirst = isStalled && asked.name === undefined;
-  return [...isRetainedFirst ? [retainedIfAny] : [], archived, retained];
+  return [...isRetainedFirst ? [retainedIfAny] : [], archived, retainedInstead];
 }
 
 /** Tells whether an error means that a source cannot provide the target, so that the other may be tried. */
@@ -100,16 +100,21 @@ const archived: Source = async (io, options, folder) => {
   return () => restorePrefix(io, options, { past, folder });
 };
 
-const retained: Source = retainedSource({ needsKeys: false });
+const retained: Source = retainedSource({ ifEmpty: "accept" });
 /** A cluster that was created after the target had no keys then, but an earlier timeline in its archive may. */
-const retainedIfAny: Source = retainedSource({ needsKeys: true });
+const retainedIfAny: Source = retainedSource({ ifEmpty: "skip" });
+/** For the same reason, an empty result cannot stand in for an archive that has failed. */
+const retainedInstead: Source = retainedSource({ ifEmpty: "refuse" });
 
-function retainedSource({ needsKeys }: { readonly needsKeys: boolean }): Source {
+function retainedSource({ ifEmpty }: { readonly ifEmpty: "accept" | "skip" | "refuse" }): Source {
   return async (io, options, folder) => {
     const to = readMoment(options.to, Date.now()).kind === "latest" ? undefined : options.to;
     const startMs = performance.now();
     const past = await copyRetainedKeys(io, options, { to, folder });
-    if (past.isEmpty && needsKeys) return undefined;
+    if (past.isEmpty && ifEmpty === "skip") return undefined;
+    if (past.isEmpty && ifEmpty === "refuse") {
+      throw notCovered("they have no such key at the target");
+    }
     io.writeError(`recovery target ${localTimeText(past.version)}, from retained versions\n`);
     if (past.isEmpty) io.writeError("no such key existed at the recovery target\n");
     if (options.dryRun === true) return () => showRetainedPlan(io, options, { past, startMs });

@@ -22,7 +22,7 @@ import { shownKey } from "../support/entry_text.ts";
 import { type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
 import { counted, grouped, printJson, printTable, Progress, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
-import { clientOf, type KeyOptions, type ServerVerbOptions } from "../support/verb_options.ts";
+import { type KeyOptions, rangeClientOf, type ServerVerbOptions } from "../support/verb_options.ts";
 import { exactEntries, type ExactEntry } from "./exact_entries.ts";
 import { linesOf, type PastKeys, rangeOf, writeLines } from "./past_keys.ts";
 
@@ -85,7 +85,7 @@ export async function restorePrefix(
   options: PrefixOptions,
   { past, folder }: { readonly past: PastKeys; readonly folder: string },
 ): Promise<void> {
-  const client = clientOf(io, options).retryOverload(io);
+  const client = rangeClientOf(io, options).retryOverload(io);
   const path = `${folder}/differences`;
   const { leased, ...counts } = await writeDifferences(path, { past, client, options });
   await showDifferences(io, path, { counts, options, origin: past.origin });

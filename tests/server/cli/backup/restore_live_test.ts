@@ -146,6 +146,17 @@ Deno.test("retained versions stand in for an archive that lacks the target or is
     await withNode(async (run) => {
       await json(run, "restore", "-p", "user/", "--to", to, "--key-file", archiveKeyFile);
       deepEqual(await valuesOf(run, "user/"), users);
+      // Without its key the archive is unreadable, and the empty past must not stand in for it.
+      const { exitCode, stderr } = await run([
+        "restore",
+        "-p",
+        "user/",
+        "--to",
+        to,
+        "--delete-new",
+      ]);
+      equal(exitCode, 1, stderr);
+      deepEqual(await valuesOf(run, "user/"), users);
     }, { archive: `file://${folder}/archive`, archiveKeyFile });
   });
 });
@@ -160,5 +171,46 @@ Deno.test("a token with rights on one prefix restores it from retained versions"
     const shop: RunVerb = (args) => cli([...args, "--url", url, "--token", token]);
     await json(shop, "restore", "--to", await deleteUsers(shop), "--prefix", "user/");
     deepEqual(await valuesOf(shop, "user/"), users);
+    // This is within the retention period, but before the cluster was created.
+    const early = await shop(["restore", "--to", "9 minutes ago", "-p", "user/", "--delete-new"]);
+    match(early.stderr, /not_covered: .*token/);
+    deepEqual(await valuesOf(shop, "user/"), users);
   }, { accessToken });
+});
+
+Deno.test("a restore from retained versions refuses a prefix that the token can read only partly", {
+  ignore: !isLongRun,
+}, async () => {
+  const accessToken = "a".repeat(32);
+  await withNode(async (run, { url }) => {
+    const admin: RunVerb = (args) => run([...args, "--token", accessToken]);
+    const rights = ["--write", "user/a/", "--write", "copy/"];
+    const [{ token }] = await json(admin, "token", "create", "part", ...rights);
+    const part: RunVerb = (args) => cli([...args, "--url", url, "--token", token]);
+    for (const key of ["user/a/1", "user/b/1"]) await json(admin, "put", key, "v");
+    const [{ versionstamp }] = await json(admin, "put", "copy/b/1", "v");
+    const restore = ["restore", "--to", versionstamp, "--delete-new"];
+    const { stderr } = await part([...restore, "-p", "user/", "--into-prefix", "copy/"]);
+    match(stderr, /forbidden: .*part of the prefix/);
+    await json(part, ...restore, "-p", "user/a/", "--into-prefix", "copy/a/");
+    deepEqual(await valuesOf(admin, "copy/"), ["copy/a/1 v", "copy/b/1 v"]);
+    const into = await part([...restore, "-p", "copy/", "--into-prefix", "user/", "--diff"]);
+    match(into.stderr, /filtered to the keys that the token can read/);
+  }, { accessToken });
+});
+
+Deno.test("a restore of a key under a rule by count points to undelete", {
+  ignore: !isLongRun,
+}, async () => {
+  await withNode(async (run) => {
+    await json(run, "retention", "set", "user/", "versions=5");
+    const to = await deleteUsers(run);
+    await untilHolds(async () => {
+      await json(run, "put", "other", "1");
+      const { stderr } = await run(["restore", "--to", to, "--key", "user/1", "--diff"]);
+      match(stderr, /not_covered: .*ankylo undelete/);
+    });
+    await json(run, "undelete", "user/1", "--to", to);
+    deepEqual(await valuesOf(run, "user/"), ["user/1 Ada"]);
+  }, { retention: "1s" });
 });
