@@ -207,7 +207,7 @@ function notRetained(error: unknown, { isExactKey }: KeySelection): CliError | u
   if (oldest === undefined) return notCovered(error.message, error);
   // The restore reads a range, which such a rule does not extend.
   const advice = isExactKey === true ? "; under a versions=N rule, try `ankylo undelete`" : "";
-  return notCovered(`${earliestText(oldest)}, which advances with the clock${advice}`, error);
+  return notCovered(`${earliestText(oldest)}; older targets need an archive${advice}`, error);
 }
 
 function earliestText(version: number): string {
