@@ -8,7 +8,7 @@
  * | ----------- | ---------------------------------------------------------------------------------------- |
  * | `continues` | One brief flush. The remaining nodes archive the rest.                                   |
  * | `ends`      | Pause writes on all nodes, wait for those in progress, flush, and tell all nodes so.     |
- * | `ended`     | Check that this node knows of no write beyond the archive.                               |
+ * | `ended`     | Extend a pause in progress, and check that no known write is beyond the archive.         |
  *
  * Invariants (`tests/models/backup/stop.ts`):
  *
@@ -66,6 +66,8 @@ const patienceMs = 2_000;
 /** Time for which another node's completion of an archive replaces a flush. */
 const completionMsMax = 5_000;
 const lastNoticeMsMax = 500;
+/** Attempts end this much before the timeout, at which a supervisor may kill the process and lose its report. */
+const reportMsMax = 500;
 /** A hold lasts this long beyond the time that its owner needs to close its groups. */
 const holdMarginMs = 5_000;
 const preference: readonly ArchiverStanding[] = ["working", "warm", "cold"];
@@ -76,6 +78,8 @@ export class CleanStop {
   readonly #peers: StopPeers;
   readonly #tasks = new Map<string, Task>();
   readonly #startedMicros: number;
+  /** The members that have taken no part in this stop, because their protocol is too old. */
+  readonly #olderNames = new Set<string>();
   #hold: HoldRequest | undefined;
 
   constructor(config: CleanStopConfig) {
@@ -84,14 +88,15 @@ export class CleanStop {
     this.#startedMicros = config.node.clock.wallMicros();
   }
 
-  /** Resolves once the node may close, or shortly after the deadline. Logs `archive_incomplete` for what is missing. */
-  async run(deadlineMs: number): Promise<void> {
+  /** Resolves once the node may close, or at about `endMs`. Logs `archive_incomplete` for what is missing. */
+  async run(endMs: number): Promise<void> {
     const { node, writes, archives, isRemoved } = this.#config;
     const { clock, machine } = node;
     writes.beginStop();
     this.#add(machine.state.archives.map(({ target }) => target));
     this.#add(Object.keys(archives.standings()));
     if (this.#tasks.size === 0 || node.isStandby?.() === true || isRemoved()) return;
+    const deadlineMs = endMs - Math.min(reportMsMax, (endMs - clock.monotonicMs()) / 10);
     let round: Round;
     for (let hopefulAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {
       const current = round = await this.#survey(deadlineMs);
@@ -119,28 +124,46 @@ export class CleanStop {
 
   /** Determines the outlook, and places or releases the hold accordingly. */
   async #survey(deadlineMs: number): Promise<Round> {
-    const { node: { metaGroup }, shardGroups, handOverMs } = this.#config;
     let peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
-    const groups = [metaGroup, ...shardGroups()].map(({ membership }) => membership);
-    const outlook = outlookOf(groups, {
-      presentIds: peers.map(({ member }) => member.nodeId),
-      stayingIds: peers.filter(({ isStaying }) => isStaying).map(({ member }) => member.nodeId),
-    });
-    if (outlook !== "ended" && (outlook === "ends") !== (this.#hold !== undefined)) {
+    let outlook = this.#outlookWith(peers);
+    // A node that was too slow for one survey may respond to the next, and then the hold is not needed.
+    for (let count = 0; count < 2 && this.#needsHold(outlook) !== this.#hasHold; count++) {
       const nodeIds = peers.filter(({ state }) => state?.isStopping === true)
         .map(({ member }) => member.nodeId);
-      const durationMs = 2 * handOverMs + holdMarginMs;
-      this.#hold = outlook === "ends" ? { nodeIds, durationMs } : undefined;
+      const durationMs = 2 * this.#config.handOverMs + holdMarginMs;
+      this.#hold = this.#hasHold ? undefined : { nodeIds, durationMs };
       // Writes may have followed the versions that were chosen so far.
       for (const { target } of this.#tasks.values()) {
         this.#tasks.set(target, { target, status: "open" });
       }
       peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
+      outlook = this.#outlookWith(peers);
     }
+    for (const { member, isOlder } of peers) if (isOlder) this.#olderNames.add(member.name);
     this.#add(peers.flatMap(({ state }) => Object.keys(state?.standings ?? {})));
-    const isQuiet = outlook !== "ends" ||
-      peers.every(({ state, isOlder, isSilent }) => state ? !state.isWriting : isOlder || isSilent);
+    const isQuiet = outlook !== "ends" || this.#hasHold &&
+        peers.every(({ state, isOlder, isSilent }) =>
+          state ? !state.isWriting : isOlder || isSilent
+        );
     return { outlook, peers, isQuiet, deadlineMs };
+  }
+
+  get #hasHold(): boolean {
+    return this.#hold !== undefined;
+  }
+
+  #outlookWith(peers: readonly Peer[]): StopOutlook {
+    const { node: { metaGroup }, shardGroups } = this.#config;
+    return outlookOf([metaGroup, ...shardGroups()].map(({ membership }) => membership), {
+      presentIds: peers.map(({ member }) => member.nodeId),
+      stayingIds: peers.filter(({ isStaying }) => isStaying).map(({ member }) => member.nodeId),
+    });
+  }
+
+  /** A node that stops during a pause extends it: placed shards that keep their majority could not be archived. */
+  #needsHold(outlook: StopOutlook): boolean {
+    if (outlook === "ended") return this.#hasHold || this.#config.writes.isPaused;
+    return outlook === "ends";
   }
 
   /** Makes one attempt to complete an archive. */
@@ -229,6 +252,10 @@ export class CleanStop {
     const { target: archive, status, progress } = task;
     const archived = this.#archivedVersion(task);
     const from = archived === 0 ? "the beginning" : timeOf(archived);
+    const doubt = this.#doubtAbout(task, round);
+    if (doubt !== undefined) {
+      return node.logger.log("warn", "archive_unconfirmed", { archive, from, reason: doubt });
+    }
     if (status === "complete") {
       return node.logger.log("info", "archive_complete", { archive, through: from });
     }
@@ -255,6 +282,21 @@ export class CleanStop {
     });
   }
 
+  /** Returns why an archive may lack writes that this node does not know of. */
+  #doubtAbout({ target, status, progress }: Task, { outlook }: Round): string | undefined {
+    if (status === "open") return undefined;
+    if (this.#olderNames.size > 0) {
+      const names = [...this.#olderNames].sort().join(", ");
+      return `members with an older peer protocol neither pause nor archive writes at a stop: ${names}; ` +
+        "before you stop the whole cluster, stop its clients and wait for the archive to catch up";
+    }
+    const isFlushed = progress !== undefined && progress.reason === undefined;
+    if (status === "left" || outlook !== "ended" || isFlushed) return undefined;
+    return this.#peers.completed(target) === undefined
+      ? "a majority was lost without a clean stop, so this node may not know the last writes"
+      : undefined;
+  }
+
   /** Tells the other nodes what is archived: without a majority they could not find out. */
   async #announce(): Promise<void> {
     const complete = [...this.#tasks.values()].filter(({ status }) => status === "complete");
@@ -263,7 +305,9 @@ export class CleanStop {
       complete.map((task) => [task.target, this.#archivedVersion(task)]),
     );
     const deadlineMs = this.#config.node.clock.monotonicMs() + lastNoticeMsMax;
-    await this.#peers.survey({ hold: this.#hold, archived }, deadlineMs);
+    const peers = await this.#peers.survey({ hold: this.#hold, archived }, deadlineMs);
+    // A member may have returned during the last flush.
+    if (this.#outlookWith(peers) === "continues") await this.#peers.survey({}, deadlineMs);
   }
 }
 

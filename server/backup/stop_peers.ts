@@ -60,6 +60,8 @@ const noticeKind = jsonKind<StopNotice, PeerState>("stop_notice", { isForMembers
 const flushKind = jsonKind<FlushRequest, FlushProgress>("archive_flush", { isForMembers: true });
 
 const responseMsMax = 1_000;
+/** Applies even after the deadline: a node that has had no time to respond would count as stopping. */
+const responseMsMin = 200;
 const silentMs = 3_000;
 /** Time for which a response waits for the writes in progress. */
 const writesMsMax = 200;
@@ -93,7 +95,8 @@ export class StopPeers {
     const { machine, identity, channel, clock } = this.#config.node;
     const members = knownMembers(machine, identity);
     const own = members.find(({ nodeId }) => nodeId === identity.nodeId);
-    const limitMs = Math.min(deadlineMs, clock.monotonicMs() + responseMsMax);
+    const nowMs = clock.monotonicMs();
+    const limitMs = Math.min(Math.max(deadlineMs, nowMs + responseMsMin), nowMs + responseMsMax);
     const present = members.filter((member) =>
       member === own || channel.isConnected(member.nodeId)
     );

@@ -31,6 +31,13 @@ export interface WriteHoldConfig {
   hasArchives(): boolean;
 }
 
+interface Hold {
+  readonly nodeIds: readonly NodeId[];
+  endMs: number;
+  /** Set if a member has connected since the owner last asked. The hold then ends with its owner. */
+  isOutdated: boolean;
+}
+
 interface HeldWrite {
   readonly deadlineMs: number;
   resume(): void;
@@ -38,14 +45,14 @@ interface HeldWrite {
 }
 
 const reviewMs = 20;
-/** Shards that keep their majority could commit again, so nodes that are stopped together get this long to notice. */
-const lingerMs = 1_000;
+/** Shards that keep their majority could commit again, so the next node's stop has this long to extend the pause. */
+const lingerMs = 3_000;
 
 /** Counts and pauses the writes of one node. */
 export class WriteHold {
   readonly #config: WriteHoldConfig;
   /** By the node that has asked. */
-  readonly #holds = new Map<NodeId, { readonly nodeIds: readonly NodeId[]; endMs: number }>();
+  readonly #holds = new Map<NodeId, Hold>();
   /** In order of arrival. Admission control bounds their number. */
   readonly #held = new Set<HeldWrite>();
   #timer: Timer | undefined;
@@ -68,6 +75,12 @@ export class WriteHold {
   /** True from the start of this node's shutdown. */
   get isStopping(): boolean {
     return this.#isStopping || this.#config.closing?.aborted === true;
+  }
+
+  /** True during a hold. */
+  get isPaused(): boolean {
+    const nowMs = this.#config.clock.monotonicMs();
+    return this.#holds.values().some(({ endMs }) => nowMs < endMs);
   }
 
   /** True while a write that has passed may still be acknowledged. */
@@ -102,7 +115,7 @@ export class WriteHold {
     if (request === undefined) this.#holds.delete(ownerId);
     else {
       const endMs = this.#config.clock.monotonicMs() + request.durationMs;
-      this.#holds.set(ownerId, { nodeIds: request.nodeIds, endMs });
+      this.#holds.set(ownerId, { nodeIds: request.nodeIds, endMs, isOutdated: false });
     }
     this.#review();
   }
@@ -129,9 +142,8 @@ export class WriteHold {
 
   /** A node that connects may restore the majority. An owner that still runs decides that itself. */
   #noteReturn(nodeId: NodeId): void {
-    for (const ownerId of this.#holds.keys()) {
-      if (ownerId === nodeId || !this.#isPresent(ownerId)) this.#holds.delete(ownerId);
-    }
+    this.#holds.delete(nodeId);
+    for (const hold of this.#holds.values()) hold.isOutdated = true;
     this.#review();
   }
 
@@ -146,7 +158,8 @@ export class WriteHold {
     for (const [ownerId, hold] of this.#holds) {
       const isOver = !hold.nodeIds.some((nodeId) => this.#isPresent(nodeId));
       if (isOver) hold.endMs = Math.min(hold.endMs, nowMs + lingerMs);
-      if (nowMs >= hold.endMs) this.#holds.delete(ownerId);
+      const isAbandoned = hold.isOutdated && !this.#isPresent(ownerId);
+      if (isAbandoned || nowMs >= hold.endMs) this.#holds.delete(ownerId);
     }
     for (const write of this.#held) {
       if (this.#holds.size === 0) write.resume();

@@ -73,6 +73,7 @@ Deno.test(
         putMs: [1, 20, 300][random.below(3)],
       });
       await stopUnderLoad(cluster, { random, spreadMs: [0, 5, 40, 400, 3_000][random.below(5)] });
+      deepEqual(cluster.doubts, []);
       await cluster.checkComplete();
     }
   }),
@@ -86,6 +87,7 @@ Deno.test(
       const random = new SeededRandom(seed);
       const cluster = await StoppingCluster.open(placed[seed % placed.length]);
       await stopUnderLoad(cluster, { random, spreadMs: [0, 5, 40, 400][random.below(4)] });
+      deepEqual(cluster.doubts, []);
       await cluster.checkComplete();
     }
   }),
@@ -282,3 +284,98 @@ Deno.test("writes resume when a stopped node restores the majority", long, async
   await cluster.stopAll();
   deepEqual(cluster.complaints, []);
 });
+
+Deno.test("a rolling restart without time for the archive reports no loss", long, async () => {
+  const cluster = await StoppingCluster.open({ names: three });
+  cluster.write();
+  await cluster.stop({ a: 100 }, 0);
+  deepEqual([cluster.complaints, cluster.failures], [[], []]);
+});
+
+Deno.test("a stop pauses no writes once slow nodes have responded", long, async () => {
+  const cluster = await StoppingCluster.open({ names: three });
+  const { world: { hub }, clock } = cluster;
+  const later = hub.later.bind(hub);
+  const delayed: (() => void)[] = [];
+  hub.later = (run) => void delayed.push(run);
+  clock.setTimer(1_050, () => {
+    hub.later = later;
+    delayed.forEach(later);
+  });
+  await cluster.stop({ a: 0 });
+  const startMs = clock.monotonicMs();
+  await cluster.member("b").put("key", "value");
+  ok(clock.monotonicMs() - startMs < 500);
+});
+
+// Guarantee: BAK-7
+Deno.test("a stop warns that older members may take writes with them", long, async () => {
+  for (const older of [[], ["c"], ["b", "c"]]) {
+    const cluster = await StoppingCluster.open({ names: three, older, putMs: 300 });
+    cluster.write();
+    await cluster.stop({ a: 300, b: 300, c: 2_000 });
+    const isWarned = cluster.doubts.some(({ node, level, fields }) =>
+      node === "a" && level === "warn" && String(fields.reason).includes(older.join(", "))
+    );
+    equal(isWarned, older.length > 0);
+    if (older.length === 0) await cluster.checkComplete();
+  }
+});
+
+Deno.test("a node that has missed the last writes does not confirm the archive", long, async () => {
+  const cluster = await StoppingCluster.open({ names: three });
+  await cluster.run(3_000);
+  cluster.world.hub.isolate("c");
+  await cluster.run(3_000);
+  cluster.store.isStalled = true;
+  cluster.write(["a"]);
+  await cluster.run(500);
+  for (const name of ["a", "b"]) cluster.kill(name);
+  await cluster.stop({ c: 0 });
+  cluster.store.isStalled = false;
+  ok((await cluster.missingIn(cluster.store)).length > 0);
+  deepEqual(cluster.lines.filter(({ event }) => event === "archive_complete"), []);
+  equal(cluster.doubts.length + cluster.complaints.length, 1);
+});
+
+Deno.test("nodes with placed shards that stop seconds apart lose nothing", long, async () => {
+  const names = [...three, "d", "e"];
+  for (const layout of [placed[0], { names, shardCount: 5, replicaCount: 1 }]) {
+    const cluster = await StoppingCluster.open(layout);
+    cluster.write();
+    await cluster.stop(Object.fromEntries(names.map((name, index) => [name, 100 + index * 2_500])));
+    await cluster.checkComplete();
+    deepEqual(cluster.doubts, []);
+  }
+});
+
+Deno.test("a stop reports what is missing before its time is over", long, async () => {
+  const cluster = await StoppingCluster.open({ names: ["a"] });
+  cluster.store.isStalled = true;
+  cluster.write();
+  // In virtual time. A supervisor may kill the process at the same timeout.
+  ok(await cluster.stop({ a: 200 }, 10_000) < 10_000);
+  equal(cluster.complaints.length, 1);
+});
+
+Deno.test(
+  "no pause outlasts a stop during which a node has restored the majority",
+  long,
+  async () => {
+    const cluster = await StoppingCluster.open({ names: three, putMs: 900 });
+    const { clock } = cluster;
+    const [first, second] = three.filter((name) => name !== cluster.archiver);
+    const last = cluster.archiver ?? "";
+    await cluster.stop({ [first]: 0 });
+    await cluster.run(3_000);
+    await cluster.member(last).put("early", "value");
+    const stopped = cluster.member(second).node.close();
+    await cluster.run(100);
+    await cluster.start([first]);
+    await cluster.world.scheduler.until(stopped);
+    cluster.kill(second);
+    const startMs = clock.monotonicMs();
+    await cluster.member(last).put("key", "value");
+    ok(clock.monotonicMs() - startMs < 1_000);
+  },
+);

@@ -88,6 +88,11 @@ export class StoppingCluster {
     return this.lines.filter(({ event }) => event === "archive_incomplete");
   }
 
+  /** The `archive_unconfirmed` lines of all nodes. */
+  get doubts(): LogLine[] {
+    return this.lines.filter(({ event }) => event === "archive_unconfirmed");
+  }
+
   get store(): TestStore {
     return [...this.stores.values()][0];
   }
@@ -136,13 +141,13 @@ export class StoppingCluster {
   }
 
   /** Stops nodes, each after its delay, as a server does. Returns the longest time that one took to close. */
-  async stop(delaysMs: Readonly<Record<string, number>>): Promise<number> {
+  async stop(delaysMs: Readonly<Record<string, number>>, archiveMs?: number): Promise<number> {
     const stops = Object.entries(delaysMs).map(async ([name, delayMs]) => {
       await this.clock.sleep(delayMs);
       const member = this.member(name);
       await this.#endWrites(name);
       const startMs = this.clock.monotonicMs();
-      await member.node.close();
+      await member.node.close({ archiveMs });
       deepEqual(member.fatal, []);
       this.kill(name);
       return this.clock.monotonicMs() - startMs;

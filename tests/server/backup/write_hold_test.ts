@@ -64,7 +64,7 @@ Deno.test("WriteHold pauses writes until every stopping node is gone", async () 
   node.setConnected(2, false);
   deepEqual(await node.after(3_000), []);
   node.setConnected(3, false);
-  deepEqual(await node.after(1_100), [1, 2]);
+  deepEqual(await node.after(3_100), [1, 2]);
   equal(node.hold.acknowledgedVersion, 2);
 });
 
@@ -91,4 +91,14 @@ Deno.test("WriteHold rejects a held write at its deadline, and when its own node
   node.write();
   deepEqual(await node.after(1), ["no_leader", "stopped", "stopped"]);
   equal(node.hold.acknowledgedVersion, 0);
+});
+
+Deno.test("WriteHold does not wait for a stopping node that has already restarted", async () => {
+  const node = new HeldNode();
+  node.write();
+  node.setConnected(3, false);
+  node.setConnected(3, true);
+  deepEqual(await node.after(500), []);
+  node.setConnected(2, false);
+  deepEqual(await node.after(20), [1]);
 });
