@@ -271,6 +271,12 @@ export const placementBugs: readonly PlantedBug[] = [
   },
   {
     ...plan,
+    name: "a voter steps back while it makes up for one that lags",
+    find: "Math.max(0, spareCountOf([...chosen.voters, ...others]))",
+    replace: "0",
+  },
+  {
+    ...plan,
     name: "a giver goes before the taker votes",
     find: "!nodes.every((other) => voters.includes(other)) ||",
     replace: "",

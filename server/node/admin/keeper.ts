@@ -271,7 +271,7 @@ export class ClusterKeeper {
     }
     return chosen && {
       voters: chosen,
-      reachable: chosen.filter((nodeId) => isReachable(parts, nodeId)),
+      reachable: state.members.map(({ nodeId }) => nodeId).filter((id) => isReachable(parts, id)),
       leaderId: identity.nodeId,
     };
   }

@@ -36,7 +36,7 @@ export interface PlanInput {
   /** Set if the voters are chosen by zone. The other data nodes are learners. */
   readonly chosen?: {
     readonly voters: readonly NodeId[];
-    /** Those of them that are the leader, or connected to it. */
+    /** The leader, and the members that are connected to it. */
     readonly reachable: readonly NodeId[];
     readonly leaderId: NodeId;
   };
@@ -173,15 +173,23 @@ export function isInTheWay(input: PlanInput): boolean {
   );
 }
 
-/** Tells whether the voters that were not chosen can go: all chosen ones vote by then, and a majority responds. */
-function canDemote({ chosen, membership, followers, lastIndex }: PlanInput): boolean {
+/**
+ * Tells whether the voters that were not chosen can go: all chosen ones vote by then, and a majority responds. While
+ * a chosen one is down or lags, the others stay if the group survives more failures with them.
+ */
+function canDemote({ chosen, membership, removedIds, followers, lastIndex }: PlanInput): boolean {
   if (chosen === undefined) return false;
   const isReady = (nodeId: NodeId) =>
     chosen.reachable.includes(nodeId) &&
     (nodeId === chosen.leaderId ||
       followers.some((follower) => follower.nodeId === nodeId && isAbreast(follower, lastIndex)));
+  if (chosen.voters.every(isReady)) return chosen.voters.length > 0;
+  const spareCountOf = (ids: readonly NodeId[]) =>
+    ids.filter(isReady).length - Math.floor(ids.length / 2) - 1;
+  const others = membership.voters
+    .filter((nodeId) => !chosen.voters.includes(nodeId) && !removedIds.includes(nodeId));
   return chosen.voters.every((nodeId) => membership.voters.includes(nodeId) || isReady(nodeId)) &&
-    chosen.voters.filter(isReady).length * 2 > chosen.voters.length;
+    spareCountOf(chosen.voters) >= Math.max(0, spareCountOf([...chosen.voters, ...others]));
 }
 
 /** Tells whether a voter that is to give a shard up has to stay: until the others can do without it. */

@@ -267,6 +267,16 @@ const rows: readonly [string, Partial<PlanInput>, ReturnType<typeof planMembersh
     },
     undefined,
   ],
+  [
+    "no voter steps back while it makes up for a chosen one that lags",
+    {
+      members: [...four, { ...four[3], nodeId: 5, name: "n5" }],
+      membership: membership({ voters: [1, 2, 3, 4, 5] }),
+      followers: [follower(2), follower(3), follower(5)],
+      chosen: { ...choosing.chosen, reachable: [1, 2, 3, 4, 5] },
+    },
+    undefined,
+  ],
   ["no membership yet", { membership: membership({}) }, undefined],
   [
     "nothing while a joint change is under way",
