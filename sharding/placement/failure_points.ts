@@ -68,14 +68,22 @@ export function findFailurePoints(groups: readonly VotingGroup[]): FailurePoint[
  * Returns the failure points that remain with every node up, although the cluster is large enough to have none of
  * their kind: nodes among three or more, and zones among three or more.
  *
+ * While a node without a vote in the meta group is down, the voters of that group are provisional: they are chosen
+ * again when it returns. That group, and the shards with the same voters, are then not judged.
+ *
  * @param nodes All data nodes and witnesses. One without a zone counts as a zone.
  */
 export function findAvoidablePoints(
   groups: readonly VotingGroup[],
-  nodes: readonly Pick<GroupVoter, "name" | "zone">[],
+  nodes: readonly (Pick<GroupVoter, "name" | "zone"> & { readonly alive?: boolean })[],
 ): FailurePoint[] {
   const counts = { node: nodes.length, zone: new Set(nodes.map((one) => one.zone || one)).size };
-  const healthy = groups.map((group) => ({
+  const meta = groups.find(({ shard }) => shard === undefined)?.voters ?? [];
+  const isInMeta = (name: string) => meta.some((voter) => voter.name === name);
+  const isProvisional = nodes.some(({ name, alive }) => alive === false && !isInMeta(name));
+  const followsMeta = ({ voters }: VotingGroup) =>
+    voters.length === meta.length && voters.every(({ name }) => isInMeta(name));
+  const healthy = groups.filter((group) => !isProvisional || !followsMeta(group)).map((group) => ({
     ...group,
     voters: group.voters.map((voter) => ({ ...voter, isUp: true })),
   }));

@@ -64,6 +64,12 @@ export function preview(parts: ClusterParts, command: PreviewedCommand): AdminOu
   if (needed && !added.some((point) => point.kind === "node" && point.name === name)) {
     warnings.push(`even after draining, ${failurePointText(needed)}`);
   }
+  // A group that stops has no failure points.
+  const overridden = command.kind === "remove" &&
+    whyNotRemovable(parts, { ...command, isForced: false });
+  if (overridden && !overridden.isDone && overridden.code === "unsafe") {
+    warnings.unshift(`removing ${name} leaves too few live voters. ${overridden.reason}`);
+  }
   return { isDone: true, nodeId, warnings };
 }
 
@@ -74,8 +80,10 @@ function settledPoints(
   isUp: (nodeId: NodeId) => boolean,
 ): FailurePoint[] {
   const voting = votingMembers(state.members);
+  const { voters } = parts.metaGroup.membership;
+  // A learner gets no vote while it is down.
   const metaIds = chooseMetaVoters(parts, { state, isAvailable: isUp }) ??
-    voting.map(({ nodeId }) => nodeId);
+    voting.map(({ nodeId }) => nodeId).filter((id) => voters.includes(id) || isUp(id));
   const witnessIds = voting.filter(({ role }) => role === "witness").map(({ nodeId }) => nodeId);
   const { current, replicaCount } = state.shards ?? shardsOf(parts);
   const moves = replicaCount === undefined

@@ -56,6 +56,17 @@ Deno.test("a failure point names every group that it would stop", () => {
   equal(failurePointText(many), "losing node n1 would stop 9 shards");
 });
 
+Deno.test("voters that stand in for a lost node are no lasting failure point", () => {
+  const all = votersOf("aabc");
+  const voters = all.slice(0, 3);
+  const groups = [{ voters }, { shard: 1, voters }, { shard: 2, voters: all }];
+  const textsWith = (isUp: boolean) =>
+    findAvoidablePoints(groups, all.map((node) => ({ ...node, alive: isUp || node.zone !== "c" })))
+      .map(failurePointText);
+  deepEqual(textsWith(true), ["losing zone a would stop the meta group and shards 1, 2"]);
+  deepEqual(textsWith(false), ["losing zone a would stop shard 2"]);
+});
+
 Deno.test("addedPoints() finds new points, and known ones that stop more", () => {
   const point = { kind: "zone", name: "a", metaGroup: false, shards: [1, 2] } as const;
   for (const change of [{ kind: "node" }, { metaGroup: true }, { shards: [3] }] as const) {

@@ -163,6 +163,8 @@ Deno.test("reserves stand in for a lost zone, and step back on its return", long
     c.kill();
     await cluster.scheduler.run(15_000);
     deepEqual([nonVoters(cluster), await failurePoints(cluster)], [["n4"], ["zone a"]]);
+    const { problems } = await send(cluster, "/v1/overview");
+    deepEqual(problems.map(({ code }: { code: string }) => code), ["node_silent"]);
     b.kill();
     await expectWrites(cluster, "second failure");
     await restart(cluster, [b, c]);
@@ -171,6 +173,19 @@ Deno.test("reserves stand in for a lost zone, and step back on its return", long
     killZone(cluster, "a");
     await expectWrites(cluster, "loss of zone a");
   }
+});
+
+Deno.test("reserves keep their votes while a chosen voter is down", long, async () => {
+  using cluster = await open("aaabc");
+  const [, , , b, c] = cluster.members;
+  c.kill();
+  await cluster.scheduler.run(15_000);
+  b.kill();
+  await restart(cluster, [c]);
+  c.kill();
+  await expectWrites(cluster, "loss of two nodes of five");
+  await restart(cluster, [b, c]);
+  deepEqual([nonVoters(cluster).length, await failurePoints(cluster)], [2, []]);
 });
 
 Deno.test("voters follow a changed zone label", long, async () => {
@@ -305,3 +320,27 @@ Deno.test("drain and remove warn of the failure points that they create", long, 
   deepEqual(await failurePoints(cluster), ["zone a"]);
   match((await send(cluster, "/v1/overview")).problems[0].detail, /zone a would stop shards/);
 });
+
+Deno.test(
+  "remove counts on no reserve that is down, and warns of a lost majority",
+  long,
+  async () => {
+    using cluster = await open("aaabc");
+    const { members, scheduler } = cluster;
+    const remove = async (verb: string, body: object): Promise<string[]> =>
+      (await send(cluster, `/v1/admin/cluster/${verb}`, body)).warnings;
+    const forced = { operation: "remove", name: "n4", force: true };
+    equal((await remove("preview", forced)).length, 1, "zone a alone, while the reserves are up");
+    const reserves = members.filter(({ name }) => nonVoters(cluster).includes(name));
+    for (const reserve of reserves) reserve.kill();
+    members[4].kill();
+    await scheduler.run(noticedMs);
+    match((await remove("preview", forced))[0], /^removing n4 .* no majority/);
+    await restart(cluster, [members[4]]);
+    const warned = (await remove("remove", { name: "n4" }))
+      .map((text) => text.match(/losing (\w+ \w+)/)?.[1]);
+    members[3].kill();
+    await scheduler.run(noticedMs);
+    deepEqual([warned.length, warned], [4, await failurePoints(cluster)]);
+  },
+);
