@@ -58,6 +58,22 @@ const shardColumns = [
   figures("Writes/s", (shard) => count(shard.putsPerSecond), "wide"),
 ];
 
+/** Drains a node, after a confirmation if the cluster warns of it. Returns the text to show. */
+async function drainNode(name) {
+  const predicted = await post("/v1/admin/cluster/preview", { operation: "drain", name })
+    .catch((error) => {
+      // Behind a load balancer, a node of an older release may answer.
+      if (error.code !== "not_found") throw error;
+    });
+  const sentences = (warnings) => warnings.map((text) => `Warning: ${text}.`);
+  const asked = sentences(predicted?.warnings ?? []);
+  if (asked.length > 0 && !confirm([...asked, `Drain ${name} anyway?`].join("\n"))) return;
+  const { warnings = [] } = await post("/v1/admin/cluster/drain", { name });
+  return warnings.length === 0
+    ? `${name} is drained and can be stopped`
+    : [`${name} is drained.`, ...sentences(warnings)].join(" ");
+}
+
 /** Changes to one node. The answer of the cluster is shown as it comes. */
 function NodeDeeds({ node, isAdmin, say }) {
   const change = (verb, body, text) =>
@@ -66,8 +82,7 @@ function NodeDeeds({ node, isAdmin, say }) {
       return text;
     });
   const lead = () => change("transfer", { to: node.name }, `${node.name} is now the leader`);
-  const drain = () =>
-    change("drain", { name: node.name }, `${node.name} is drained and can be stopped`);
+  const drain = () => attempt(say, () => drainNode(node.name));
   const undrain = () => change("undrain", { name: node.name }, `${node.name} is no longer drained`);
   const isOff = !node.alive || !isAdmin;
   return htm`<div class="notice plain">

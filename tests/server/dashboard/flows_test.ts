@@ -65,6 +65,7 @@ Deno.test({
         "conflicts are announced, compared and resolved": resolve,
         "a lock shows its holder": showLock,
         "every replica reports its size": compareSizes,
+        "a drain asks first if the cluster needs the node": drain,
       };
       for (const [name, flow] of Object.entries(flows)) {
         await test.step(name, () => flow({ page, east, west }));
@@ -473,4 +474,27 @@ function click(page: Page, name: string): Promise<void> {
 
 function sees(page: Page, selector: string, hasText: string | RegExp): Promise<void> {
   return page.locator(selector, { hasText }).first().waitFor();
+}
+
+async function drain({ page, east, west }: Visit): Promise<void> {
+  const asked: string[] = [];
+  page.removeAllListeners("dialog");
+  page.on("dialog", (dialog) => {
+    void (asked.push(dialog.message()) === 1 ? dialog.dismiss() : dialog.accept());
+  });
+  const button = (name: string) => page.getByRole("button", { name, exact: true });
+  let drainCount = 0;
+  page.on("request", (request) => void (request.url().endsWith("/drain") && drainCount++));
+  await page.goto(`${east.url}/#/cluster/${east.setting.name}`);
+  await button("Drain").click();
+  await page.locator(".toast", { hasText: "can be stopped" }).waitFor();
+  deepEqual([...asked], []);
+  await page.goto(`${west.url}/#/cluster/${west.setting.name}`);
+  for (const count of [1, 2]) {
+    await button("Drain").click();
+    await until("a question", () => Promise.resolve(asked.length === count));
+  }
+  await page.locator(".toast", { hasText: /is drained\. Warning: even after draining/ }).waitFor();
+  ok(asked[0].includes(`losing node ${west.setting.name} would stop`), asked[0]);
+  equal(drainCount, 2);
 }
