@@ -308,7 +308,7 @@ Deno.test("a stop pauses no writes once slow nodes have responded", long, async 
   ok(clock.monotonicMs() - startMs < 500);
 });
 
-// Guarantee: BAK-7
+// Guarantee: BAK-9
 Deno.test("a stop warns that older members may take writes with them", long, async () => {
   for (const older of [[], ["c"], ["b", "c"]]) {
     const cluster = await StoppingCluster.open({ names: three, older, putMs: 300 });
