@@ -13,7 +13,9 @@ import { cli } from "../server/cli/harness.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
 const writesPerSecond = 1_000;
-const loadBeforeMs = 8_000;
+/** Bounds the connections. Writes that are delayed by it are made up for. */
+const inFlightCountMax = 256;
+const loadBeforeMs = 16_000;
 const loadAfterMs = 1_000;
 const value = "v".repeat(100);
 
@@ -97,9 +99,13 @@ class Load {
 
   async run(): Promise<void> {
     const writes: Promise<void>[] = [];
+    let inFlightCount = 0;
     for (const startMs = performance.now(); !this.isStopped; await sleep(2)) {
       const dueCount = (performance.now() - startMs) * writesPerSecond / 1_000;
-      while (writes.length < dueCount) writes.push(this.#write(writes.length));
+      while (writes.length < dueCount && inFlightCount < inFlightCountMax) {
+        inFlightCount++;
+        writes.push(this.#write(writes.length).finally(() => inFlightCount--));
+      }
     }
     await Promise.all(writes);
   }
