@@ -18,7 +18,7 @@ export * from "./archive/tree_builder.ts";
 export * from "./archive/archive_survey.ts";
 export { dropPast, expireArchive } from "./archive/expire.ts";
 export { FolderStore } from "./archive/folder_store.ts";
-export { type FetchedPiece, fetchPiece } from "./archive/fetched_piece.ts";
+export { type FetchedPiece, fetchManifest, fetchPiece } from "./archive/fetched_piece.ts";
 export { CopyPacer } from "./archive/copy_pacer.ts";
 export { type KeptPlace, KeptTables, type ReadTable, tablesOf } from "./archive/kept_tables.ts";
 export * from "./model/own_files.ts";

@@ -25,7 +25,7 @@ import type {
 } from "../../sharding/cluster/state/standby_state.ts";
 import { endingStore } from "./ending_store.ts";
 import { runScratchJob } from "./scratch_job.ts";
-import { impatientStore, successorsOf, timelineEnd } from "./timeline_end.ts";
+import { endBeyond, impatientStore, successorsOf, timelineEnd } from "./timeline_end.ts";
 
 /** What the shards of a standby have. */
 export interface ReplayPlace {
@@ -174,7 +174,7 @@ class PromotionCheck {
   }
 
   async #inspect(): Promise<void> {
-    const { standby: { past, until }, place: { position }, target } = this.#request;
+    const { standby: { past, pendingLog, until }, place: { position }, target } = this.#request;
     const { store, unusable } = await this.#withPendingLog();
     const { end } = await timelineEnd(store, { past, position });
     this.#archiveEnd = Math.max(end, ...unusable.map((log) => log.end));
@@ -189,7 +189,18 @@ class PromotionCheck {
         `a restore with --pending-log ${name} recovers them`;
       omit(lostWrites({ from: base, to: end }, cause), base);
     }
-    for (const { name, beganAt, end: to } of await successorsOf(this.#store, { past, end })) {
+    // The view of a pending log hides what the timeline has received since an earlier promotion selected it.
+    const hidden = pendingLog === undefined
+      ? end
+      : await endBeyond(this.#store, { past, position: end });
+    if (hidden > end) {
+      this.#archiveEnd = Math.max(this.#archiveEnd, hidden);
+      const cause = "the timeline has gone on beyond the pending log that this standby replays: " +
+        "a new standby or a restore recovers them";
+      omit(lostWrites({ from: end, to: hidden }, cause), end);
+    }
+    const timeline = { past, end: hidden };
+    for (const { name, beganAt, end: to } of await successorsOf(this.#store, timeline)) {
       const cause = `they are in the newer timeline ${name}, which this standby does not follow`;
       omit(lostWrites({ from: Math.min(beganAt, this.#reaches), to }, cause), beganAt);
     }

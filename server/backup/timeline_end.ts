@@ -5,12 +5,15 @@
  */
 import {
   ArchiveError,
+  fetchManifest,
+  isFull,
   listPast,
   listPendingLogs,
   type ObjectStore,
   type Past,
   pasts,
   type Piece,
+  pieceName,
 } from "../../storage/mod.ts";
 import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
 import { timeOf } from "./archive_event.ts";
@@ -73,15 +76,24 @@ export async function timelineEnd(
   return { pieces, end: endOf(pieces) };
 }
 
+/** Returns the end of a timeline, or the position if that is later. @throws {ArchiveError} */
+export async function endBeyond(
+  store: ObjectStore,
+  { past, position }: TimelinePosition,
+): Promise<number> {
+  const { pieces } = await listPast(store, `${past}/`, { above: position });
+  return Math.max(position, endOf(pieces));
+}
+
 /** Returns the end of a timeline and its pending logs, if the archive can be read and continues beyond the position. */
 export async function laterEnd(
   store: ObjectStore,
   { past, position }: TimelinePosition,
 ): Promise<number | undefined> {
   try {
-    const { pieces } = await listPast(store, `${past}/`, { above: position });
+    const own = await endBeyond(store, { past, position });
     const logs = await listPendingLogs(store, past);
-    const end = Math.max(endOf(pieces), ...logs.map(({ end }) => end));
+    const end = Math.max(own, ...logs.map(({ end }) => end));
     return end > position ? end : undefined;
   } catch (error) {
     if (error instanceof ArchiveError) return undefined;
@@ -91,7 +103,8 @@ export async function laterEnd(
 
 /**
  * Returns the later timelines on which the primary or its replacement may have continued, newest first. The timeline
- * of another cluster does not count if this one went on beside it.
+ * of another cluster does not count if this one went on beside it: for two minutes, or at all if that cluster began
+ * without data.
  *
  * @param timeline.end The newest version of the timeline.
  * @throws {ArchiveError}
@@ -100,21 +113,43 @@ export async function successorsOf(
   store: ObjectStore,
   { past, end }: { readonly past: string; readonly end: number },
 ): Promise<readonly Successor[]> {
-  const all: readonly (Partial<Past> & Pick<Past, "name" | "beganAt">)[] = await pasts(store);
+  const all: readonly (Partial<Past> & Pick<Past, "name" | "beganAt">)[] = await pasts(store, {
+    since: past,
+    isLenient: true,
+  });
   const own = all.find(({ name }) => name === past);
   const successors: Successor[] = [];
   for (const { name, beganAt, clusterId, origin } of all) {
     // Names begin with the time, and a bucket's lifecycle rule may have deleted the timeline's own record.
-    const isLater = own === undefined ? name > past : beganAt > own.beganAt;
+    const isLater = own?.clusterId === undefined ? name > past : beganAt > own.beganAt;
     if (!isLater) continue;
     const { pieces } = await listPast(store, `${name}/`, { above: end });
-    const isSameCluster = origin === past || (own !== undefined && clusterId === own.clusterId);
-    const hasReplaced = end < beganAt + idleMicrosMax;
+    const isSameCluster = origin === past ||
+      (clusterId !== undefined && clusterId === own?.clusterId);
+    const hasReplaced = end < beganAt + idleMicrosMax &&
+      (isSameCluster || end <= beganAt || !await beganEmpty(store, { name, beganAt }));
     if (hasReplaced || (isSameCluster && pieces.length > 0)) {
       successors.push({ name, beganAt, end: Math.max(beganAt, endOf(pieces)) });
     }
   }
   return successors;
+}
+
+/** Tells whether a timeline is known to have no older writes. A restore and a promotion preserve versions. */
+async function beganEmpty(
+  store: ObjectStore,
+  { name, beganAt }: Pick<Past, "name" | "beganAt">,
+): Promise<boolean> {
+  const { pieces } = await listPast(store, `${name}/`);
+  const [first] = pieces.filter(isFull).sort((left, right) => left.to - right.to);
+  if (first === undefined) return false;
+  try {
+    const { tables } = await fetchManifest(pieceName(first), store);
+    return tables.every(({ meta }) => meta.oldestVersion >= beganAt);
+  } catch (error) {
+    if (error instanceof ArchiveError) return false;
+    throw error;
+  }
 }
 
 function endOf(pieces: readonly Piece[]): number {

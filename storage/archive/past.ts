@@ -45,14 +45,24 @@ export async function hasPast(store: ObjectStore, name: string): Promise<boolean
   return typeof await readPast(store, name) === "object";
 }
 
-/** Returns all pasts of an archive. The newest comes first: of those that have a moment, it counts. */
+/**
+ * Returns all pasts of an archive. The newest comes first: of those that have a moment, it counts.
+ *
+ * @param options.since Leaves out the timelines that began in an earlier second than the one of this name.
+ * @param options.isLenient Treats a note that cannot be decrypted as a damaged one.
+ */
 export async function pasts(
   store: ObjectStore,
+  { since = "", isLenient = false }: { readonly since?: string; readonly isLenient?: boolean } = {},
 ): Promise<readonly Pick<Past, "name" | "beganAt">[]> {
   const found: Pick<Past, "name" | "beganAt">[] = [];
   for (const object of await store.list(pastFolder)) {
     const name = object.name.slice(pastFolder.length, -".json".length);
-    const past = await readPast(store, name);
+    if (name < since.split("-")[0]) continue;
+    const past = await readPast(store, name).catch((error) => {
+      if (isLenient && isUndecryptable(error)) return "damaged" as const;
+      throw error;
+    });
     if (past === undefined) continue;
     // Its pieces may be sound, and its name tells the second in which it began.
     const beganAt = parseVersionName(`${name.split("-")[0]}.999999`) || 0;
@@ -141,4 +151,9 @@ async function readPast(store: ObjectStore, name: string): Promise<Past | "damag
     if (error instanceof ArchiveError) return "damaged";
     throw error;
   }
+}
+
+function isUndecryptable(error: unknown): boolean {
+  return error instanceof ArchiveError &&
+    (error.code === "key_missing" || error.code === "object_damaged");
 }

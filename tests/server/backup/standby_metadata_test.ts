@@ -222,3 +222,36 @@ Deno.test("a standby returns to its timeline if the selected pending log turns o
   await primary.until(() => (standbyOf(standby).here?.position ?? 0) >= version, 40_000);
   equal(await standby.text("k"), "later");
 });
+
+// Guarantee: BAK-7
+Deno.test(
+  "a standby that has replayed a pending log is not promoted once the timeline has gone beyond it",
+  {
+    ignore: !isLongRun,
+  },
+  async () => {
+    await using primary = await openPrimary();
+    const standby = await openOther(primary, { delayMs: 0 });
+    await primary.start([["a", primary.kill("a")]]);
+    for (const value of ["first", "second"]) {
+      await primary.put("k", value);
+      await primary.run(3_000);
+    }
+    const { store } = primary;
+    const get = store.get.bind(store);
+    const last = (await store.list("")).findLast(({ name }) => /pending.*sst$/.test(name))?.name;
+    store.get = (name) =>
+      name === last && isEnding(standby) ? Promise.resolve(new Uint8Array(99)) : get(name);
+    await rejects(promote(standby), /corrupt.*remains a standby/);
+    store.get = get;
+    const plan = await standby.scheduler.until(standbyOf(standby).planPromotion(standby.soon));
+    deepEqual("code" in plan ? plan : plan.leftBehind, []);
+    await primary.shipping();
+    await primary.put("k", "later");
+    await primary.run(3_000);
+    primary.kill("a");
+    await rejects(promote(standby), /writes_left_behind.*timeline has gone on/);
+    match(await promote(standby, { force: true }), /timeline has gone on/);
+    equal(await standby.text("k"), "second");
+  },
+);

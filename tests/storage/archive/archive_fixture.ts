@@ -77,7 +77,8 @@ export class TestArchive {
 
   /** Puts a backup. In level 0 a later table is newer. */
   async backup(
-    { from, to, job = "j1", changes }: {
+    { from, to, job = "j1", changes, ...place }: {
+      folder?: string;
       from: number;
       to: number;
       job?: string;
@@ -85,7 +86,7 @@ export class TestArchive {
     },
     contents: readonly TableContent[],
   ): Promise<Piece> {
-    const piece = { folder, from, to, job };
+    const piece = { folder, ...place, from, to, job };
     const tables: ArchivedTable[] = [];
     for (const { tree = 0, level, writes } of contents) {
       if (writes.length === 0) continue;
