@@ -108,6 +108,7 @@ export interface StandbyConfig {
 /** The operators' view of a cluster that takes its data from an archive, or has done so. */
 export interface StandbyView {
   readonly from: string;
+  /** Empty until the standby has started following. */
   readonly past: string;
   readonly delayMs: number;
   /** True while an operator has paused the replay. That alone does not set `waiting`. */
@@ -179,6 +180,7 @@ export class Standby {
       sources: config,
       directory: `${config.directory}/${checkFolder}`,
       standby: () => this.#state,
+      isToFollow: () => this.#isToFollow,
       open: (url) => endingStore(this.#storeOf(url), this.#stopping.signal),
       place: (options) => replayPlace(config, options),
       reach: (version, options) => this.reach(version, options),
@@ -266,10 +268,13 @@ export class Standby {
     return { from, past, delayMs, isPaused, until, end, notRestored, position, lagMs };
   }
 
-  /** Returns the state, with what the worker tells of it; undefined as above. @throws {ShardError} */
+  /**
+   * Returns the state, with what the worker tells of it. Undefined as above, unless the cluster has failed to start
+   * following. @throws {ShardError}
+   */
   async view({ deadlineMs }: { readonly deadlineMs: number }): Promise<StandbyView | undefined> {
     const { here } = this;
-    if (here === undefined) return undefined;
+    if (here === undefined) return await this.#failedStart({ deadlineMs });
     if (here.end !== undefined) return { ...here, waiting: undefined, progress: this.#progress };
     const { waiting, progress } = await this.#askWorker({ deadlineMs });
     return { ...here, waiting, progress };
@@ -449,6 +454,17 @@ export class Standby {
   /** The replicated state, with a longer delay from this node's settings. */
   get #state(): StandbyState | undefined {
     return this.#delay.applyTo(this.#config.machine.state.standby);
+  }
+
+  /** Returns the view of a cluster that is configured as a standby, if an attempt to start has failed. */
+  async #failedStart(options: { readonly deadlineMs: number }): Promise<StandbyView | undefined> {
+    const { follow, shards } = this.#config;
+    if (follow === undefined || shards.length === 0 || !this.#isToFollow) return undefined;
+    const { waiting, progress } = await this.#askWorker(options);
+    if (waiting === undefined) return undefined;
+    const { url: from, delayMs } = follow;
+    const nothing = { past: "", until: undefined, end: undefined, position: 0, lagMs: 0 };
+    return { ...nothing, from, delayMs, isPaused: false, waiting, progress };
   }
 
   #askWorker(

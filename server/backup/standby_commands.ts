@@ -56,6 +56,8 @@ export interface StandbyCommandsConfig {
   readonly directory: string;
   /** Returns the state as this node knows it. */
   standby(): StandbyState | undefined;
+  /** Tells whether the cluster is configured as a standby, and has not started following. */
+  isToFollow(): boolean;
   /** A failure to open the archive is reported by the store's calls. */
   open(url: string): ObjectStore;
   /** Returns what all shards have; undefined once one was released. */
@@ -86,6 +88,8 @@ export interface PromotionPlan {
   readonly archiveEnd: number | undefined;
   readonly leftBehind: readonly string[];
   readonly warnings: readonly string[];
+  /** Doubts that the archive cannot settle. They arise in most failovers, so they are not warnings. */
+  readonly notes: readonly string[];
   readonly refusal: PromotionRefusal | undefined;
   /** False if some segments were only listed, because reading them would have taken too long. */
   readonly isVerified: boolean;
@@ -108,6 +112,12 @@ const recentMicros = 10_000_000;
 /** A busy primary archives once a second. */
 const watchMs = 2_000;
 const watchStepMs = 250;
+/** An idle primary archives once a minute, and its upload takes some time. */
+const idleSilenceMicrosMax = 75_000_000;
+const notStarted: PromotionRefusal = {
+  code: "no_standby",
+  reason: "The standby has not started following its archive: ankylo standby shows why",
+};
 
 /** Carries out the commands of one node. */
 export class StandbyCommands {
@@ -132,7 +142,7 @@ export class StandbyCommands {
   async change(change: StandbyControlChange, options: Deadline): Promise<AdminOutcome> {
     const { standby, control, commit } = this.#config;
     await control.refreshAccess(options);
-    if (standby() === undefined) return refusedBy(notStandby);
+    if (standby() === undefined) return refusedBy(this.#absence);
     const { whyLimited } = this;
     if (whyLimited !== undefined) return refusedBy(unsupported(whyLimited));
     await this.#gate.enable(options.deadlineMs);
@@ -181,6 +191,11 @@ export class StandbyCommands {
     return result;
   }
 
+  /** The refusal in a cluster that follows no archive. */
+  get #absence(): PromotionRefusal {
+    return this.#config.isToFollow() ? notStarted : notStandby;
+  }
+
   /** Older members know only a promotion that cannot be refused, so the replay comes first. */
   async #promoteCompatibly(
     { plan, target, assessment: { reachesInTimeline } }: Checked,
@@ -203,7 +218,7 @@ export class StandbyCommands {
   async #check(request: PromotionOptions, options: Deadline): Promise<Checked | PromotionRefusal> {
     const { sources, clock, disk, directory, open } = this.#config;
     const standby = this.#config.standby();
-    if (!isStandby(standby)) return notStandby;
+    if (!isStandby(standby)) return this.#absence;
     const place = standby.isEnding ? undefined : await this.#config.place(options);
     if (place === undefined) return beingPromoted;
     const store = open(standby.from);
@@ -221,9 +236,15 @@ export class StandbyCommands {
     });
     const { reaches, archiveEnd, losses, skipped, isVerified } = assessment;
     const warnings: string[] = [];
+    const notes: string[] = [];
     const isWatched = archiveEnd !== undefined && standby.until === undefined;
     if (isWatched && await this.#isGrowing(store, { past: standby.past, position: archiveEnd })) {
       warnings.push(stillWriting);
+    } else if (isWatched && clock.wallMicros() - archiveEnd < idleSilenceMicrosMax) {
+      notes.push(
+        "the primary may be idle rather than stopped: an idle one archives once a minute, and " +
+          `it last did at ${exactTime(archiveEnd)}`,
+      );
     }
     const plan = {
       position: place.position,
@@ -231,6 +252,7 @@ export class StandbyCommands {
       archiveEnd,
       leftBehind: [...losses.map(({ reason }) => reason), ...skipped],
       warnings,
+      notes,
       refusal: refusalOf(assessment, { place, target, isForced: request.force === true }),
       isVerified,
     };

@@ -812,6 +812,7 @@ export const examples: Readonly<Record<string, Example>> = {
       archivedUpTo: standby.time,
       leftBehind: [],
       warnings: [],
+      notes: [],
       refusal: null,
     },
   },

@@ -25,6 +25,7 @@ interface PromotionCheck {
   readonly archivedUpTo: string | null;
   readonly leftBehind: readonly string[];
   readonly warnings: readonly string[];
+  readonly notes: readonly string[];
   readonly refusal: { readonly detail: string } | null;
 }
 
@@ -68,10 +69,11 @@ async function runCheck(
   if (check.refusal !== null) throw new CliError("refused", check.refusal.detail);
   if (output === "json") return;
   for (const line of check.leftBehind) io.writeError(`warning: ${line}\n`);
+  for (const line of check.notes) io.writeError(`note: ${line}\n`);
   await io.write(`would promote with data as of ${check.time}; nothing was changed\n`);
   if (check.archivedUpTo === null) return;
   await io.write(
-    `the primary last archived at ${check.archivedUpTo}; an idle one archives once a minute\n`,
+    `the primary last archived at ${check.archivedUpTo}\n`,
   );
 }
 
@@ -90,6 +92,7 @@ async function runPromotion(
   for (const line of result.warnings as string[] | undefined ?? []) {
     io.writeError(`warning: ${line}\n`);
   }
+  for (const line of result.notes as string[] | undefined ?? []) io.writeError(`note: ${line}\n`);
   printNotRestored(io, result.notRestored);
   await io.write(`promoted with data as of ${result.time}; the cluster now accepts writes\n`);
   await io.write("make sure that the old primary is not running, and redirect the clients\n");

@@ -59,10 +59,10 @@ async function runStatus(io: CliIo, options: ServerVerbOptions): Promise<void> {
   const { from, past, time, delay, paused, waiting, ended } = standby;
   await printPairs(io, [
     ["archive", from],
-    ["timeline", past],
+    ["timeline", past || "none yet"],
     ["replayed up to", time ?? "nothing yet"],
     ["delay", delay],
-    ["state", ended ?? (paused === true ? "paused" : "following")],
+    ["state", ended ?? (paused === true ? "paused" : past === "" ? "starting" : "following")],
     ...waiting === null ? [] : [["waiting", waiting] as const],
   ]);
 }

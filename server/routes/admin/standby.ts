@@ -14,6 +14,7 @@ import {
 import { pastName } from "../../archive/archive_tasks.ts";
 import type { NodeView } from "../../http/context.ts";
 import { RequestError, withTimes } from "../../wire/errors.ts";
+import { orderSizeBytesMax } from "../../wire/limits.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
@@ -59,7 +60,7 @@ const resumeFields = { delay: duration() };
 
 const standbySchema = objectSchema("Standby", {
   from: described("string", "URL of the archive"),
-  past: described("string", "Source timeline"),
+  past: described("string", "Source timeline; empty until the standby has found one"),
   time: described(
     nullable(time),
     "Point in time restored so far; null until there is data",
@@ -86,6 +87,7 @@ const checkSchema = objectSchema("PromotionCheck", {
   archivedUpTo: described(nullable(time), "End of the archive; null if it cannot be read"),
   leftBehind: described(listSchema({ type: "string" }), "Writes that would not be replayed"),
   warnings: listSchema({ type: "string" }),
+  notes: described(listSchema({ type: "string" }), "Doubts, such as a primary that may be idle"),
   refusal: described(
     nullable(objectSchema("PromotionRefusal", { reason: "string", detail: "string" })),
     "Set if the promotion would be refused",
@@ -150,8 +152,8 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       ...jobResponse,
       problems: ["refused", "no_leader"],
       async handle(exchange) {
-        const { value } = await exchange.readMessage({ isOptional: true });
-        return await startPromotion(exchange, jobs, readFields(promotionFields, value));
+        const options = readFields(promotionFields, await readPromotionBody(exchange));
+        return await startPromotion(exchange, jobs, options);
       },
     }),
     // Releases before 0.3.0 ignore the body of the route above, so a target or a dry run must never go there.
@@ -225,6 +227,16 @@ async function answerStandby(exchange: Exchange): Promise<Response> {
   return exchange.answerObject(standbyObject(view));
 }
 
+/** Releases before 0.3.0 ignore the body, so one without options is valid in any media type, as from `curl -d {}`. */
+async function readPromotionBody(exchange: Exchange): Promise<unknown> {
+  const bytes = await exchange.resources.readBody({
+    sizeBytesMax: orderSizeBytesMax,
+    code: "request_too_large",
+  });
+  const isEmpty = /^(\{\s*\}|null)?$/.test(new TextDecoder().decode(bytes).trim());
+  return isEmpty ? {} : exchange.messageOf(bytes).value;
+}
+
 async function startPromotion(
   exchange: Exchange,
   jobs: Jobs,
@@ -239,11 +251,12 @@ async function startPromotion(
     parameters: {},
     async run(onProgress) {
       const view = await standby.ended(onProgress, number);
-      if (number !== undefined || plan === undefined) return standbyObject(view);
+      const result = { ...standbyObject(view), notes: plan?.notes ?? [] };
+      if (number !== undefined || plan === undefined) return result;
       // The replicated state has no record of the check while a member may be older.
       const notRestored = [...new Set([...plan.leftBehind, ...view.notRestored ?? []])];
       const warnings = [...endWarningsOf(view.end), ...plan.warnings];
-      return { ...standbyObject(view), notRestored, warnings };
+      return { ...result, notRestored, warnings };
     },
   });
 }
@@ -272,6 +285,7 @@ function checkObject(plan: PromotionPlan): Record<string, unknown> {
     archivedUpTo: timeOrNull(archiveEnd),
     leftBehind,
     warnings: isVerified ? warnings : [...warnings, unread],
+    notes: plan.notes,
     refusal: refusal === undefined ? null : { reason: refusal.code, detail: refusal.reason },
   };
 }

@@ -3,8 +3,10 @@ import { neverArchived } from "../../../server/backup/archived_configuration.ts"
 import { exactTime, stillWriting } from "../../../server/backup/promotion_check.ts";
 import type { PromotionOutcome } from "../../../server/backup/standby_commands.ts";
 import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts";
+import { foundersOf, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
+import { TestArchive } from "../../storage/archive/archive_fixture.ts";
 import { fewOf, isLongRun } from "../../support/share.ts";
-import { follows, has, standbyOf } from "./pair_archive.ts";
+import { follows, has, standbyOf, url } from "./pair_archive.ts";
 import { faultPatterns, faults, StandbyRig } from "./standby_rig.ts";
 
 const slow = { ignore: !isLongRun };
@@ -170,5 +172,42 @@ Deno.test(
     deepEqual(endWarningsOf(view.end), [stillWriting]);
     ok(lostIn(view).includes(`after ${exactTime(view.position)}`));
     await has(rig.first, pairs, view.position);
+  },
+);
+
+Deno.test("a standby that cannot start following says why", async () => {
+  const world = simWorld();
+  const { store } = new TestArchive();
+  const options = {
+    founders: foundersOf(["a"]),
+    standby: { openArchive: () => Promise.resolve({ store }), follow: { url, delayMs: 0 } },
+  };
+  const { scheduler } = world;
+  const member = await scheduler.until(SimMember.open(world, "a", undefined, options));
+  await scheduler.run(2_000);
+  const standby = standbyOf(member);
+  const view = await scheduler.until(standby.view(member.soon));
+  deepEqual([view?.from, view?.position, view?.end], [url, 0, undefined]);
+  match(view?.waiting ?? "", /contains no cluster/);
+  const outcomes = [
+    await scheduler.until(standby.promote({ ...member.soon, force: true })),
+    await scheduler.until(standby.pause(member.soon)),
+  ];
+  for (const outcome of outcomes) match(refusal(outcome), /^no_standby: .*not started following/);
+});
+
+Deno.test(
+  "a check notes that the primary may be idle until it has missed a segment",
+  slow,
+  async () => {
+    const rig = await StandbyRig.open();
+    const { pairs, first } = rig;
+    await pairs.archive.log(pairs.position, pairs.position = first.clock.wallMicros(), []);
+    for (const noteCount of [1, 0]) {
+      await rig.run(50_000);
+      const plan = await first.scheduler.until(standbyOf(first).planPromotion(first.soon));
+      ok("notes" in plan);
+      deepEqual([plan.notes.length, plan.warnings, plan.refusal], [noteCount, [], undefined]);
+    }
   },
 );
