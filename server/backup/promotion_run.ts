@@ -111,10 +111,11 @@ export class PromotionRun {
     const { store, clock, advance, selectPendingLog } = this.#config;
     const { position } = place;
     let goal = typeof target === "number" ? target : place.target;
-    if (target === "latest") {
+    // The replay's own calls have no time limit, so this also finds an archive that does not respond.
+    if (target === "latest" || position < goal) {
       this.#end ??= (await timelineEnd(impatientStore(store, clock), { past, position })).end;
-      goal = Math.max(goal, this.#end, promotion?.reaches ?? 0);
     }
+    if (target === "latest") goal = Math.max(goal, this.#end ?? 0, promotion?.reaches ?? 0);
     const to = target === "latest" ? versionMax : goal;
     const isWhole = position > 0 && position === place.target;
     if ((position < goal || !isWhole) && await advance(place, to)) return true;

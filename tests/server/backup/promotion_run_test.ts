@@ -1,5 +1,6 @@
 import { equal, match, ok, rejects } from "node:assert/strict";
 import type { Power } from "../../sharding/cluster/sim_members.ts";
+import { folder } from "../../storage/archive/archive_fixture.ts";
 import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
 import { done, follows, has, isEnding, standbyOf } from "./pair_archive.ts";
 import { faultPatterns, faults, StandbyRig } from "./standby_rig.ts";
@@ -94,3 +95,46 @@ Deno.test(
     }
   }),
 );
+
+Deno.test("a forced promotion ends although the archive never responds, whatever its target", {
+  ignore: !isLongRun,
+}, async () => {
+  for (const isLatest of [true, false]) {
+    const rig = await StandbyRig.open();
+    const { pairs, position } = rig;
+    await rig.pause();
+    await pairs.log(2);
+    const hang = () => new Promise<never>(() => {});
+    pairs.store.list = pairs.store.get = hang;
+    const to = isLatest ? "latest" as const : { micros: pairs.position };
+    const deadlineMs = rig.first.clock.monotonicMs() + 60_000;
+    const request = standbyOf(rig.first).promote({ to, force: true, deadlineMs });
+    done(await rig.world.scheduler.until(request));
+    await rig.run(120_000);
+    const view = await rig.view();
+    match(view?.notRestored?.[0] ?? "still a standby", /left behind.*not responded/);
+    equal(view?.position, position);
+  }
+});
+
+Deno.test("a promotion needs no force after segments were consolidated, or have expired", {
+  ignore: !isLongRun,
+}, async () => {
+  for (const isExpired of [false, true]) {
+    const rig = await StandbyRig.open();
+    const { pairs, position: from } = rig;
+    await pairs.log(2);
+    await follows(rig.first, pairs);
+    await rig.pause();
+    await pairs.log(6);
+    for (const { name } of await pairs.store.list(`${folder}${isExpired ? "" : "log/"}`)) {
+      await pairs.store.delete(name);
+    }
+    const writes = pairs.writes.filter(({ version }) => version > from);
+    await (isExpired ? pairs.backup() : pairs.archive.log(from, pairs.position, writes));
+    await pairs.log(2);
+    const view = await rig.promote({ to: "latest" });
+    ok(!view.notRestored?.[0].includes("left behind"));
+    await has(rig.first, pairs, pairs.position);
+  }
+});
