@@ -71,8 +71,8 @@ async function switchUnderLoad(
   await running;
   equal(exitCode, 0, stderr);
   ok(load.firstOnStandbyMs < Infinity, "The successor has acknowledged no write");
-  const { stdout } = await cli(["list", "--url", standby[0], "--keys-only", "--limit", "1000000"]);
-  const found = new Set(stdout.split(/\s+/));
+  const { stdout } = await cli(["list", "--url", standby[0], "--keys-only", "--all"]);
+  const found = new Set(stdout.trim().split("\n").map((line) => JSON.parse(line).key));
   equal(load.keys.filter((key) => !found.has(key)).length, 0, "Acknowledged writes are lost");
   return {
     pauseMs: load.firstOnStandbyMs - load.lastOnPrimaryMs,
