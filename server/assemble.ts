@@ -380,7 +380,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     }),
   };
   const requests = new RequestServer(context);
-  node.jobs.add(() => [["audit_log", requests.audit.job]]);
+  node.jobs.add(() => requests.audit.jobs());
   const app = buildApp(context, requests);
   const forThreads = (given: Credentials) => (
     { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { type Clock, errorText, type Logger } from "../storage/env/mod.ts";
+import { type Clock, errorText, JobTracker, type Logger } from "../storage/env/mod.ts";
 import type { CertificateHealth, CertificatePart } from "./config/certificate_health.ts";
 import type { ServerConfig } from "./config/config.ts";
 import {
@@ -37,6 +37,8 @@ export interface CredentialReloaderConfig {
 
 /** Holds the credentials in use. */
 export class CredentialReloader {
+  /** Reading the cluster secret. With an unusable file, the next start would fail. */
+  readonly secretJob: JobTracker = new JobTracker();
   readonly #parts: CredentialReloaderConfig;
   #credentials: Credentials;
   #last: Promise<void> = Promise.resolve();
@@ -113,9 +115,11 @@ export class CredentialReloader {
       // All members would need a new cluster secret at the same moment.
       if (isChanged && part !== "clusterSecret") await this.#apply(part, renewed);
       if (isCertificate) health.rejections.delete(part);
+      if (part === "clusterSecret") this.secretJob.succeed();
       return isChanged;
     } catch (error) {
       if (isCertificate) health.rejections.set(part, errorText(error));
+      if (part === "clusterSecret") this.secretJob.fail(error);
       throw error;
     }
   }

@@ -264,6 +264,7 @@ class NodeServer implements Server {
     });
     context.node.jobs?.add(() => [
       ["token_reload", tokenJob()],
+      ["secret_reload", reloader.secretJob],
       ["certificate_reload", { failure: health.rejections.values().next().value }],
       ["http_workers", this.#listener instanceof Fronts ? this.#listener.job : undefined],
     ]);

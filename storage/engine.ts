@@ -190,12 +190,13 @@ export class Engine {
   }
 
   /** The background jobs. A requested VACUUM counts as failed until another one succeeds. */
-  get jobs(): Readonly<Record<"flush" | "compaction" | "vacuum", JobState>> {
+  get jobs(): Readonly<Record<"flush" | "compaction" | "vacuum" | "removal", JobState>> {
     const failure = this.#compactor.autovacuumFailure ?? this.#requestedVacuum.failure;
     return {
       flush: this.#flushLane.job,
       compaction: this.#compactionLane.job,
       vacuum: { failure },
+      removal: this.#files.removalJob,
     };
   }
 

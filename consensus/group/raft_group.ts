@@ -252,6 +252,11 @@ export class RaftGroup<Result> implements Ticked {
     return this.#apply.failure;
   }
 
+  /** Why this member cannot fetch the raft snapshot that it needs; undefined if it can, or needs none. */
+  get snapshotFailure(): string | undefined {
+    return this.#snapshots.failure;
+  }
+
   /**
    * The last time at which this member surely was the only leader, on the monotonic clock. Everything that
    * clients were answered until then is applied here, unless a raft snapshot was installed since. -Infinity

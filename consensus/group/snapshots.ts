@@ -17,6 +17,7 @@
  *
  * @module
  */
+import { errorText } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { SnapshotOffer } from "../raft/message.ts";
@@ -34,8 +35,12 @@ export interface GroupSnapshotSource extends SnapshotSource {
   readonly membership: Membership;
 }
 
+/** A fetch that has lasted this long is working: it is not blamed for the failure of the one before. */
+const workingMs = 10_000;
+
 interface Fetching {
   readonly source: NodeId;
+  readonly startMs: number;
   readonly abort: AbortController;
   done: Promise<void>;
 }
@@ -54,6 +59,8 @@ export class GroupSnapshots {
   /** Raft snapshots in use by other members. */
   readonly #held = new Set<{ readonly index: number }>();
   #fetching: Fetching | undefined;
+  /** The last failure to fetch an offered snapshot, and the index of that offer. */
+  #failure: { readonly reason: string; readonly index: number } | undefined;
   #isClosed = false;
   /** A raft snapshot is replacing the machine's data. */
   isInstalling = false;
@@ -71,12 +78,23 @@ export class GroupSnapshots {
     return index;
   }
 
+  /** Why this member cannot get the snapshot that it needs. It ends once the member has caught up in any way. */
+  get failure(): string | undefined {
+    const { machine, clock, node } = this.#group;
+    if (this.#failure === undefined || node.role === "leader") return undefined;
+    const fetchingMs = clock.monotonicMs() - (this.#fetching?.startMs ?? Infinity);
+    const isOver = machine.appliedIndex >= this.#failure.index || fetchingMs >= workingMs;
+    return isOver ? undefined : this.#failure.reason;
+  }
+
   /** Fetches a raft snapshot that a leader offers, as its log lacks what this member needs. */
   offered(offer: SnapshotOffer): void {
     if (this.#isClosed || this.isInstalling || this.#fetching?.source === offer.from) return;
     this.#fetching?.abort.abort();
     const fetching = this.#fetch(offer.from, offer.index);
-    fetching.done = fetching.done.catch((error) => this.#failed(error, fetching.abort.signal));
+    fetching.done = fetching.done.catch((error) =>
+      this.#failed(error, offer, fetching.abort.signal)
+    );
   }
 
   /** Gives up a fetch if this member leads now: nothing may keep it from applying. */
@@ -181,7 +199,8 @@ export class GroupSnapshots {
   #fetch(source: NodeId, indexMin: number): Fetching {
     const abort = new AbortController();
     const before = this.#fetching?.done ?? Promise.resolve();
-    const fetching: Fetching = { source, abort, done: Promise.resolve() };
+    const startMs = this.#group.clock.monotonicMs();
+    const fetching: Fetching = { source, startMs, abort, done: Promise.resolve() };
     fetching.done = before.catch(() => {})
       .then(() => this.#fetchOne(source, indexMin, abort.signal))
       .finally(() => {
@@ -236,12 +255,13 @@ export class GroupSnapshots {
     }
   }
 
-  #failed(error: unknown, signal: AbortSignal): void {
+  #failed(error: unknown, { index }: SnapshotOffer, signal: AbortSignal): void {
     const { node, clock, logger, groupId } = this.#group;
     if (signal.aborted && error === signal.reason) return;
     if (isFatal(error)) return this.#group.crash(error);
     if (this.#isClosed) return;
     logger.log("warn", "raft_snapshot_failed", { groupId, reason: String(error) });
+    this.#failure = { reason: errorText(error), index };
     node.snapshotFailed(clock.monotonicMs());
     this.#group.run();
   }

@@ -14,6 +14,7 @@ import { type AppContext, auditLevels } from "../http/context.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
+import type { JobSample } from "../node/mod.ts";
 import { SealKeeper } from "./audit_keeper.ts";
 import { refusals } from "./audit_notes.ts";
 import { escaped, json, subjectOf } from "./audit_subject.ts";
@@ -79,8 +80,13 @@ export class Audit {
     this.#keeper = new SealKeeper(context, { place, trail: this.#trail });
   }
 
-  get job(): AuditTrail["job"] | undefined {
-    return this.#trail?.job;
+  /** Returns the background jobs of the audit. */
+  jobs(): JobSample[] {
+    return [
+      ["audit_log", this.#trail?.job],
+      ["audit_seal", this.#keeper?.job],
+      ["audit_integrity", this.#keeper?.integrity],
+    ];
   }
 
   get counts(): AuditTrail["counts"] {

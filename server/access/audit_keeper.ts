@@ -6,13 +6,15 @@
  *
  * @module
  */
-import type { AuditSeal } from "../node/mod.ts";
-import { DiskError, type Timer } from "../../storage/env/mod.ts";
+import { type AuditSeal, endedSealMicros } from "../node/mod.ts";
+import { DiskError, errorText, type JobState, type Timer } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import type { TrailPlace } from "./audit_seals.ts";
 import type { AuditTrail } from "./audit_trail.ts";
 
 const keepMs = 60_000;
+/** Short enough that one failure during an election is not reported as a problem. */
+const retryMs = 10_000;
 const askMsMax = 5_000;
 /** The last members of a cluster to stop have no majority. */
 const lastAskMsMax = 300;
@@ -28,6 +30,7 @@ export class SealKeeper {
   #isClosed = false;
   #timer: Timer | undefined;
   #keeping: Promise<void> | undefined;
+  #failure: string | undefined;
 
   constructor(
     context: Pick<AppContext, "cluster" | "clock" | "logger">,
@@ -44,6 +47,22 @@ export class SealKeeper {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
     }
+  }
+
+  /** The replication of seals. */
+  get job(): JobState {
+    return { failure: this.#failure };
+  }
+
+  /** Fails for as long as the cluster keeps a seal that was missing from this trail. */
+  get integrity(): JobState {
+    const { cluster, clock } = this.#context;
+    const broken = cluster.access.seals.find(({ nodeId, isBroken, endedAtMicros = 0 }) =>
+      nodeId === this.#place.nodeId && isBroken === true &&
+      clock.wallMicros() - endedAtMicros < endedSealMicros
+    );
+    if (broken === undefined) return {};
+    return { failure: `the seal of line ${broken.line} is missing; run \`ankylo audit verify\`` };
   }
 
   /** Notes a seal. A trail that grows fast must not drop the one that the cluster has. */
@@ -67,9 +86,9 @@ export class SealKeeper {
     return seals.find((seal) => seal.nodeId === this.#place.nodeId && !seal.isBroken);
   }
 
-  #plan(): void {
+  #plan(delayMs = keepMs): void {
     if (this.#isClosed) return;
-    this.#timer ??= this.#context.clock.setTimer(keepMs, () => {
+    this.#timer ??= this.#context.clock.setTimer(delayMs, () => {
       this.#timer = undefined;
       this.#begin();
     });
@@ -86,7 +105,10 @@ export class SealKeeper {
     const { nodeName: node, nodeId } = this.#place;
     const { last } = this.#trail;
     const kept = this.#kept;
-    if (last === undefined || last.seal === kept?.digest || cluster.removal !== undefined) return;
+    if (last === undefined || last.seal === kept?.digest || cluster.removal !== undefined) {
+      this.#failure = undefined;
+      return;
+    }
     try {
       const isBroken = kept !== undefined && !this.#tied.includes(kept.digest) &&
         !this.#trail.has(kept);
@@ -98,11 +120,18 @@ export class SealKeeper {
         { kind: "access", change: { step: "seal", seal, after: kept?.digest, isBroken } },
         { deadlineMs: clock.monotonicMs() + timeoutMs },
       );
+      // The first seal waits for older and unreachable members.
+      const isFailure = !outcome.isDone && outcome.code !== "member_missing";
+      this.#failure = isFailure ? outcome.reason : undefined;
       if (outcome.isDone) return;
       logger.log("debug", "seal_not_kept", { reason: outcome.reason });
     } catch (error) {
+      this.#failure = errorText(error);
       logger.log("debug", "seal_not_kept", { reason: String(error) });
     }
-    this.#plan();
+    if (this.#failure === undefined) return this.#plan();
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#plan(retryMs);
   }
 }

@@ -50,10 +50,11 @@ function* storageJobs(parts: NodeParts): Iterable<JobSample> {
   const subjects = new Map(parts.shards.map(({ engine, groupId }) => [engine, subjectOf(groupId)]));
   for (const tree of parts.trees) {
     const subject = subjects.get(tree) ?? "a new replica";
-    const { flush, compaction, vacuum } = tree.jobs;
+    const { flush, compaction, vacuum, removal } = tree.jobs;
     yield ["flush", flush, subject];
     yield ["compaction", compaction, subject];
     yield ["vacuum", vacuum, subject];
+    yield ["table_removal", removal, subject];
   }
   yield ["log_truncation", parts.log.truncation];
   yield ["metadata_checkpoint", parts.machine.checkpoint];
@@ -66,6 +67,7 @@ function* shardJobs({ shards, holdsData, control }: NodeParts): Iterable<JobSamp
     const { group, groupId, replica, upkeep, comparison } = shard;
     const subject = subjectOf(groupId);
     yield ["log_apply", { failure: group.applyFailure?.message }, subject];
+    yield ["snapshot_fetch", { failure: group.snapshotFailure }, subject];
     if (!holdsData) continue;
     yield ["retention", upkeep.horizonJob, subject];
     yield ["scrub", shard.repair.scrubJob, subject];
@@ -84,6 +86,10 @@ function* shardJobs({ shards, holdsData, control }: NodeParts): Iterable<JobSamp
 
 function* clusterJobs(parts: NodeParts): Iterable<JobSample> {
   const { control, machine: { state }, identity } = parts;
+  yield ["snapshot_fetch", { failure: parts.metaGroup.snapshotFailure }, "the meta group"];
+  yield ["announcement", control.jobs.announcement];
+  yield ["removal_record", control.jobs.removal];
+  yield ["replica_setup", parts.shardSet];
   yield ["resharding", reshardingState(parts)];
   yield ["replica_move", moveState(parts)];
   if (!control.isMetaLeader) return;
@@ -153,17 +159,19 @@ function standbySource(parts: NodeParts): JobSource {
     const { standby, shards, clock } = parts;
     const here = standby?.here;
     if (here === undefined && standby?.isActive === true) {
-      yield ["standby_replay", { failure: standby.reason }];
-    }
-    if (here === undefined || here.end !== undefined || shards.at(0)?.group.isLeader !== true) {
+      yield ["standby_replay", { failure: state?.failure ?? standby.reason }];
+    } else if (here !== undefined && here.end === undefined && shards.at(0)?.group.isLeader) {
+      yield ["standby_replay", state, here.from];
+    } else {
       state = undefined;
       return;
     }
-    yield ["standby_replay", state, here.from];
     standby?.view({ deadlineMs: clock.monotonicMs() + standbyViewMsMax }).then((view) => {
       // Later, the lag shows a stall. A delayed standby may have nothing to load yet.
       const isLoading = view?.until !== undefined || (view?.position === 0 && view.delayMs === 0);
-      const position = isLoading ? `${view.position} ${view.progress.doneBytes}` : undefined;
+      const position = isLoading && !view.isPaused
+        ? `${view.position} ${view.progress.doneBytes}`
+        : undefined;
       state = { failure: view?.waiting, position };
     }, () => state = undefined);
   };

@@ -26,6 +26,7 @@ export {
   accessLimits,
   type AccessState,
   type AuditSeal,
+  endedSealMicros,
   type MadeToken,
   type Quota,
   ratesOf,
@@ -249,6 +250,6 @@ export {
   jobFailureMs,
   type JobName,
 } from "./background_jobs.ts";
-export { type JobMonitor, jobSampleMs, type JobTrouble } from "./job_monitor.ts";
+export { type JobMonitor, type JobSample, jobSampleMs, type JobTrouble } from "./job_monitor.ts";
 export { isFilesReport } from "./files/file_guard.ts";
 export { KeyEvents, mergedRates, type Rates } from "../../sharding/shard/statistics/key_events.ts";

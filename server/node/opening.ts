@@ -52,7 +52,10 @@ export interface NodeParts extends StatisticsSources {
   readonly offsets: OffsetRecorder;
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
-  readonly metaGroup: Pick<ShardParts["group"], "statistics" | "membership"> & GroupView;
+  readonly metaGroup:
+    & Pick<ShardParts["group"], "statistics" | "membership" | "snapshotFailure">
+    & GroupView;
+  readonly shardSet: { readonly failure: string | undefined };
   /** Those of all shards here, also of shards that do not serve yet. */
   readonly trees: readonly Engine[];
   readonly archives: Archives;
@@ -218,6 +221,7 @@ export async function openParts(
     get trees() {
       return shards.all.map(({ engine }) => engine);
     },
+    shardSet: shards,
     calls,
     cleanStop,
     writes,

@@ -77,6 +77,8 @@ const againMs = 500;
 
 /** The open shards of a node. */
 export class ShardSet {
+  /** Why replicas cannot be created or removed, until an attempt succeeds. */
+  failure: string | undefined;
   readonly #config: ShardSetConfig;
   readonly #stopping = new AbortController();
   #serving: readonly ShardParts[] = [];
@@ -218,9 +220,11 @@ export class ShardSet {
       const { signal } = this.#nap;
       try {
         await this.#align();
+        this.failure = undefined;
         if (this.#leaving.size === 0 && !signal.aborted) break;
       } catch (error) {
         if (!isPassing(error)) throw error;
+        this.failure = error.message;
         logger.log("warn", "shards_wait", { reason: error.message });
       }
       await pause(againMs, { clock, signal });

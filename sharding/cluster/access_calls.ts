@@ -56,7 +56,7 @@ export async function changeAccess(
   return outcome;
 }
 
-/** Writes down that the cluster is closed. After a failure the next change or cut of the log does. */
+/** Writes down that the cluster is closed. After a failure, `PeerBook` repeats the flush. */
 async function keepClosed({ machine, logger }: ClusterParts): Promise<void> {
   if (machine.durableState.access?.isClosed === true) return;
   try {

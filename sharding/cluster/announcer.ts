@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { JobState } from "../../storage/env/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
@@ -29,9 +30,15 @@ const refusedRetryMs = 10_000;
 export class Announcer {
   readonly #config: AnnouncerConfig;
   readonly #stopping = new AbortController();
+  #refusal: string | undefined;
 
   constructor(config: AnnouncerConfig) {
     this.#config = config;
+  }
+
+  /** Only a refusal is a failure. A missing leader is a problem of its own. */
+  get job(): JobState {
+    return { failure: this.#refusal };
   }
 
   /** Resolves once the table is right, or after `stop`. */
@@ -45,6 +52,7 @@ export class Announcer {
         await pause(isRefused ? refusedRetryMs : retryMs, { clock: parts.clock, signal });
       }
     }
+    this.#refusal = undefined;
   }
 
   /** Ends it. */
@@ -59,12 +67,14 @@ export class Announcer {
     const deadlineMs = clock.monotonicMs() + postMsMax;
     try {
       const outcome = await post({ kind: "announce", nodeId, who, logEnd }, deadlineMs);
+      this.#refusal = outcome.isDone ? undefined : outcome.reason;
       if (outcome.isDone) return true;
       const { reason } = outcome;
       logger.log("warn", "announcement_refused", { address: who.peerAddress, reason });
       return false;
     } catch (error) {
       if (!(toShardError(error) instanceof ShardError)) throw error;
+      this.#refusal = undefined;
       return true;
     }
   }

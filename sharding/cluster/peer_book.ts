@@ -19,7 +19,7 @@
  * @module
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
-import { DiskError, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
+import { DiskError, type JobState, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
@@ -41,6 +41,7 @@ const lookMs = 1_000;
 const askMsMax = 1_000;
 /** A flush writes the whole state, and every member changes the table when a cluster starts. */
 const flushGapMs = 100;
+const flushRetryMs = 10_000;
 
 /** Keeps the addresses of the members. */
 export class PeerBook {
@@ -51,12 +52,15 @@ export class PeerBook {
   readonly #learnt = new Map<number, Member>();
   readonly #moved = new MovedMembers();
   #removal: string | undefined;
+  #removalFailure: string | undefined;
   /** Removed members that are still connected. */
   #leavingIds: readonly NodeId[] = [];
   readonly #task: PeriodicTask;
   #flushing: Promise<void> | undefined;
   /** Set while a change is in no flush that has started. */
   #isFlushDue = false;
+  /** When a failed flush is repeated. */
+  #retryAtMs: number | undefined;
   readonly #stopping = new AbortController();
 
   constructor(parts: ClusterParts) {
@@ -83,6 +87,11 @@ export class PeerBook {
   /** The reason if this node was removed from the cluster. */
   get removal(): string | undefined {
     return this.#removal;
+  }
+
+  /** Storing the removal in the data directory. */
+  get removalJob(): JobState {
+    return { failure: this.#removalFailure };
   }
 
   /** Stops. Resolves once no work is running. */
@@ -149,11 +158,15 @@ export class PeerBook {
     if (!isOther && !isSealed) return;
     [this.#members, this.#seals] = [members, access?.seals];
     if (isOther) this.#tellChannel();
+    this.#requestFlush();
+  }
+
+  #requestFlush(): void {
     this.#isFlushDue = true;
     this.#flushing ??= this.#flush();
   }
 
-  /** Stores the table. Never rejects: the next cut of the log repeats a failed flush. */
+  /** Stores the table. Never rejects. */
   async #flush(): Promise<void> {
     const { machine, clock, logger } = this.#parts;
     try {
@@ -168,6 +181,16 @@ export class PeerBook {
     } finally {
       this.#flushing = undefined;
     }
+  }
+
+  /** Repeats a failed flush, whoever started it. An idle cluster might not start another for days. */
+  #retryFlush(): void {
+    const { machine, clock } = this.#parts;
+    if (machine.checkpoint.failure === undefined) return void (this.#retryAtMs = undefined);
+    this.#retryAtMs ??= clock.monotonicMs() + flushRetryMs;
+    if (clock.monotonicMs() < this.#retryAtMs) return;
+    this.#retryAtMs = undefined;
+    this.#requestFlush();
   }
 
   #tellChannel(): void {
@@ -201,6 +224,8 @@ export class PeerBook {
 
   #tick(): RunResult | Promise<RunResult> {
     const { channel, clock, logEnds } = this.#parts;
+    if (this.#removal !== undefined) return this.#keepRemoval(this.#removal);
+    this.#retryFlush();
     logEnds.refresh();
     // A relayed connection does not confirm an address.
     const isConnected = (nodeId: NodeId) =>
@@ -209,7 +234,9 @@ export class PeerBook {
     const isChanged = this.#countedIds().join() !== this.#leavingIds.join();
     if (isPruned || isChanged) this.#tellChannel();
     if (!this.#isLost()) return this.#learnt.clear();
-    return this.#ask().then(() => this.#removal === undefined ? undefined : "idle");
+    return this.#ask().then(() =>
+      this.#removal === undefined || this.#removalFailure !== undefined ? undefined : "idle"
+    );
   }
 
   /** True if no leader sends news to this node. */
@@ -258,16 +285,25 @@ export class PeerBook {
 
   /** Notes that this node was removed, and disconnects it. Never rejects. */
   async #leave(reason: string): Promise<void> {
-    const { channel, logger, keepRemoval } = this.#parts;
+    const { channel, logger } = this.#parts;
     this.#removal = reason;
     logger.log("error", "node_removed", { reason });
     channel.setPeers([]);
+    await this.#keepRemoval(reason);
+  }
+
+  async #keepRemoval(reason: string): Promise<RunResult> {
+    const { logger, keepRemoval } = this.#parts;
     try {
       await keepRemoval(reason);
+      this.#removalFailure = undefined;
+      return "idle";
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
-      // The next start learns it again.
-      logger.log("warn", "removal_not_kept", { reason: error.message });
+      if (this.#removalFailure === undefined) {
+        logger.log("warn", "removal_not_kept", { reason: error.message });
+      }
+      this.#removalFailure = error.message;
     }
   }
 }

@@ -61,7 +61,7 @@ export async function recoverTree(config: TreeFilesConfig): Promise<TreeFiles> {
   });
   const files = await TreeFiles.open(config, { manifest, fold });
   if (config.isReadOnly === true) return files;
-  sweep(config, { names, own }, new Set(fold.tables().map(({ meta }) => meta.number)));
+  sweep(config, { names, own, files }, new Set(fold.tables().map(({ meta }) => meta.number)));
   return files;
 }
 
@@ -102,7 +102,11 @@ export function tableNumberOf(name: string): number | undefined {
 /** Removes orphans. Old manifests were removed when the fresh one came into force. */
 function sweep(
   config: TreeFilesConfig,
-  { names, own }: { readonly names: readonly string[]; readonly own: ReadonlySet<string> },
+  { names, own, files }: {
+    readonly names: readonly string[];
+    readonly own: ReadonlySet<string>;
+    readonly files: TreeFiles;
+  },
   live: ReadonlySet<number>,
 ): void {
   const { directory, logger } = config;
@@ -112,6 +116,9 @@ function sweep(
     if (isOrphan && own.has(name)) {
       const isRemoved = removeFile(config, { path: `${directory}/${name}`, what: "orphan" });
       if (isRemoved) logger.log("info", "orphan_removed", { directory, name });
+      else if (number !== undefined) {
+        files.removeLater(number, `Cannot remove ${directory}/${name}`);
+      }
       continue;
     }
     const isKnown = number !== undefined || name === currentFileName ||

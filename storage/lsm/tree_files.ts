@@ -22,9 +22,11 @@ import {
   DiskError,
   DurationHistogram,
   invariant,
+  type JobState,
   type Logger,
   noKeyId,
   sumByKeyId,
+  type Timer,
 } from "../env/mod.ts";
 import { isSyncFailure, StorageError, syncNames } from "../model/errors.ts";
 import type { BlockCache } from "../cache/block_cache.ts";
@@ -37,6 +39,7 @@ import { type TableSet, VersionSet } from "./version_set.ts";
 
 /** Tables that are opened in parallel. Their indexes may all be decoded in one turn. */
 const openCountAtOnce = 8;
+const removalRetryMs = 10_000;
 
 /** Options of {@linkcode TreeFiles}; a part of `EngineConfig`. */
 export interface TreeFilesConfig {
@@ -88,6 +91,9 @@ export class TreeFiles {
   #removing: Promise<void> | undefined;
   /** A bug that a removal met: the next install or `finish` throws it. */
   #removalFailure: unknown;
+  /** Obsolete tables whose removal has failed, with the reason. */
+  readonly #unremoved = new Map<number, string>();
+  #removalRetry: Timer | undefined;
 
   private constructor(config: TreeFilesConfig, manifest: Manifest, fold: EditFold) {
     this.#config = config;
@@ -144,6 +150,11 @@ export class TreeFiles {
     const message = `Cannot read ${this.pathOf(meta.number)}: ${damagedBlocks.size} of its ` +
       `${blockCount} blocks are corrupt`;
     return damage ?? new StorageError("corruption", message);
+  }
+
+  /** The removal of obsolete tables. It counts as failed until all of them are gone. */
+  get removalJob(): JobState {
+    return { failure: this.#unremoved.values().next().value };
   }
 
   /** Bytes of the manifest and the live tables, by the id of their key. */
@@ -216,6 +227,18 @@ export class TreeFiles {
     for (let number = first; number < first + count; number++) this.#remove(number);
   }
 
+  /** Schedules another attempt to remove a table that no manifest names. */
+  removeLater(number: number, reason: string): void {
+    this.#unremoved.set(number, reason);
+    if (this.#isClosed) return;
+    this.#removalRetry ??= this.#config.clock.setTimer(removalRetryMs, () => {
+      this.#removalRetry = undefined;
+      const queued = new Set(this.#retired);
+      for (const one of this.#unremoved.keys()) if (!queued.has(one)) this.#retired.push(one);
+      if (this.#retired.length > 0) this.#removing ??= this.#removeRetired();
+    });
+  }
+
   /** Waits for the removal of the tables that are obsolete by now. Never rejects. */
   async awaitRemovals(): Promise<void> {
     await Promise.all(this.#draining.values());
@@ -234,6 +257,7 @@ export class TreeFiles {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#removalRetry?.cancel();
     this.#set.close();
     this.#manifest.close();
   }
@@ -332,10 +356,14 @@ export class TreeFiles {
       for (;;) {
         const number = this.#retired.shift();
         if (number === undefined) break;
-        const { disk, clock, logger } = this.#config;
-        const file = { path: this.pathOf(number), what: "table" } as const;
+        const { disk, clock } = this.#config;
         if (disk.removeAsync === undefined) this.#remove(number);
-        else await disk.removeAsync(file.path).catch((error) => logKept(logger, error, file));
+        else {
+          await disk.removeAsync(this.pathOf(number)).then(
+            () => this.#unremoved.delete(number),
+            (error) => this.#notRemoved(number, error),
+          );
+        }
         await clock.yield();
       }
       this.#removing = undefined;
@@ -355,14 +383,28 @@ export class TreeFiles {
   }
 
   #remove(number: number): void {
-    removeFile(this.#config, { path: this.pathOf(number), what: "table" });
+    try {
+      this.#config.disk.remove(this.pathOf(number));
+      this.#unremoved.delete(number);
+    } catch (error) {
+      this.#notRemoved(number, error);
+    }
+  }
+
+  #notRemoved(number: number, error: unknown): void {
+    if (!(error instanceof DiskError)) throw error;
+    if (error.code === "not_found") return void this.#unremoved.delete(number);
+    if (!this.#unremoved.has(number)) {
+      logKept(this.#config.logger, error, { path: this.pathOf(number), what: "table" });
+    }
+    this.removeLater(number, error.message);
   }
 }
 
 /** Removes a file that no manifest names. If that fails, the next open of the tree removes it. */
 export function removeFile(
   { disk, logger }: { disk: Disk; logger: Logger },
-  { path, what }: { path: string; what: "table" | "incoming" | "orphan" },
+  { path, what }: { path: string; what: "incoming" | "orphan" },
 ): boolean {
   try {
     disk.remove(path);

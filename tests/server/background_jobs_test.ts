@@ -23,14 +23,14 @@ Deno.test({
           Deno.writeTextFileSync(`${folder}/${name}`, text, { mode: 0o600 });
         }
       };
-      const sound = { cert, key, tokens: token, block: "" };
+      const sound = { cert, key, tokens: token, secret: "s".repeat(32), block: "" };
       write(sound);
       const node = new RunningProcess([
         ...["run", "-A", "--no-check", "--preload", "./tests/server/blocked_front.ts"],
         ...["server/main.ts", "serve", "--data-dir", `${folder}/data`, "--fronts", "1"],
         ...["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--audit", "all"],
         ...["--tls-cert", `${folder}/cert`, "--tls-key", `${folder}/key`, "--cert-warning", "1h"],
-        ...["--access-token-file", `${folder}/tokens`],
+        ...["--access-token-file", `${folder}/tokens`, "--cluster-secret-file", `${folder}/secret`],
       ]);
       try {
         const line = await node.ready;
@@ -54,17 +54,25 @@ Deno.test({
         if (Deno.readDirSync(`${folder}/data`).some(({ name }) => name === "audit")) {
           Deno.removeSync(audit, { recursive: true });
         }
-        write({ "data/audit": "", cert: "garbage", tokens: "", block: "yes" });
-        await untilFailing(["audit_log", "token_reload", "certificate_reload", "http_workers"]);
+        write({ "data/audit": "", cert: "garbage", tokens: "", secret: "", block: "yes" });
+        node.signal("SIGHUP");
+        await untilFailing([
+          "audit_log",
+          "token_reload",
+          "secret_reload",
+          "certificate_reload",
+          "http_workers",
+        ]);
         const { problems } = JSON.parse(await read("/v1/overview"));
         const codes = problems.map(({ code, job }: Record<string, string>) => job ?? code);
         equal(codes.filter((code: string) => code.startsWith("certificate_re")).length, 1);
-        for (const job of ["audit_log", "token_reload", "http_workers"]) {
+        for (const job of ["audit_log", "token_reload", "secret_reload", "http_workers"]) {
           ok(codes.includes(job), job);
         }
 
         Deno.removeSync(audit);
         write(sound);
+        node.signal("SIGHUP");
         await untilFailing([]);
       } finally {
         node.signal("SIGKILL");

@@ -23,6 +23,7 @@ import {
 import { type AdminContext, runAdminCommand, serveLeadership } from "./admin_commands.ts";
 import { campaignAlong } from "./leader_affinity.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
+import type { JobState } from "../../../storage/env/mod.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
 import { Balancer } from "../../../sharding/placement/balancer.ts";
 import { serveClaims } from "../../../sharding/cluster/bootstrap/founding.ts";
@@ -161,6 +162,11 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     for (const stop of this.#stops.values()) stop();
     const stopping = [this.#keeper.stop(), this.#peers.stop(), this.#access.stop()];
     await Promise.all([...stopping, ...this.#background]);
+  }
+
+  /** The background jobs that every member has. */
+  get jobs(): Readonly<Record<"announcement" | "removal", JobState>> {
+    return { announcement: this.#announcer.job, removal: this.#peers.removalJob };
   }
 
   get access(): AccessState {

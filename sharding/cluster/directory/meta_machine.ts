@@ -180,7 +180,7 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
     // A raft snapshot may have installed a newer state meanwhile.
     if (this.#durable.index < this.#applied.index) {
       await this.checkpoint.track(this.#keep(this.#applied));
-    }
+    } else this.checkpoint.succeed();
   }
 
   snapshot(): SnapshotSource {

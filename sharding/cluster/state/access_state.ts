@@ -238,7 +238,7 @@ export function ratesOf(token: MadeToken): NonNullable<MadeToken["makerRates"]> 
 }
 
 /** Seals that are broken, or of members that are gone, stay for 30 days. */
-const endedSealMicros = 30 * 86_400_000_000;
+export const endedSealMicros: number = 30 * 86_400_000_000;
 const goneSealCountMax = 256;
 
 function withSeal(

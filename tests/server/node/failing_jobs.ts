@@ -20,7 +20,7 @@ import { ArchivedCluster, type ArchivedOptions } from "../backup/archive_fixture
 
 /** Running nodes in virtual time. */
 export interface Watched {
-  nodes(): readonly Node[];
+  nodes(): readonly Pick<Node, "jobs">[];
   run(durationMs: number): Promise<void>;
 }
 

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { JobMonitor } from "../../../server/node/job_monitor.ts";
 import { type Command, type JobName, recoverQuorum } from "../../../server/node/mod.ts";
 import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
@@ -6,7 +7,12 @@ import { ArchiveError } from "../../../storage/mod.ts";
 import { KeyRing, latin1Decode, secureRandom, SeededRandom } from "../../../storage/env/mod.ts";
 import type { FaultRule } from "../../sim/disk_faults.ts";
 import { SimMember } from "../../sharding/cluster/sim_members.ts";
-import { placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
+import {
+  join,
+  moveTo,
+  placedCluster,
+  unplacedCluster,
+} from "../../sharding/router/placed_cluster.ts";
 import { isLongRun, numbersTo } from "../../support/share.ts";
 import {
   createIndex,
@@ -14,13 +20,19 @@ import {
   putText,
   transaction,
 } from "../../support/sharding/entry_building.ts";
-import { type ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
+import { Audited } from "../access/audit_fixture.ts";
+import { ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
 import { keysOf, LinkedClusters } from "../links/linked_clusters.ts";
 import { breakDisks, expectProblem, openNodes, store, type Watched } from "./failing_jobs.ts";
 import { staleSurvivor } from "./stale_survivor.ts";
 
 /** These need a process, and fail in `tests/server/background_jobs_test.ts`. */
-type ProcessJob = "audit_log" | "token_reload" | "certificate_reload" | "http_workers";
+type ProcessJob =
+  | "audit_log"
+  | "token_reload"
+  | "secret_reload"
+  | "certificate_reload"
+  | "http_workers";
 
 const tableReads: FaultRule = { kinds: ["read"], path: /groups\/.*\.sst$/ };
 const newTables: FaultRule = { kinds: ["create"], path: /groups\/.*\.sst$/ };
@@ -77,6 +89,16 @@ class RefusingStore extends TestStore {
   }
 }
 
+/** A standby's view of an archive. It lists from a name on, as real stores do: gap detection relies on that. */
+class Mount extends RefusingStore {
+  override async list(
+    prefix: string,
+    { after = "" }: { readonly after?: string } = {},
+  ): ReturnType<TestStore["list"]> {
+    return (await super.list(prefix)).filter(({ name }) => name > after);
+  }
+}
+
 /** Opens a node whose first backup is verified. */
 async function archiving() {
   const archive = new RefusingStore();
@@ -119,6 +141,40 @@ function breakMethod<Host extends object>(host: Host, name: keyof Host, error: E
   return () => void (own ? Object.defineProperty(host, name, own) : delete host[name]);
 }
 
+/** Watches the jobs of an audit. */
+function watchingAudit(audited: Audited): Watched & AsyncDisposable {
+  const jobs = new JobMonitor(audited.app.clock);
+  jobs.add(() => audited.app.server.audit.jobs());
+  return {
+    nodes: () => [{ jobs }],
+    run: (durationMs) => audited.pass(durationMs),
+    [Symbol.asyncDispose]: () => (jobs.stop(), audited.close()),
+  };
+}
+
+/** Opens a standby of the archive in `mount`. */
+async function standbyOf(primary: ArchivedCluster, mount: TestStore, delayMs = 0) {
+  const openArchive = () => Promise.resolve({ store: mount, target, url: target });
+  const { world } = primary;
+  const { node } = await world.scheduler.until(SimMember.open(world, `s${delayMs}`, undefined, {
+    standby: { openArchive, follow: { url: target, delayMs } },
+  }));
+  return {
+    node,
+    nodes: () => [node],
+    run: (durationMs: number) => primary.run(durationMs),
+    [Symbol.asyncDispose]: () => world.scheduler.until(node.close()),
+  };
+}
+
+/** Checks that no job is reported at any sample. */
+async function expectHealth(watched: Watched, durationMs: number): Promise<void> {
+  for (let passedMs = 0; passedMs < durationMs; passedMs += 5_000) {
+    await watched.run(5_000);
+    deepEqual(watched.nodes().flatMap(({ jobs }) => jobs.troubles), []);
+  }
+}
+
 /** How each job fails. The type makes a new job need a case. */
 const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>> = {
   async flush() {
@@ -151,6 +207,18 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     await expectProblem(cluster, "vacuum", { repair: () => scheduler.until(node.vacuum()) });
   },
 
+  async table_removal() {
+    await using cluster = await openNodes("a", { retentionMs: 0 });
+    await store(cluster, users);
+    await store(cluster, users);
+    const { node, scheduler, disk } = cluster.member();
+    const repair = breakDisks(cluster, { kinds: ["remove"], path: tableReads.path });
+    await scheduler.until(node.vacuum());
+    const detail = await expectProblem(cluster, "table_removal", { repair, clearMs: 20_000 });
+    const [path] = /\/\S+\.sst/.exec(detail) ?? [];
+    deepEqual([typeof path, disk.exists(path ?? "")], ["string", false]);
+  },
+
   async key_rotation() {
     await using cluster = await openNodes("a");
     const { node, scheduler, disk } = cluster.member();
@@ -179,6 +247,20 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     await expectProblem(cluster, "log_apply", { repair });
   },
 
+  async snapshot_fetch() {
+    await using cluster = await openNodes("abc", {
+      options: { raft: { cacheSizeBytes: 16_384, followerKeptMs: 1_000 } },
+    });
+    cluster.world.hub.isolate("c");
+    await cluster.run(5_000);
+    // The others truncate the entries that it lacks.
+    await store(cluster, numbersTo(40).map((id) => putText(`k${id}`, "x".repeat(8_000))));
+    await cluster.run(2_000);
+    const repair = breakDisks(cluster, { kinds: ["create"], path: /groups\/0+2\// }, ["c"]);
+    cluster.world.hub.heal();
+    match(await expectProblem(cluster, "snapshot_fetch", { repair }), /shard 1.*Cannot create/);
+  },
+
   async log_truncation() {
     await using cluster = await openNodes("a");
     const fill = () =>
@@ -191,11 +273,46 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
 
   async metadata_checkpoint() {
     await using cluster = await openNodes("a");
-    const add = (name: string) =>
-      cluster.member().run({ kind: "add", name, peerAddress: name, role: "learner", zone: "" });
-    const mend = breakDisks(cluster, { kinds: ["create"], path: /groups\/0+1\// });
-    await add("b");
-    await expectProblem(cluster, "metadata_checkpoint", { repair: () => (mend(), add("c")) });
+    const token = {
+      id: "1",
+      name: "new",
+      digest: "00",
+      rights: [],
+      makers: [],
+      tenant: "1",
+      createdAtMicros: 0,
+    };
+    for (
+      const command of [
+        { kind: "access", change: { step: "create", token } },
+        { kind: "add", name: "b", peerAddress: "b", role: "learner", zone: "" },
+      ] as const
+    ) {
+      const repair = breakDisks(cluster, { kinds: ["create"], path: /groups\/0+1\// });
+      equal((await cluster.member().run(command)).isDone, true);
+      await expectProblem(cluster, "metadata_checkpoint", { repair, clearMs: 20_000 });
+    }
+  },
+
+  async announcement() {
+    await using cluster = await openNodes("abc");
+    const { world } = cluster;
+    const opening = SimMember.open(world, "c", cluster.kill("c"), { advertised: "b" });
+    cluster.members.set("c", await world.scheduler.until(opening));
+    const repair = () => cluster.member().run({ kind: "remove", name: "b", isForced: false });
+    match(await expectProblem(cluster, "announcement", { repair }), /b already uses the peer/);
+  },
+
+  async removal_record() {
+    await using cluster = await openNodes("abc");
+    const repair = breakDisks(cluster, { kinds: ["create"], path: /^(?!.*\/(groups|log)\/)/ }, [
+      "c",
+    ]);
+    equal(
+      (await cluster.member().run({ kind: "remove", name: "c", isForced: false })).isDone,
+      true,
+    );
+    await expectProblem(cluster, "removal_record", { repair, clearMs: 10_000 });
   },
 
   async clock_history() {
@@ -355,6 +472,15 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     );
   },
 
+  async replica_setup() {
+    await using cluster = await placedCluster();
+    await cluster.run(6_000);
+    // The replica that has moved away cannot be deleted.
+    const repair = breakDisks(cluster, { kinds: ["remove"], path: /groups/ }, ["b"]);
+    await moveTo(cluster, 1, "a");
+    await expectProblem(watching(cluster), "replica_setup", { repair });
+  },
+
   async replica_move() {
     await using cluster = await placedCluster();
     const repair = breakDisks(cluster, { kinds: ["create_directory"], path: /groups/ }, ["a"]);
@@ -461,20 +587,16 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
 
   async standby_replay() {
     await using primary = await archiving();
-    const mount = new TestStore(primary.archive);
-    const openArchive = () => Promise.resolve({ store: mount, target, url: target });
-    const { world } = primary;
-    const standby = await world.scheduler.until(SimMember.open(world, "standby", undefined, {
-      standby: { openArchive, follow: { url: target, delayMs: 0 } },
-    }));
-    try {
-      await primary.until(() => (standby.node.standby?.here?.position ?? 0) > 0);
-      mount.isAway = true;
-      const watched: Watched = { nodes: () => [standby.node], run: (ms) => primary.run(ms) };
-      await expectProblem(watched, "standby_replay", { repair: () => mount.isAway = false });
-    } finally {
-      await world.scheduler.until(standby.node.close());
-    }
+    const mount = new Mount(primary.archive);
+    const repair = () => mount.isAway = false;
+    mount.isAway = true;
+    await using standby = await standbyOf(primary, mount);
+    // It cannot start following.
+    match(await expectProblem(standby, "standby_replay", { repair }), /Nobody can reach the store/);
+
+    await primary.until(() => (standby.node.standby?.here?.position ?? 0) > 0);
+    mount.isAway = true;
+    await expectProblem(standby, "standby_replay", { repair });
   },
 
   async link_copy() {
@@ -502,6 +624,35 @@ const cases: Readonly<Record<Exclude<JobName, ProcessJob>, () => Promise<void>>>
     const repair = breakMethod(reads, "due", new ShardError("storage_failed", "Cannot read"));
     await expectProblem(all.watched, "link_cleanup", { repair });
   },
+
+  async audit_seal() {
+    const audited = new Audited();
+    await using watched = watchingAudit(audited);
+    const { cluster } = audited.app;
+    const reason = "b runs an older version";
+    cluster.run = () => Promise.resolve({ isDone: false, code: "member_missing", reason });
+    await audited.order(1);
+    await expectHealth(watched, 115_000);
+    cluster.run = () => Promise.reject(new ShardError("no_leader", "No leader"));
+    const repair = () => Reflect.deleteProperty(cluster, "run");
+    match(await expectProblem(watched, "audit_seal", { repair, clearMs: 20_000 }), /No leader/);
+    equal(cluster.access.seals.length, 1);
+  },
+
+  async audit_integrity() {
+    const first = new Audited();
+    await first.order(1);
+    await first.close();
+    first.disk.remove(first.paths[0]);
+    const audited = new Audited({}, first);
+    await audited.order(1);
+    await audited.pass(50_000);
+    await using watched = watchingAudit(audited);
+    const { clock } = audited.app;
+    const laterMicros = clock.wallMicros() + 31 * 86_400_000_000;
+    const repair = () => clock.wallMicros = () => laterMicros;
+    match(await expectProblem(watched, "audit_integrity", { repair }), /audit verify/);
+  },
 };
 
 const quickJobs: readonly string[] = ["flush", "ttl_expiry", "incremental_backup"];
@@ -518,12 +669,7 @@ Deno.test({
     const options = { compareEveryMs: 20_000, sweepEveryMs: 20_000 };
     await using cluster = await openNodes("abc", { isArchiving: true, shardCount: 2, options });
     await store(cluster, [createIndex("u/", "id", true), ...users, putJson("a", 1, 65_000_000)]);
-    const watch = async (durationMs: number) => {
-      for (let passedMs = 0; passedMs < durationMs; passedMs += 5_000) {
-        await cluster.run(5_000);
-        deepEqual(cluster.nodes().flatMap(({ jobs }) => jobs.troubles), []);
-      }
-    };
+    const watch = (durationMs: number) => expectHealth(cluster, durationMs);
     await watch(60_000);
     const leader = [...cluster.members.values()].find(({ node }) => node.cluster.isMetaLeader);
     const name = leader?.name ?? "";
@@ -531,5 +677,76 @@ Deno.test({
     await watch(120_000);
     await cluster.start([[name, image]]);
     await watch(420_000);
+  },
+});
+
+Deno.test({
+  name:
+    "An idle cluster reports no job with a witness, a router and a moved replica, or after a restart",
+  ignore: !isLongRun,
+  async fn() {
+    await using cluster = await placedCluster({ store: new TestStore() });
+    await store(cluster, [createIndex("u/", "id", true), ...users, putJson("a", 1, 65_000_000)]);
+    await join(cluster, "w", "witness");
+    await join(cluster, "r", "router");
+    await moveTo(cluster, 1, "a");
+    await expectHealth(watching(cluster), 90_000);
+    await cluster.start([...cluster.members.keys()].map((name) => [name, cluster.kill(name)]));
+    await expectHealth(watching(cluster), 330_000);
+  },
+});
+
+Deno.test({
+  name: "A paused or delayed standby reports no job",
+  ignore: !isLongRun,
+  async fn() {
+    await using primary = await archiving();
+    await store(primary, [createIndex("u/", "id", true), putJson("a", 1, 20_000_000)]);
+    const [mount, slowMount] = [new Mount(primary.archive), new Mount(primary.archive)];
+    // It is paused before it can load anything.
+    slowMount.refused = /^get .*\.sst$/;
+    await using paused = await standbyOf(primary, slowMount);
+    await using delayed = await standbyOf(primary, mount, 120_000);
+    await primary.until(() => paused.node.standby?.here !== undefined);
+    const pausing = paused.node.standby?.pause(primary.member().soon);
+    equal((await primary.world.scheduler.until(Promise.resolve(pausing)))?.isDone, true);
+    equal(paused.node.standby?.here?.position, 0);
+    slowMount.refused = undefined;
+    await expectHealth({ ...paused, nodes: () => [paused.node, delayed.node] }, 630_000);
+  },
+});
+
+Deno.test({
+  name: "An archive that waits for the upgrade of a member is a problem",
+  ignore: !isLongRun,
+  async fn() {
+    await using cluster = ArchivedCluster.closed([..."abc"]);
+    await Promise.all([
+      cluster.start([["a", undefined], ["b", undefined]]),
+      cluster.start([["c", undefined]], { protocolVersion: 4, isArchiving: false }),
+    ]);
+    const repair = () => cluster.start([["c", cluster.kill("c")]]);
+    await expectProblem(watching(cluster), "log_shipping", { state: "stalled", repair });
+  },
+});
+
+Deno.test({
+  name: "An index upgrade that duplicates block is a problem",
+  ignore: !isLongRun,
+  async fn() {
+    await using cluster = await openNodes("a");
+    const legacy = { prefix: "u/", fields: "id", isUnique: true, isExact: false };
+    // Only the upgraded index reads a document with a byte order mark.
+    const value = {
+      bytes: new TextEncoder().encode('\ufeff{"id":1}'),
+      contentType: "application/json",
+    };
+    await store(cluster, [
+      putJson("u/1", { id: 1 }),
+      { kind: "put", key: "u/2", value },
+      declare({ action: "create_index", ...legacy }),
+    ]);
+    const repair = () => store(cluster, [putJson("u/2", { id: 2 })]);
+    match(await expectProblem(cluster, "index_build", { repair }), /duplicate values/);
   },
 });
