@@ -247,8 +247,8 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   waits_for_move: {
     file: leader,
-    find: "if (hasCeded(replica)) return isStep === true ? result : unlessBlocked(result);",
-    replace: "if (hasCeded(replica) && isStep !== true) return unlessBlocked(result);",
+    find: "return isStep === true ? result : this.#unlessBlocked(result);",
+    replace: "if (isStep !== true) return this.#unlessBlocked(result);",
     shownBy: "splits and merges",
   },
 };
