@@ -13,12 +13,13 @@
  *
  * @module
  */
+import { invariant } from "../../storage/env/mod.ts";
 import type { Buckets } from "../access/rates.ts";
 import type { OtherThreads } from "../middleware/shares.ts";
 
 /** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
 const cellCount = 32_768;
-const supplyCount = 8;
+const supplyCount = 9;
 const threadLength = supplyCount * cellCount;
 /** Leases that an operator has ended last. */
 const endedCount = 256;
@@ -89,6 +90,7 @@ export class Commons implements Buckets {
 
   /** Returns the next supply. All threads ask in the same order. */
   supply(): OtherThreads {
+    invariant(this.#supplyCount < supplyCount, "A further supply would overlap another thread's");
     const amounts = this.#amounts;
     const first = this.#supplyCount++ * cellCount;
     const own = this.#thread * threadLength + first;
