@@ -115,7 +115,8 @@ Deno.test(
   long,
   async () => {
     await using site = new Site();
-    const node = site.node("a", ["--shards", "4", ...threads(4)]);
+    // Autovacuum would change the tables between the two checks that are compared.
+    const node = site.node("a", ["--shards", "4", "--autovacuum", "false", ...threads(4)]);
     await start(node);
     await setAll(node, "0");
     await untilSpread(node, 4);
