@@ -153,6 +153,12 @@ function peerAt(
       const response = await client.json(path, { ...request, headers, signal: ending.signal });
       return response as unknown as SwitchoverStatus;
     } catch (cause) {
+      if (ending.signal.aborted) {
+        const message = `On the ${title}: Cannot reach ${
+          client.urls.join(", ")
+        }: no response in time`;
+        throw new SwitchoverError("unreachable", message, { cause });
+      }
       if (!(cause instanceof CliError)) throw cause;
       const problem = cause.cause as { status?: number; reason?: string } | undefined;
       const { status, reason = cause.code } = problem?.status === undefined ? {} : problem;
