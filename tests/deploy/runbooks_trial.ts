@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match, notEqual, ok } from "node:assert/strict";
 import { certificates } from "../support/certificates.ts";
 import { get, put, until, untilState } from "../cluster/cluster_life.ts";
 import type { NodeProcess } from "../cluster/node_process.ts";
@@ -165,6 +165,53 @@ trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given
   const servers = (await run("ankylo gen haproxy")).match(/(?<=use-server )\w+/g);
   deepEqual(servers, ["n1", "n3", "node4"]);
   match(await run("ankylo gen prometheus"), /zone: "west"/);
+});
+
+trial("empty the only node of a zone, and regain its tolerance", [], async (given) => {
+  const cluster = await given.startCluster({
+    nodeCount: 4,
+    shardCount: 2,
+    argumentsOf: (index) => ["--zone", "aabc"[index]],
+  });
+  const { run } = operator(given, { "http://127.0.0.1:4512": cluster.nodes[0].url, NAME: "n4" });
+  const untilTolerant = () =>
+    eventually(async () => doesNotMatch(await run("ankylo status"), /zone a/));
+  await eventually(() => run("ankylo rebalance --replicas 3"));
+  await untilTolerant();
+  await eventually(() => run("ankylo drain NAME --shards"));
+  await eventually(async () => match(await run("ankylo status"), /zone a/));
+  await run("ankylo drain NAME --undo");
+  await eventually(() => run("ankylo rebalance"));
+  await untilTolerant();
+});
+
+trial("resume a standby, switch over to it, and switch back", [], async (given) => {
+  const words = { ARCHIVE: `file://${given.folder}/archive`, TIMELINE: "" };
+  const { run, serve } = operator(given, words);
+  const west = operator(given, { ...words, "127.0.0.1:4512": "127.0.0.1:4612" });
+  const old = await serve("ankylo serve --archive ARCHIVE --audit writes");
+  await eventually(() => run("ankylo backup full"));
+  await serve(
+    "ankylo serve --archive ARCHIVE --follow ARCHIVE --data-dir west --listen 127.0.0.1:4612",
+  );
+  await eventually(() => west.run("ankylo standby pause"));
+  match(await west.run("ankylo standby"), /paused/);
+  await west.run("ankylo standby resume");
+  await run("ankylo put user/1 Ada");
+  await run("ankylo switchover --abort");
+  await run("ankylo switchover --to 127.0.0.1:4612 --yes");
+  await west.run("ankylo put user/2 Grace");
+  await eventually(() => west.run("ankylo backup full"));
+  words.TIMELINE = /\d{8}T\d{6}-[\da-f]{8}/.exec(await west.run("ankylo archive status"))?.[0] ??
+    "";
+  await old[Symbol.asyncDispose]();
+  await run("ankylo audit verify");
+
+  await serve("ankylo serve --archive ARCHIVE --follow ARCHIVE/TIMELINE --data-dir east");
+  await eventually(() => run("ankylo get user/1"));
+  await west.run("ankylo switchover --to http://localhost:4512 --yes");
+  await run("ankylo put user/3 Edsger");
+  match(await run("ankylo export"), /Ada.*Grace.*Edsger/s);
 });
 
 trial("restore a prefix, and everything", [], async (given) => {
