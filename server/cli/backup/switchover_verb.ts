@@ -78,14 +78,8 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
     signal: interruption.signal,
     onProgress: (text) => io.writeError(`${text}\n`),
   });
-  const standbyClient = (url: string): ServerCalls =>
-    clientOf(io, {
-      ...options,
-      url: to ?? url,
-      token: options.toToken ?? io.environment("ANKYLO_TO_TOKEN") ?? options.token,
-      tlsCa: options.toTlsCa ?? options.tlsCa,
-    });
-  const standbyAt = (url: string) => peerAt(standbyClient(url), { clock, title: "standby" });
+  const standbyAt = (url: string) =>
+    peerAt(standbyClient(io, { ...options, to: to ?? url }), { clock, title: "standby" });
   const report = (text: string, json: object): Promise<void> =>
     options.output === "json" ? printJson(io, { ...json }) : io.write(`${text}\n`);
   if (abort) {
@@ -94,7 +88,7 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
     return await report(text, { aborted });
   }
   if (to === undefined) throw usageError("Specify the standby with --to URL, or use --abort");
-  const [url] = standbyClient(to).urls;
+  const [url] = standbyClient(io, options).urls;
   const plan = await procedure.plan(standbyAt(to), new URL(url).href.replace(/\/$/, ""));
   const { successor, warnings, progress } = plan;
   for (const warning of warnings) io.writeError(`warning: ${warning}\n`);
@@ -127,6 +121,18 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
       "\nRedirect clients now. The old primary stays read-only.",
     { successor, time, pauseMs, notRestored, warnings: [...warnings, ...result.warnings] },
   );
+}
+
+/** Returns a client for the standby. Its usage errors name the standby's flags. */
+function standbyClient(io: CliIo, options: SwitchoverOptions): ServerCalls {
+  const token = options.toToken ?? io.environment("ANKYLO_TO_TOKEN") ?? options.token;
+  const tlsCa = options.toTlsCa ?? options.tlsCa;
+  try {
+    return clientOf(io, { ...options, url: options.to, token, tlsCa });
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error;
+    throw usageError(error.message.replace("--url", "--to").replace(/--(token|tls-ca)/, "--to-$1"));
+  }
 }
 
 function confirm(io: CliIo, successor: string): void {

@@ -71,10 +71,13 @@ Deno.test("switchover moves writes and quotas to the standby", { ignore: !isLong
 });
 
 Deno.test("switchover rejects incomplete command lines", async () => {
-  const cases = [[[], /--to URL/], [["--force"], /requires --abort/], [
-    ["--abort", "--timeout", "10ms"],
-    /at least 1s/,
-  ]] as const;
+  const cases = [
+    [[], /--to URL/],
+    [["--force"], /requires --abort/],
+    [["--abort", "--timeout", "10ms"], /at least 1s/],
+    [["--to", "ftp://west"], /Invalid --to ftp/],
+    [["--to", "http://user:secret@west"], /Invalid --to: .* use --to-token/],
+  ] as const;
   for (const [args, expected] of cases) {
     const { exitCode, stderr } = await cli(["switchover", ...args]);
     equal(exitCode, 2);
