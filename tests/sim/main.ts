@@ -13,6 +13,7 @@ import { parseArgs } from "node:util";
 import process from "node:process";
 import { type DenseKind, denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
+import { missingPairs } from "./cluster/feature_pairs.ts";
 import { longestFirst } from "./cluster/run_kind.ts";
 import { coveredSeedCount, neverReached, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
@@ -43,6 +44,7 @@ for (const name of ["seed", "count", "jobs"] as const) {
   if (!pattern.test(values[name] ?? "1")) throw new Error(`Invalid --${name}: ${values[name]}`);
 }
 const seedCountMax = Number(values.count ?? (values.minutes === undefined ? 1 : Infinity));
+const listedPairCountMax = 50;
 const startMs = performance.now();
 const endMs = startMs + Number(values.minutes ?? Infinity) * 60_000;
 
@@ -58,6 +60,14 @@ function printTime(simulatedMs: number): void {
   const wallMs = performance.now() - startMs;
   const hours = (simulatedMs / 3_600_000).toFixed(1);
   print(`${hours} h simulated in ${Math.round(wallMs / 1_000)} s`);
+}
+
+/** A short sweep misses hundreds of pairs, so only the first are listed. */
+function printMissingPairs(pairs: readonly string[]): void {
+  print(`Pairs of features that never ran together: ${pairs.length || "none"}`);
+  for (const pair of pairs.slice(0, listedPairCountMax)) print(`          ${pair}`);
+  const unlistedCount = pairs.length - listedPairCountMax;
+  if (unlistedCount > 0) print(`          and ${unlistedCount} more`);
 }
 
 /** The seeds from the first on, within the count and the time; one at least. */
@@ -105,13 +115,14 @@ async function runCluster(): Promise<void> {
       if (++doneCount % 50 === 0) print(`${doneCount} seeds done, ${failed.length} failed`);
     },
   });
-  const { kinds, faults, rarities, marks, outcomes, seedCount, counts } = totals;
-  for (const table of [kinds, faults, rarities, marks, outcomes]) printCounts(table);
+  const { kinds, features, faults, rarities, marks, outcomes, seedCount, counts } = totals;
+  for (const table of [kinds, features, faults, rarities, marks, outcomes]) printCounts(table);
   printCounts(Object.entries({ seedCount, ...counts }));
   printTime(totals.simulatedMs);
   const { user, system } = process.cpuUsage();
   print(`${((user + system) / 1e6 / doneCount).toFixed(2)} CPU seconds per seed`);
   if (doneCount > 1) print(`Never reached: ${neverReached(totals).join(", ") || "none"}`);
+  if (doneCount > 1) printMissingPairs(missingPairs(totals.pairs));
   const rare = doneCount >= coveredSeedCount ? rareFaults(totals) : [];
   if (rare.length > 0) print(`Too rare to show anything: ${rare.join(", ")}`);
   if (failed.length > 0) print(`Failed seeds: ${failed.sort((a, b) => a - b).join(" ")}`);

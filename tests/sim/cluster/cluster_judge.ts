@@ -38,6 +38,8 @@ export interface ClusterCounts {
   readonly wholeReadCount: number;
   /** Transactions that committed with a range check, none with a phantom. */
   readonly rangeCheckCount: number;
+  /** Transactions on contended keys whose outcome was checked. */
+  readonly contendedCount: number;
   /** Additions that watchers had to be told of. */
   readonly watchedCount: number;
   /** Watches that went on at another node, or behind a gap that they were told of. */
@@ -79,6 +81,7 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     appendCount: 0,
     wholeReadCount: 0,
     rangeCheckCount: 0,
+    contendedCount: 0,
     watchedCount: 0,
     resumeCount: 0,
     resetCount: 0,
@@ -106,21 +109,7 @@ export async function judgeCluster(
     readonly watchers: readonly WatcherNotes[];
   },
   scheduler: Scheduler,
-): Promise<
-  Omit<
-    ClusterCounts,
-    | "httpAnswerCount"
-    | "rangeCheckCount"
-    | "restoredCount"
-    | "reshardedCount"
-    | "movedCount"
-    | "indexReadCount"
-    | "uniqueReadCount"
-    | "dropCount"
-    | "sleepingFaultCount"
-    | "idleReadCount"
-  >
-> {
+): Promise<Partial<ClusterCounts>> {
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);
   // First of all: it meets damage that nobody else has met.
   const comparedReplicaCount = await scheduler.until(compareReplicas(holders, scheduler));

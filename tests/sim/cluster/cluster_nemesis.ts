@@ -16,25 +16,31 @@ import { recoveryFaults } from "./faults/recovery_faults.ts";
 import { rotFaults } from "./faults/rot_faults.ts";
 import { storageFaults } from "./faults/storage_faults.ts";
 
-/** All faults by name. */
-export const clusterFaults: Faults = {
-  ...processFaults,
-  ...networkFaults,
-  ...storageFaults,
-  ...rotFaults,
-  ...lossFaults,
-  ...recoveryFaults,
-  ...clockFaults,
-  ...operatorFaults,
-  ...overloadFaults,
+/** The faults by what they affect. */
+export const faultGroups: Readonly<Record<string, Faults>> = {
+  process: processFaults,
+  network: networkFaults,
+  storage: storageFaults,
+  corruption: rotFaults,
+  "data loss": lossFaults,
+  "quorum loss": recoveryFaults,
+  clock: clockFaults,
+  operator: operatorFaults,
+  overload: overloadFaults,
 };
+
+/** All faults by name. */
+export const clusterFaults: Faults = Object.assign({}, ...Object.values(faultGroups));
 
 /** The names of all, so that a table shows what never happened. */
 export const clusterFaultNames: readonly string[] = Object.keys(clusterFaults);
 
-/** Makes one fault and leaves the cluster a while. */
-export async function strikeCluster(nemesis: ClusterNemesis): Promise<void> {
-  const name = clusterFaultNames[nemesis.random.below(clusterFaultNames.length)];
+/** Injects one of the given faults, and leaves the cluster a while. */
+export async function strikeCluster(
+  nemesis: ClusterNemesis,
+  names: readonly string[] = clusterFaultNames,
+): Promise<void> {
+  const name = names[nemesis.random.below(names.length)];
   note(nemesis.table, name);
   nemesis.note("nemesis", name);
   await clusterFaults[name](nemesis);

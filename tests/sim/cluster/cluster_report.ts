@@ -11,6 +11,8 @@ export interface ClusterReport extends ClusterCounts {
   readonly seed: number;
   /** Name of the kind of run. */
   readonly kind: string;
+  /** What the run combined (`feature_pairs.ts`). Idle runs report none. */
+  readonly features: readonly string[];
   readonly simulatedMs: number;
   readonly faults: FaultTable;
   /** Number of times that production code took each rare path (`storage/env/buggify.ts`). */

@@ -36,13 +36,15 @@ export interface RunKind {
   readonly isDeclaring?: boolean;
 }
 
-/** Of so many runs one has several shards. */
-const shardedShare = 4;
-const shardCountMax = 8;
+/**
+ * Five of eight runs begin with several shards, which makes half of all seeds even without the idle ones. Few shards
+ * are the most frequent: they cost less, and their transactions meet more often.
+ */
+const shardCounts = [1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 5, 6, 7, 8];
 /** Of so many runs with one shard at the start, and with several, one splits and merges them. */
-const reshardedShares = { one: 10, several: 3 };
+const reshardedShares = { one: 8, several: 3 };
 /** The same for runs with indexes and drops. */
-const declaringShares = { one: 6, several: 2 };
+const declaringShares = { one: 4, several: 3 };
 
 /** Half of the runs with several shards place them. With fewer than three replicas no disk is lost. */
 const replicaCounts = [3, 3, 3, 3, 2, 1];
@@ -125,7 +127,7 @@ export function isIdleSeed(seed: number): boolean {
 /** Draws a kind, each as often as its share says, and for some runs several shards. */
 export function drawRunKind(random: Random): RunKind {
   const shards = random.fork("shards");
-  const shardCount = shards.below(shardedShare) === 0 ? 2 + shards.below(shardCountMax - 1) : 1;
+  const shardCount = shardCounts[shards.below(shardCounts.length)];
   const isResharded = shards.below(reshardedShares[shardCount === 1 ? "one" : "several"]) === 0;
   const isPlaced = (shardCount > 1 || isResharded) && shards.below(2) === 0;
   const replicaCount = isPlaced ? replicaCounts[shards.below(replicaCounts.length)] : undefined;

@@ -8,6 +8,7 @@ import { type ClusterCounts, noClusterCounts } from "./cluster_judge.ts";
 import { clusterFaultNames } from "./cluster_nemesis.ts";
 import { buggifyPoints } from "../../../storage/env/buggify.ts";
 import { markNames } from "./coverage_marks.ts";
+import { featureNames, pairsOf } from "./feature_pairs.ts";
 import { idleFaults } from "./idle/idle_faults.ts";
 import { idleKind, runKinds } from "./run_kind.ts";
 import type { SeedOutcome } from "./seed_worker.ts";
@@ -19,6 +20,10 @@ export interface SeedTotals {
   simulatedMs: number;
   /** Runs, by their kind. */
   readonly kinds: Map<string, number>;
+  /** Runs, by the features that they had. */
+  readonly features: Map<string, number>;
+  /** The pairs of features that some run had together. */
+  readonly pairs: Set<string>;
   readonly faults: FaultTable;
   readonly rarities: FaultTable;
   readonly marks: FaultTable;
@@ -39,6 +44,8 @@ export function noTotals(): SeedTotals {
     seedCount: 0,
     simulatedMs: 0,
     kinds: new Map([...runKinds, idleKind].map(({ name }) => [name, 0])),
+    features: new Map(featureNames.map((name) => [name, 0])),
+    pairs: new Set(),
     faults: new Map([...clusterFaultNames, ...Object.keys(idleFaults)].map((name) => [name, 0])),
     rarities: new Map(buggifyPoints.map((name) => [name, 0])),
     marks: new Map(markNames().map((name) => [name, 0])),
@@ -52,6 +59,10 @@ export function addReport(totals: SeedTotals, report: ClusterReport): void {
   totals.seedCount++;
   totals.simulatedMs += report.simulatedMs;
   totals.kinds.set(report.kind, (totals.kinds.get(report.kind) ?? 0) + 1);
+  for (const name of report.features) {
+    totals.features.set(name, (totals.features.get(name) ?? 0) + 1);
+  }
+  for (const pair of pairsOf(report.features)) totals.pairs.add(pair);
   for (const table of ["faults", "rarities", "marks", "outcomes"] as const) {
     for (const [name, count] of report[table]) {
       totals[table].set(name, (totals[table].get(name) ?? 0) + count);

@@ -9,9 +9,9 @@
  * 3. **Judgement**: what clients were told fits one order of real time, nothing acknowledged is lost, and
  *    replicas and logs are the same. With a witness, and in some other runs, logs must also stay near their
  *    bound while only one key is written.
- * 4. **Forced recovery**, with several shards: see `forced_recovery.ts`.
+ * 4. **Forced recovery**, in half of the runs with several shards: see `forced_recovery.ts`.
  *
- * Every fifth seed is an idle run instead: see `idle/simulate_idle.ts`.
+ * Each seed draws its cluster, and a subset of the workloads and faults (`swarm.ts`). Every fifth seed is an idle run instead: see `idle/simulate_idle.ts`.
  *
  * Disk loss, corruption and quorum loss relax no check: they are injected only where an intact copy
  * survives. These faults do:
@@ -39,32 +39,23 @@ import {
   type ClusterStage,
   noClusterNotes,
   runClusterClient,
-  setPrefix,
 } from "./cluster_clients.ts";
 import { CatalogClients } from "./catalog_clients.ts";
-import { ContendedClients } from "./contended_clients.ts";
 import { judgeCluster, noClusterCounts } from "./cluster_judge.ts";
 import { finishUpgrade, mendCluster, strikeCluster } from "./cluster_nemesis.ts";
-import { runClusterWatcher } from "./cluster_watchers.ts";
 import { judgeArchive } from "./archive_judge.ts";
 import { ClusterObserver } from "./cluster_observer.ts";
 import { withMarks } from "./coverage_marks.ts";
 import { simulateIdle } from "./idle/simulate_idle.ts";
 import type { ClusterReport } from "./cluster_report.ts";
-import { runHeapClient } from "./heap_clients.ts";
-import { answersHttp, judgeHttp, runHttpClient } from "./http_clients.ts";
+import { answersHttp } from "./http_clients.ts";
 import { liveEarlier } from "./earlier_life.ts";
-import { runExpiringKeys } from "./expiring_keys.ts";
 import type { ClusterNemesis } from "./faults/fault.ts";
 import { rotUnread } from "./faults/rot_faults.ts";
 import { ForcedRecovery } from "./forced_recovery.ts";
-import { runHeldVersions } from "./held_versions.ts";
 import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
 import { judgeLogSizes } from "./log_bound.ts";
-import { CheckingClients } from "./checking_clients.ts";
-import { listPrefix, runListClient } from "./list_clients.ts";
 import { withRarities } from "./rarities.ts";
-import { makeRing, runRingClient } from "./ring_clients.ts";
 import { administer, isWhole } from "./faults/fault.ts";
 import {
   hasJob,
@@ -79,7 +70,9 @@ import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./
 import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
-import { runWaitingRequests } from "./waiting_requests.ts";
+import { completeSwarm, drawSwarm, type Swarm } from "./swarm.ts";
+import { type RunningWorkload, workloads } from "./workloads.ts";
+import { type ClusterFeatures, featuresOf } from "./feature_pairs.ts";
 import { drawZones, outlastZoneLoss, removeZones } from "./zone_loss.ts";
 
 // What a process without power still had under way ends nowhere.
@@ -96,19 +89,22 @@ interface ClusterRun {
   readonly nemesis: ClusterNemesis;
   readonly observer: ClusterObserver;
   readonly archive: SimArchive | undefined;
+  readonly swarm: Swarm;
+  /** The features that are known from the start. */
+  readonly features: Omit<ClusterFeatures, "forced recovery">;
 }
 
 const memberCountMax = 6;
 const restartMs = 700;
-
-/** Ids of clients that use transactions over many keys begin here, above those of all others. */
-const firstListClientId = 1_000;
 
 /** No fault takes longer. */
 const strikeMsMax = 300_000;
 
 /** Within which time a cluster serves again once all is well. */
 const mendedMsMax = 30_000;
+
+/** Time limit for the final checks of one workload. */
+const judgedMsMax = 120_000;
 
 /** Within which time all indexes are whole, and compared with their keys. */
 const builtMsMax = 60_000;
@@ -145,8 +141,10 @@ async function pictures({ scheduler, nemesis: { members } }: ClusterRun): Promis
 export interface SimulationOptions {
   /** Takes a line for each event. */
   readonly tell?: TellLine;
-  /** Drawn by default. */
+  /** Drawn by default. A given kind has every workload and fault. */
   readonly kind?: RunKind;
+  /** Replaces the workloads or the faults. */
+  readonly swarm?: Partial<Swarm>;
 }
 
 /** Runs one seed. Rejects where anything is not as it should be. */
@@ -168,7 +166,7 @@ async function simulateBusy(
   using rareWays = withRarities(new SeededRandom(seed).fork("rarities"), rarities);
   const over = new AbortController();
   const run = begin(seed, { ...options, over: over.signal });
-  const { scheduler, stage, nemesis, observer, random, kind, archive } = run;
+  const { scheduler, stage, nemesis, observer, random, kind, archive, swarm } = run;
   await scheduler.until(serving(run), mendedMsMax);
   if (kind.earlierSizeBytes > 0) {
     await scheduler.until(liveEarlier(nemesis, kind.earlierSizeBytes));
@@ -178,30 +176,18 @@ async function simulateBusy(
     { length: between(random, kind.clientCountMin, kind.clientCountMax) },
     (_, id) => runClusterClient(stage, id),
   );
-  const asking = [1, 2].map((id) => runHttpClient(stage, id));
-  clients.push(runExpiringKeys(stage), runHeldVersions(stage));
-  clients.push(runWaitingRequests(stage, clients.length));
   if (archive !== undefined) {
     clients.push(runWholeStates(stage, archive), runArchiveJobs(stage, archive));
   }
-  const watching = ["w1", "w2"].map((name) =>
-    runClusterWatcher(stage, { name, prefix: setPrefix })
-  );
-  if (!hasOneShard(kind)) {
-    const [ringId, ...ids] = Array.from({ length: 5 }, (_, index) => firstListClientId + index);
+  const started: RunningWorkload[] = [];
+  for (const { prepare } of swarm.workloads.map((name) => workloads[name])) {
+    if (prepare === undefined) continue;
     // If every third proposal is refused and leaders change all the time, nothing over all shards commits.
     const calming = scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
-    await scheduler.until(makeRing(stage, ringId), mendedMsMax);
+    await scheduler.until(prepare(stage), mendedMsMax);
     calming.cancel();
-    clients.push(runRingClient(stage), runRingClient(stage));
-    clients.push(...ids.slice(0, 2).map((id) => runHeapClient(stage, id)));
-    clients.push(...ids.map((id) => runListClient(stage, id)));
-    watching.push(runClusterWatcher(stage, { name: "w3", prefix: listPrefix }));
   }
-  const contending = hasOneShard(kind) ? undefined : new ContendedClients(stage);
-  if (contending !== undefined) clients.push(contending.run());
-  const checking = new CheckingClients(stage);
-  if (!hasOneShard(kind) || random.fork("checks").below(4) === 0) clients.push(checking.run());
+  for (const name of swarm.workloads) started.push(workloads[name].start(stage));
   const declaring = kind.isDeclaring === true ? new CatalogClients(stage) : undefined;
   if (declaring !== undefined) clients.push(declaring.run());
   const mended = new AbortController();
@@ -209,7 +195,9 @@ async function simulateBusy(
   if (kind.replicaCount !== undefined) clients.push(runMovingOperator(stage, mended.signal));
   const endMs = scheduler.nowMs + kind.durationMs;
   if (kind.quietMsMax === Infinity) await scheduler.run(kind.durationMs);
-  while (scheduler.nowMs < endMs) await scheduler.until(strikeCluster(nemesis), strikeMsMax);
+  while (scheduler.nowMs < endMs) {
+    await scheduler.until(strikeCluster(nemesis, swarm.faults), strikeMsMax);
+  }
   mendCluster(nemesis);
   mended.abort();
   const easing = scheduler.after(mendedMsMax / 2, () => {
@@ -236,17 +224,19 @@ async function simulateBusy(
   }
   stage.isOver = true;
   await scheduler.until(Promise.all(clients), mendedMsMax);
-  const watchers = await scheduler.until(Promise.all(watching), mendedMsMax);
-  const asked = await scheduler.until(Promise.all(asking), mendedMsMax);
+  const ends = await scheduler.until(Promise.all(started.map(({ done }) => done)), mendedMsMax);
+  const watchers = ends.flatMap((notes) => notes ?? []);
   const { notes } = stage;
   await scheduler.until(rotUnread(nemesis));
   const counts = await judgeCluster(nemesis.members, { notes, watchers }, scheduler);
   const judge = nemesis.members.find(({ node }) => node?.cluster.holdsData === true);
   ok(judge !== undefined, "Nobody holds data");
-  for (const [place, each] of asked.entries()) {
-    await scheduler.until(judgeHttp(place + 1, each, judge));
+  for (const workload of started) {
+    if (workload.judge === undefined) continue;
+    const calming = scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
+    Object.assign(counts, await scheduler.until(workload.judge(), judgedMsMax));
+    calming.cancel();
   }
-  if (contending !== undefined) await scheduler.until(contending.judge(), mendedMsMax);
   if (declaring !== undefined) {
     // If every third proposal is refused, few steps of a unique build get through all their shards.
     const calming = scheduler.after(builtMsMax / 2, () => rareWays[Symbol.dispose]());
@@ -272,7 +262,9 @@ async function simulateBusy(
   const movedCount = movedCountOf(judge);
   deepEqual(notes.wrongs, []);
   ok(notes.outcomes.has("committed"), "No client has written anything");
-  if ((judge.node?.cluster.shardMap.count ?? 1) > 1 && kind.quietMsMax < Infinity) {
+  const isRecovered = (judge.node?.cluster.shardMap.count ?? 1) > 1 &&
+    kind.quietMsMax < Infinity && random.fork("forced recovery").below(2) === 0;
+  if (isRecovered) {
     // If every third proposal is refused, few declarations get through all shards.
     rareWays[Symbol.dispose]();
     // With five data nodes it gives two up, and needs the others to be a majority of the meta group.
@@ -287,6 +279,10 @@ async function simulateBusy(
   return {
     seed,
     kind: kind.name,
+    features: featuresOf({ ...run.features, "forced recovery": isRecovered }, {
+      workloads: swarm.workloads,
+      faults: nemesis.table,
+    }),
     simulatedMs: scheduler.nowMs,
     faults: nemesis.table,
     rarities,
@@ -294,8 +290,6 @@ async function simulateBusy(
     termCount: observer.termCount,
     ...noClusterCounts(),
     ...counts,
-    httpAnswerCount: asked.reduce((sum, { answerCount }) => sum + answerCount, 0),
-    rangeCheckCount: checking.checkedCount,
     restoredCount,
     reshardedCount,
     movedCount,
@@ -308,7 +302,7 @@ async function simulateBusy(
 
 function begin(
   seed: number,
-  { tell, kind: givenKind, over }: SimulationOptions & Pick<MemberWorld, "over">,
+  { tell, kind: givenKind, swarm: givenSwarm, over }: SimulationOptions & Pick<MemberWorld, "over">,
 ): ClusterRun {
   const random = new SeededRandom(seed);
   const scheduler = new Scheduler();
@@ -318,13 +312,19 @@ function begin(
   if (kind.isResharded) trace.note("run", "splits and merges shards");
   if (kind.isDeclaring === true) trace.note("run", "has indexes and drops");
   if (kind.replicaCount !== undefined) trace.note("run", `places ${kind.replicaCount} replicas`);
+  const swarm: Swarm = {
+    ...givenKind === undefined ? drawSwarm(random.fork("swarm"), kind) : completeSwarm(kind),
+    ...givenSwarm,
+  };
+  trace.note("run", `has the workloads ${swarm.workloads.join(", ")}`);
+  trace.note("run", `draws from the faults ${swarm.faults.join("; ")}`);
   const network = new SimNetwork(scheduler, random.fork("network"));
   network.remembersProtocols = true;
   const notes = noClusterNotes();
   notes.isTimeKept = random.below(3) > 0;
   const rates = notes.isTimeKept ? usualRates : wildRates;
   // Three replicas move only among more nodes.
-  const founderCount = random.below(4) < (kind.replicaCount === 3 ? 3 : 1) ? 5 : 3;
+  const founderCount = random.below(3) < (kind.replicaCount === 3 ? 2 : 1) ? 5 : 3;
   const founders = Array.from({ length: founderCount }, (_, index) => ({
     name: `n${index + 1}`,
     address: `n${index + 1}:4513`,
@@ -389,7 +389,8 @@ function begin(
     add(hasWitness && nameCount === founderCount - 1 ? "witness" : "data");
   }
   const join = () => running(members, random).address;
-  if (random.below(3) === 0) add("router", join);
+  const hasRouter = random.below(3) === 0;
+  if (hasRouter) add("router", join);
   // Three founders in three zones get a fourth node, so that one of them is a reserve.
   if (founderCount === 3 && zoneOf(0) !== "" && kind.quietMsMax < Infinity) add("data", join);
   const nemesis: ClusterNemesis = {
@@ -415,7 +416,23 @@ function begin(
     isOver: false,
   };
   const observer = new ClusterObserver(scheduler, () => members, notes);
-  return { scheduler, trace, random, kind, stage, nemesis, observer, archive };
+  const features = {
+    "one shard": hasOneShard(kind),
+    "several shards": !hasOneShard(kind),
+    "splits and merges": kind.isResharded,
+    "placed shards": kind.replicaCount !== undefined,
+    "indexes and drops": kind.isDeclaring === true,
+    "five voters": founderCount === 5,
+    "witness": hasWitness,
+    "router": hasRouter,
+    "zones": zoneOf(0) !== "",
+    "archive": archive !== undefined,
+    "older protocol": world.previousProtocol !== undefined,
+    "clock drift": !notes.isTimeKept,
+    "earlier data": kind.earlierSizeBytes > 0,
+    "overload": kind.isNarrow,
+  };
+  return { scheduler, trace, random, kind, stage, nemesis, observer, archive, swarm, features };
 }
 
 function between(random: Random, least: number, most: number): number {

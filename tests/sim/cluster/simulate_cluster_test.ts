@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
+import { missingPairs } from "./feature_pairs.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
 
@@ -53,6 +54,7 @@ Deno.test(
     const few = Object.entries(least)
       .filter(([name, count]) => counts[name as keyof typeof counts] < count);
     deepEqual(few, [], JSON.stringify(counts));
+    deepEqual(missingPairs(totals.pairs), [], "every pair of features ran together");
     deepEqual(rareFaults(totals), [], "every kind of fault happened often enough");
   }),
 );

@@ -107,6 +107,7 @@ export async function simulateIdle(
     ...noClusterCounts(),
     seed,
     kind: idleKind.name,
+    features: [],
     simulatedMs: scheduler.nowMs,
     faults,
     rarities,
