@@ -1,6 +1,6 @@
 /**
- * `deno task long [--tier TIER] [--reports FOLDER] [TEXT...]`: runs the files that have long or seeded tests, one
- * on each core, and prints how long each took.
+ * `deno task long [--tier TIER] [--reports FOLDER] [TEXT...]`: runs the files that have long or seeded tests, and
+ * those of `support/slow_files.ts`, one on each core, and prints how long each took.
  *
  * The tier (`support/run_settings.ts`) is `whole` by default. The commit hash gives the seed, unless
  * `ANKYLO_TEST_SEED` is set. Texts select files by path. `--reports` saves a JUnit report for each file.
@@ -19,13 +19,14 @@ import {
   type RunSettings,
   variablesOf,
 } from "./support/run_settings.ts";
+import { slowTestFiles } from "./support/slow_files.ts";
 import { testFilesImporting } from "./support/test_imports.ts";
 
 const root = new URL("../", import.meta.url);
 const encoder = new TextEncoder();
 
 /** These run first, slowest first. If one ran late, the other cores would idle while it ends. */
-const slowFiles = [
+const slowestFiles = [
   "tests/deploy/docker_test.ts",
   "tests/server/threads/front_test.ts",
   "tests/deploy/install_test.ts",
@@ -50,6 +51,12 @@ const slowFiles = [
   "tests/datasets/cities_recovery_test.ts",
   "tests/client/readme_test.ts",
 ];
+
+/** Returns the files of a long run, in the order in which they start. */
+export function longTestFiles(): string[] {
+  const sampled = ["tests/properties.ts", ...testFilesImporting("share.ts")];
+  return [...new Set([...slowestFiles, ...slowTestFiles, ...sampled])];
+}
 
 function print(text: string): void {
   Deno.stdout.writeSync(encoder.encode(`${text}\n`));
@@ -93,8 +100,7 @@ if (import.meta.main) {
     ]),
   );
   const variables = variablesOf(settings);
-  const files = new Set([...slowFiles, "tests/properties.ts", ...testFilesImporting("share.ts")]);
-  const left = [...files].filter((path) =>
+  const left = longTestFiles().filter((path) =>
     positionals.length === 0 || positionals.some((text) => path.includes(text))
   );
   if (left.length === 0) throw new Error(`No file of long tests matches ${positionals.join(", ")}`);

@@ -8,6 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { importTests } from "./attribution.ts";
+import { slowTestFiles } from "./slow_files.ts";
 
 const root = new URL("../../", import.meta.url);
 
@@ -17,6 +18,11 @@ export function testFiles(folder: string): string[] {
     const path = `${folder}/${name}`;
     return isDirectory ? testFiles(path) : name.endsWith("_test.ts") ? [path] : [];
   }).sort();
+}
+
+/** Returns the files of the default suite. */
+export function defaultTestFiles(): string[] {
+  return testFiles("tests").filter((path) => !slowTestFiles.includes(path));
 }
 
 /** Registers the tests of several files in this isolate, each reported with its own path. */
@@ -33,5 +39,5 @@ export function loadPart(url: string): Promise<void> {
   const parts = [...Deno.readDirSync(new URL("tests/runner/", root))].map(({ name }) => name)
     .filter((name) => name.endsWith(".ts")).sort();
   const isOwn = (path: string) => url.endsWith(`/${parts[crc32(path) % parts.length]}`);
-  return loadTests(testFiles("tests").filter(isOwn));
+  return loadTests(defaultTestFiles().filter(isOwn));
 }
