@@ -60,7 +60,7 @@ import { tableFileCountMax } from "./config/open_files.ts";
 import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./http/context.ts";
 import type { PlusMeaning } from "./wire/query_encoding.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
-import { RequestServer } from "./middleware/serve.ts";
+import { RequestServer } from "./pipeline/serve.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
 import { ThreadMeter } from "./telemetry/thread_meter.ts";
 import { commonMemory, Commons } from "./http/commons.ts";

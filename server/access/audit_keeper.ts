@@ -8,8 +8,7 @@
  */
 import { type AuditSeal, endedSealMicros } from "../node/mod.ts";
 import { DiskError, errorText, type JobState, type Timer } from "../../storage/env/mod.ts";
-import type { AppContext } from "../http/context.ts";
-import type { TrailPlace } from "./audit_seals.ts";
+import type { AppContext, TrailPlace } from "../http/context.ts";
 import type { AuditTrail } from "./audit_trail.ts";
 
 const keepMs = 60_000;

@@ -15,6 +15,7 @@ import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { AuditSeal } from "../node/mod.ts";
 import { type Clock, type Disk, DiskError, readFile, tryParseJson } from "../../storage/env/mod.ts";
+import type { TrailPlace } from "../http/context.ts";
 
 /** The fields of a line that seals. */
 export interface Seal {
@@ -51,14 +52,6 @@ export interface AuditReport {
   /** Trails of earlier members of this name, which are not in this folder. */
   readonly formerTrails: readonly { readonly nodeId: number; readonly lineCount: number }[];
   readonly problem: AuditProblem | null;
-}
-
-/** The place of a trail, and the member that writes it. */
-export interface TrailPlace {
-  readonly disk: Disk;
-  readonly directory: string;
-  readonly nodeName: string;
-  readonly nodeId: number;
 }
 
 const newline = 10;

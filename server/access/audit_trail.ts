@@ -33,8 +33,8 @@ import {
   sealOf,
   trailFiles,
   trailPath,
-  type TrailPlace,
 } from "./audit_seals.ts";
+import type { TrailPlace } from "../http/context.ts";
 
 /** Dependencies of an {@linkcode AuditTrail}. */
 export interface AuditTrailConfig extends TrailPlace {

@@ -16,10 +16,10 @@ import {
 } from "../node/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import type { RequestError } from "../wire/errors.ts";
-import type { Exchange } from "../middleware/exchange.ts";
 import { keyShown, prefixDetails } from "../wire/keys.ts";
 import { pageSizeBytesMax } from "../wire/limits.ts";
 import { forbidden, type Span } from "./rights.ts";
+import type { RequestView } from "./request_view.ts";
 
 /** The reads of a database that take a range. */
 export type RangeReads =
@@ -31,7 +31,7 @@ export type RangeReads =
  *
  * @throws {RequestError} `forbidden` if none may be read.
  */
-export function cutRange(exchange: Exchange, range: KeyRange): KeyRange {
+export function cutRange(exchange: RequestView, range: KeyRange): KeyRange {
   const { rights } = exchange.caller;
   if (rights.isAll || rights.covers("read", range)) return range;
   const parts = rights.cut(range);
@@ -41,7 +41,7 @@ export function cutRange(exchange: Exchange, range: KeyRange): KeyRange {
 }
 
 /** Returns the reads of a caller. They know no key that it may not read. */
-export function readsOf({ caller: { rights }, context }: Exchange): RangeReads {
+export function readsOf({ caller: { rights }, context }: RequestView): RangeReads {
   const database = context.database as Omit<AppDatabase, "read"> & RangeReads;
   if (rights.isAll || rights.covers("read", {})) return database;
   const within = rights.cut({});

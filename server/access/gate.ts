@@ -12,9 +12,9 @@ import {
   type NewValue,
   type RequestIdentity,
 } from "../node/mod.ts";
-import type { Exchange } from "../middleware/exchange.ts";
 import { itemType, openItem } from "../wire/queue_item.ts";
 import type { Rights } from "./rights.ts";
+import type { RequestView } from "./request_view.ts";
 
 /** Options of {@linkcode submit}. */
 export interface SubmitOptions {
@@ -30,7 +30,7 @@ export interface SubmitOptions {
 
 /** Runs a command for a request. @throws {RequestError} as `admitCommand`; `quota_exceeded`. @throws {ShardError} */
 export function submit(
-  exchange: Exchange,
+  exchange: RequestView,
   command: Command,
   { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove }: SubmitOptions = {},
 ): Promise<CommandResult> {
@@ -58,7 +58,7 @@ export function submit(
 
 /** Lets a command pass: that of `submit`, or one operation of a batch. @throws {RequestError} `forbidden` */
 export function admitCommand(
-  { caller: { rights } }: Exchange,
+  { caller: { rights } }: RequestView,
   command: Command,
   isMove = false,
 ): void {

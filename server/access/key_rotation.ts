@@ -7,7 +7,7 @@
 import type { EncryptionView, VacuumRequest } from "../node/mod.ts";
 import { InvariantError } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
-import { NodeQuestion } from "../forwarding/node_question.ts";
+import { NodeQuestion } from "../http/node_question.ts";
 
 interface Question extends Pick<VacuumRequest, "ioBytesPerSecond"> {
   /** Nodes that have begun already. */

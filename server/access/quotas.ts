@@ -11,7 +11,7 @@ import type { Timer } from "../../storage/env/mod.ts";
 import { formatSize } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
-import { NodeQuestion } from "../forwarding/node_question.ts";
+import { NodeQuestion } from "../http/node_question.ts";
 import { keyShown, prefixDetails } from "../wire/keys.ts";
 
 /** A quota, and the bytes that its prefix took at the last look. */

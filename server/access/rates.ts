@@ -13,19 +13,12 @@
 import { type MadeToken, ratesOf } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { RequestError } from "../wire/errors.ts";
-import type { RouteTraits } from "../middleware/route_traits.ts";
+import type { Buckets } from "../http/commons.ts";
 
 const burstMs = 1_000;
 /** Sums of fractions are not exact. */
 const roundingMs = 0.001;
 const sweepCountMin = 1_024;
-
-/** Buckets that several threads share, by the ids of tokens. */
-export interface Buckets {
-  get(id: string): number | undefined;
-  /** @returns `false` if it has no place for this one. */
-  set(id: string, fullAtMs: number): boolean;
-}
 
 /** The buckets of one node. */
 export class Rates {
@@ -89,25 +82,4 @@ export class Rates {
   #fillMs(id: string, nowMs: number): number {
     return Math.max(0, (this.#shared?.get(id) ?? this.#fullAtMs.get(id) ?? 0) - nowMs);
   }
-}
-
-/**
- * Returns the operations in a body that this node passes on, as the routes count them.
- *
- * @param parsed Returns the value of a body in JSON or MessagePack, or a promise of it.
- */
-export async function operationCountOf(
-  { countOperations }: RouteTraits,
-  body: Uint8Array,
-  parsed: () => unknown,
-): Promise<number> {
-  try {
-    if (countOperations !== undefined) return await countOperations(body, parsed);
-  } catch (error) {
-    // A node with more memory might accept the body, whose operations would then go uncounted.
-    const code = error instanceof RequestError ? error.code : undefined;
-    if (code === "request_too_large" || code === "overloaded") throw error;
-    // The node that gets it says what is wrong with it.
-  }
-  return 1;
 }

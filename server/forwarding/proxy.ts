@@ -21,13 +21,12 @@
  */
 import { type CallEffect, isUncertain, retry, ShardError, untilReplaced } from "../node/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
-import { operationCountOf } from "../access/rates.ts";
 import { bodyExpansions } from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { parseLargeMessage } from "../middleware/large_messages.ts";
-import type { RouteTraits } from "../middleware/route_traits.ts";
+import { operationCountOf, type RouteTraits } from "../middleware/route_traits.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";

@@ -14,8 +14,6 @@
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
-import type { Buckets } from "../access/rates.ts";
-import type { OtherThreads } from "../middleware/shares.ts";
 
 /** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
 const cellCount = 32_768;
@@ -24,6 +22,21 @@ const threadLength = supplyCount * cellCount;
 /** Leases that an operator has ended last. */
 const endedCount = 256;
 const headSizeBytes = 128 + 8 * endedCount;
+
+/** Buckets that several threads share, by the ids of tokens. */
+export interface Buckets {
+  get(id: string): number | undefined;
+  /** @returns `false` if it has no place for this one. */
+  set(id: string, fullAtMs: number): boolean;
+}
+
+/** The other threads of the node, which take from the same supply. */
+export interface OtherThreads {
+  /** Returns the amount that a client has there; without one, that of all clients. */
+  used(client?: string): number;
+  /** Tells them the amounts of a client and of all clients in this thread. */
+  tell(client: string, amount: number, used: number): void;
+}
 
 /** Returns the memory for a main thread and its fronts. */
 export function commonMemory(frontCount: number): SharedArrayBuffer {

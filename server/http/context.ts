@@ -21,8 +21,7 @@ import type {
   WatchRequest,
 } from "../node/mod.ts";
 import type { PlusMeaning } from "../wire/query_encoding.ts";
-import { type Clock, invariant, type Logger } from "../../storage/env/mod.ts";
-import type { TrailPlace } from "../access/audit_seals.ts";
+import { type Clock, type Disk, invariant, type Logger } from "../../storage/env/mod.ts";
 import type { ThreadMeter } from "../telemetry/thread_meter.ts";
 import type { Commons } from "./commons.ts";
 import type { Port } from "../wire/port.ts";
@@ -110,6 +109,14 @@ export interface AppDatabase extends Omit<Database, "hold" | "watch" | "read"> {
   read(name: never, request: never, options: never): Promise<unknown>;
   hold(...asked: Parameters<Database["hold"]>): SnapshotHold | Promise<SnapshotHold>;
   watch(request: WatchRequest): Watch | Promise<Watch>;
+}
+
+/** The location of an audit log, and the member that writes it. */
+export interface TrailPlace {
+  readonly disk: Disk;
+  readonly directory: string;
+  readonly nodeName: string;
+  readonly nodeId: number;
 }
 
 /** Parts of the application. */

@@ -16,7 +16,6 @@ import {
 } from "../node/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { AppContext } from "./context.ts";
-import type { RequestServer } from "../middleware/serve.ts";
 import {
   adviceOf,
   fullRatio,
@@ -25,6 +24,17 @@ import {
   type TreeSize,
 } from "../telemetry/advice.ts";
 import type { Port } from "../wire/port.ts";
+
+/** The part of the request server from which the load of a node's threads is read. */
+interface LoadSource {
+  readonly context: AppContext;
+  /** The HTTP workers, if any. */
+  readonly fronts?: {
+    readonly threads: readonly ThreadView[];
+    gather(): Promise<void>;
+    hotRatios(): Promise<readonly number[]>;
+  };
+}
 
 type Progress = Parameters<NonNullable<VacuumRequest["onProgress"]>>[0];
 type Tell = (progress: Progress) => void;
@@ -139,7 +149,7 @@ export async function machineVotes(context: Context) {
 }
 
 /** Returns the load of all threads, and the statistics of the data threads by their names, those of this one first. */
-export async function machineLoad({ context, fronts }: RequestServer) {
+export async function machineLoad({ context, fronts }: LoadSource) {
   const asked = askThreads(context, "figures", { msMax: stateMsMax });
   const [told] = await Promise.all([asked, fronts?.gather()]);
   const data = [...told].flatMap(([name, { load, statistics }], at): ThreadView[] => {
@@ -156,7 +166,7 @@ export async function machineLoad({ context, fronts }: RequestServer) {
 
 /** Returns what helps if a thread is full. */
 export async function machineAdvice(
-  { context, fronts }: RequestServer,
+  { context, fronts }: LoadSource,
   { threads, cores }: Awaited<ReturnType<typeof machineLoad>>,
 ): Promise<string | undefined> {
   const isFull = threads.some(({ busyRatio }) => busyRatio >= fullRatio);

@@ -15,6 +15,7 @@ import {
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
+import type { RequestView } from "../access/request_view.ts";
 import type { AppContext } from "../http/context.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import {
@@ -66,7 +67,7 @@ const weakTagAdvice =
   "a weak ETag never satisfies If-Match, so remove the W/ that a compressing proxy may have added";
 
 /** One request and its answer. */
-export class Exchange {
+export class Exchange implements RequestView {
   readonly context: AppContext;
   readonly request: Request;
   readonly method: string;

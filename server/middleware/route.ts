@@ -9,7 +9,7 @@ import type { Exchange } from "./exchange.ts";
 import type { Fields, JsonSchema, ValuesOf } from "../wire/fields.ts";
 import type { BodyForm } from "../wire/forms.ts";
 import type { RouteTraits } from "./route_traits.ts";
-import type { ResponseHeader, Tag } from "../openapi/vocabulary.ts";
+import type { ResponseHeader, Tag } from "./route_vocabulary.ts";
 
 /** One route. */
 export interface Route<Query extends Fields = Fields> {

@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { RequestError } from "../wire/errors.ts";
 
 /** Counts the operations in a request body. `parsed` decodes it from JSON or MessagePack. */
 export type OperationCounter = (
@@ -72,4 +73,25 @@ export const traits = {
 export function itemCountOf(body: unknown, names: readonly string[]): number {
   return names.map((name) => (body as Record<string, unknown>)[name])
     .reduce((sum: number, list) => sum + (Array.isArray(list) ? list.length : 0), 0);
+}
+
+/**
+ * Returns the operations in a body that this node passes on, as the routes count them.
+ *
+ * @param parsed Returns the value of a body in JSON or MessagePack, or a promise of it.
+ */
+export async function operationCountOf(
+  { countOperations }: RouteTraits,
+  body: Uint8Array,
+  parsed: () => unknown,
+): Promise<number> {
+  try {
+    if (countOperations !== undefined) return await countOperations(body, parsed);
+  } catch (error) {
+    // A node with more memory might accept the body, whose operations would then go uncounted.
+    const code = error instanceof RequestError ? error.code : undefined;
+    if (code === "request_too_large" || code === "overloaded") throw error;
+    // The node that gets it says what is wrong with it.
+  }
+  return 1;
 }

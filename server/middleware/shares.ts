@@ -13,16 +13,9 @@
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
+import type { OtherThreads } from "../http/commons.ts";
 
 const sweepCountMin = 1_024;
-
-/** The other threads of the node, which take from the same supply. */
-export interface OtherThreads {
-  /** Returns the amount that a client has there; without one, that of all clients. */
-  used(client?: string): number;
-  /** Tells them the amounts of a client and of all clients in this thread. */
-  tell(client: string, amount: number, used: number): void;
-}
 
 /** One supply, shared among clients. */
 export class Shares {

@@ -10,7 +10,7 @@ import { mediaTypes } from "../wire/forms.ts";
 import { problem } from "../wire/schemas.ts";
 import { examples, problemExample } from "./examples.ts";
 import { parametersOf, responseHeadersOf } from "./parameters.ts";
-import { responseHeaders, tags } from "./vocabulary.ts";
+import { responseHeaders, tags } from "../middleware/route_vocabulary.ts";
 
 /** An OpenAPI document, as plain data. */
 export interface OpenApiDocument {

@@ -19,7 +19,7 @@ import {
   parametersOf,
   responseHeadersOf,
 } from "./parameters.ts";
-import { type ResponseHeader, responseHeaders, tags } from "./vocabulary.ts";
+import { type ResponseHeader, responseHeaders, tags } from "../middleware/route_vocabulary.ts";
 
 const contentSecurityPolicy =
   "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; " +

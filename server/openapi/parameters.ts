@@ -6,7 +6,7 @@
  * @module
  */
 import type { Route } from "../middleware/route.ts";
-import type { ResponseHeader } from "./vocabulary.ts";
+import type { ResponseHeader } from "../middleware/route_vocabulary.ts";
 import { describedSchema, type JsonSchema } from "../wire/fields.ts";
 
 /** An OpenAPI parameter object. */

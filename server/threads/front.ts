@@ -24,7 +24,7 @@ import { kvConnectRoutes } from "../kv_connect/routes.ts";
 import { allowPages, type Handler } from "../middleware/page_access.ts";
 import type { Route } from "../middleware/route.ts";
 import { honoHandler, PathRouter, routedApp } from "../middleware/router.ts";
-import { RequestServer } from "../middleware/serve.ts";
+import { RequestServer } from "../pipeline/serve.ts";
 import { batchRoutes } from "../routes/keys/batch.ts";
 import { dashboardRoutes } from "../routes/monitoring/dashboard.ts";
 import { historyRoutes } from "../routes/keys/history.ts";

@@ -16,11 +16,11 @@ import {
   type TimeScale,
 } from "../node/mod.ts";
 import { type Logger, withTimeLimit } from "../../storage/env/mod.ts";
-import type { Audit } from "../access/audit.ts";
+import type { Audit } from "../pipeline/audit.ts";
 import type { QuotaUse } from "../access/quotas.ts";
 import type { AppConfig } from "../http/context.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import type { Figures, FrontsView, RequestServer } from "../middleware/serve.ts";
+import type { Figures, FrontsView, RequestServer } from "../pipeline/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
 import type { Commons } from "../http/commons.ts";

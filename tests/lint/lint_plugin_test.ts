@@ -121,6 +121,18 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
     source: 'export type { Route } from "../middleware/route.ts";',
     want: ["ankylo/layers"],
   },
+  ...[
+    ["http", "access/rights.ts"],
+    ["access", "middleware/exchange.ts"],
+    ["middleware", "forwarding/proxy.ts"],
+    ["forwarding", "pipeline/serve.ts"],
+    ["pipeline", "openapi/document.ts"],
+  ].map(([folder, target]) => ({
+    name: `a type import of ${target} by server/${folder}`,
+    path: `server/${folder}/work.ts`,
+    source: `export type { Part } from "../${target}";`,
+    want: ["ankylo/layers"],
+  })),
   {
     name: "a folder that has no layer",
     path: "sharding/shard/cache/entry.ts",

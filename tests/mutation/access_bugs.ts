@@ -16,7 +16,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a watch outlives its token",
-    file: "server/middleware/serve.ts",
+    file: "server/pipeline/serve.ts",
     find: "() => this.timeouts.endRevoked()",
     replace: "() => {}",
     tests: ["tests/server/access/authenticator_test.ts"],
@@ -84,7 +84,7 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "a path with .. means another one after a proxy",
-    file: "server/middleware/serve.ts",
+    file: "server/pipeline/serve.ts",
     find: "if (hasDotSegment(exchange.path)) {",
     replace: "if (hasDotSegment(exchange.query)) {",
     tests: ["tests/server/forwarding/passed_requests_test.ts"],

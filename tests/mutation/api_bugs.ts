@@ -54,7 +54,7 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "admission counts the time of a slow upload as latency",
-    file: "server/middleware/serve.ts",
+    file: "server/pipeline/serve.ts",
     find: "exchange.resources.arrivalMs = undefined;",
     replace: "",
     tests: ["tests/server/middleware/request_resources_test.ts"],

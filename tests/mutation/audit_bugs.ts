@@ -11,14 +11,14 @@ const tests = ["tests/server/access/audit_test.ts"];
 export const auditBugs: readonly PlantedBug[] = [
   {
     name: "audit: each field of an order is written down",
-    file: "server/access/audit_subject.ts",
+    file: "server/pipeline/audit_subject.ts",
     find: "if (termNames.has(term)) about[term] = value;",
     replace: "about[term] = value;",
     tests,
   },
   {
     name: "audit: refusals cost no allowance",
-    file: "server/access/audit.ts",
+    file: "server/pipeline/audit.ts",
     find: "allowance.leftBytes -= line.length;",
     replace: "allowance.leftBytes -= 0;",
     tests,
@@ -53,7 +53,7 @@ export const auditBugs: readonly PlantedBug[] = [
   },
   {
     name: "audit: a router does not learn the keys of a transaction",
-    file: "server/access/audit.ts",
+    file: "server/pipeline/audit.ts",
     find: "exchange.subject ?? subjectOf(",
     replace: "subjectOf(",
     tests: ["tests/server/cli/admin/audit_verb_test.ts"],

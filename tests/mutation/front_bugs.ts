@@ -18,7 +18,7 @@ export const frontBugs: readonly PlantedBug[] = [
   },
   {
     name: "each front has a rate of its own",
-    file: "server/middleware/serve.ts",
+    file: "server/pipeline/serve.ts",
     find: "new Rates(clock, commons)",
     replace: "new Rates(clock)",
     tests,
@@ -32,7 +32,7 @@ export const frontBugs: readonly PlantedBug[] = [
   },
   {
     name: "a front tells its counts again and again",
-    file: "server/middleware/serve.ts",
+    file: "server/pipeline/serve.ts",
     find: "    this.#meters.clear();\n",
     replace: "",
     tests,

@@ -22,7 +22,7 @@ import {
 } from "../../node/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { NodeQuestion } from "../../forwarding/node_question.ts";
+import { NodeQuestion } from "../../http/node_question.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route, tagged, writeProblems } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";

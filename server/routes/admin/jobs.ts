@@ -16,7 +16,7 @@
 import { InvariantError } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { NodeQuestion } from "../../forwarding/node_question.ts";
+import { NodeQuestion } from "../../http/node_question.ts";
 import type { Proxy } from "../../forwarding/proxy.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";

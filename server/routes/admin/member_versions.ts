@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { askMembers } from "../../forwarding/node_question.ts";
+import { askMembers } from "../../http/node_question.ts";
 import type { AppContext } from "../../http/context.ts";
 import { described } from "../../wire/schemas.ts";
 import { productVersion } from "../../wire/version.ts";

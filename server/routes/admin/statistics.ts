@@ -8,7 +8,7 @@
 import { type FieldStatistics, fieldTypes, type Scalar } from "../../node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
-import { NodeQuestion } from "../../forwarding/node_question.ts";
+import { NodeQuestion } from "../../http/node_question.ts";
 import { readProblems, type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { readFields, schemaOf, text } from "../../wire/fields.ts";

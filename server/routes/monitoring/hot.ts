@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { NodeQuestion } from "../../forwarding/node_question.ts";
+import { NodeQuestion } from "../../http/node_question.ts";
 import { type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { RequestServer } from "../../middleware/serve.ts";
+import type { RequestServer } from "../../pipeline/serve.ts";
 import { mergedRates, type Rates } from "../../node/mod.ts";
 import type { HotNames } from "../../telemetry/hot_keys.ts";
 import { integerText } from "../../wire/fields.ts";

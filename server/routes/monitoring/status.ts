@@ -15,7 +15,7 @@ import type { AppContext, NodeView } from "../../http/context.ts";
 import { archiverOf } from "../../forwarding/archivers.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import type { RequestServer } from "../../middleware/serve.ts";
+import type { RequestServer } from "../../pipeline/serve.ts";
 import { SharedBody } from "../../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../../telemetry/metrics.ts";
 import { ProcessSampler } from "../../telemetry/process_sampler.ts";

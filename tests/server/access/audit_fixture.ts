@@ -3,13 +3,8 @@
  *
  * @module
  */
-import {
-  trailFiles,
-  trailPath,
-  type TrailPlace,
-  verifyTrail,
-} from "../../../server/access/audit_seals.ts";
-import type { AppConfig } from "../../../server/http/context.ts";
+import { trailFiles, trailPath, verifyTrail } from "../../../server/access/audit_seals.ts";
+import type { AppConfig, TrailPlace } from "../../../server/http/context.ts";
 import { DiskError, type DiskFile, type OpenMode } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { type Harness, harness, idleNode } from "../../support/server/harness.ts";

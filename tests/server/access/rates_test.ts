@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { operationCountOf } from "../../../server/access/rates.ts";
+import { operationCountOf } from "../../../server/middleware/route_traits.ts";
 import { PassedRequest } from "../../../server/forwarding/passed_requests.ts";
 import type { MadeToken } from "../../../server/node/mod.ts";
 import { Forwarding } from "../forwarding/forwarding_fixture.ts";

@@ -7,7 +7,7 @@ import type { Hono } from "npm:hono@4.13.19";
 import { buildApp } from "../../../server/app.ts";
 import type { AppContext } from "../../../server/http/context.ts";
 import type { Handler } from "../../../server/middleware/page_access.ts";
-import { RequestServer } from "../../../server/middleware/serve.ts";
+import { RequestServer } from "../../../server/pipeline/serve.ts";
 import { commonMemory, Commons } from "../../../server/http/commons.ts";
 import { MemoryFronts } from "../../server/threads/memory_fronts.ts";
 

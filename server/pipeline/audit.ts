@@ -15,10 +15,10 @@ import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import type { JobSample } from "../node/mod.ts";
-import { SealKeeper } from "./audit_keeper.ts";
-import { refusals } from "./audit_notes.ts";
+import { SealKeeper } from "../access/audit_keeper.ts";
+import { refusals } from "../access/audit_notes.ts";
 import { escaped, json, subjectOf } from "./audit_subject.ts";
-import { AuditTrail } from "./audit_trail.ts";
+import { AuditTrail } from "../access/audit_trail.ts";
 
 /** Places in `auditLevels`. A request gets a line if the rank of its route is not above that of the node. */
 const ranks = { admin: 1, writes: 2, all: 3, never: 4 } as const;

@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { NodeQuestion } from "../../../server/forwarding/node_question.ts";
+import { NodeQuestion } from "../../../server/http/node_question.ts";
 import type { AppContext } from "../../../server/http/context.ts";
 
 /** Returns the part of a context whose other nodes answer as `answers` says. */

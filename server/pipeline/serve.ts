@@ -8,7 +8,7 @@
  * @module
  */
 import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
-import { Audit, rankOf } from "../access/audit.ts";
+import { Audit, rankOf } from "./audit.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
 import { Quotas } from "../access/quotas.ts";
 import { QueueCounts } from "../telemetry/queue_counts.ts";
@@ -31,19 +31,19 @@ import type { ThreadView } from "../telemetry/advice.ts";
 import { readQuery } from "../wire/fields.ts";
 import { timeoutMsPerShard } from "../wire/limits.ts";
 import { negotiate } from "../wire/forms.ts";
-import { checkWriteHeaders } from "./write_headers.ts";
+import { checkWriteHeaders } from "../middleware/write_headers.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
-import { AnswerMemory } from "./answer_memory.ts";
-import { BodyReader } from "./body.ts";
-import type { Handler } from "./page_access.ts";
-import { PageGuard } from "./page_guard.ts";
-import { ReadTurns } from "./read_turns.ts";
-import { Shares } from "./shares.ts";
-import { type Connection, Exchange, type ExchangeHost } from "./exchange.ts";
-import { whenRestoreKnown } from "./restore_wait.ts";
-import type { Route } from "./route.ts";
-import type { LatencySeries } from "./route_traits.ts";
-import { Timeouts } from "./timeouts.ts";
+import { AnswerMemory } from "../middleware/answer_memory.ts";
+import { BodyReader } from "../middleware/body.ts";
+import type { Handler } from "../middleware/page_access.ts";
+import { PageGuard } from "../middleware/page_guard.ts";
+import { ReadTurns } from "../middleware/read_turns.ts";
+import { Shares } from "../middleware/shares.ts";
+import { type Connection, Exchange, type ExchangeHost } from "../middleware/exchange.ts";
+import { whenRestoreKnown } from "../middleware/restore_wait.ts";
+import type { Route } from "../middleware/route.ts";
+import type { LatencySeries } from "../middleware/route_traits.ts";
+import { Timeouts } from "../middleware/timeouts.ts";
 
 const noQuery = {};
 

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { AppContext } from "../http/context.ts";
+import type { AppContext } from "./context.ts";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();

@@ -12,7 +12,7 @@ import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { keyDetails, keyText } from "../wire/keys.ts";
 import { percentDecode } from "../wire/url.ts";
-import { refusals, type Subject, type Touched } from "./audit_notes.ts";
+import { refusals, type Subject, type Touched } from "../access/audit_notes.ts";
 
 const keyNames = ["key", "prefix", "start", "end"];
 const termNames = new Set(

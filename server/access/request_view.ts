@@ -1,0 +1,24 @@
+/**
+ * The part of a request that access control uses. `Exchange` implements it in a higher layer.
+ *
+ * @module
+ */
+import type { AppContext } from "../http/context.ts";
+import type { Touched } from "./audit_notes.ts";
+import type { Caller } from "./caller.ts";
+import type { Quotas } from "./quotas.ts";
+
+/** An authenticated request. */
+export interface RequestView {
+  readonly context: AppContext;
+  readonly caller: Caller;
+  readonly quotas: Quotas;
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+  /** `isCut` marks a response that was filtered by the caller's permissions. */
+  readonly response: { isCut: boolean };
+  /** What the request accessed, for the audit log. */
+  touched: Touched | undefined;
+  /** Records the keys on which a check or a condition has failed. */
+  failedChecks(keys: readonly string[]): void;
+}
