@@ -125,7 +125,9 @@ export {
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export * from "./mvcc/version_clock.ts";
 export {
+  autovacuumDeadRatioBounds,
   type Compression,
+  memtableSizeBytesCeiling,
   type TreeOptions,
   treeOptions,
   treeOptionsDefault,

@@ -35,8 +35,8 @@ export interface ArchivesConfig extends ArchivingNode {
   writtenBytes(): number;
 }
 
-/** The backlog of an archive that nobody ships to, before it is forgotten. */
-const backlogBytesDefault = 8 * 1_073_741_824;
+/** The default backlog limit. It also applies to an archive that no node ships to, which is then forgotten. */
+export const backlogBytesDefault: number = 8 * 1_073_741_824;
 const lookMs = 5_000;
 const proposalMsMax = 5_000;
 /** Time in which an archive is watched and compared after a start of all nodes. */

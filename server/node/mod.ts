@@ -18,6 +18,21 @@ export { type ArchivedConfiguration, readConfiguration } from "../backup/archive
 export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
 export { whyHandshakeFails } from "../../consensus/mod.ts";
+export { backlogBytesDefault } from "../backup/archives.ts";
+export { nodeOptionsDefault, valueSizeBytesBounds, watchCountBounds } from "./options.ts";
+export {
+  nodeLogOptionsDefault,
+  protocolVersionMax,
+  protocolVersionMin,
+  raftGroupOptionsDefault,
+  segmentSizeBytesCeiling,
+} from "../../consensus/mod.ts";
+export { frameAlignmentBytes } from "../../storage/log/mod.ts";
+export {
+  autovacuumDeadRatioBounds,
+  memtableSizeBytesCeiling,
+  treeOptionsDefault,
+} from "../../storage/mod.ts";
 export type { TimeScale } from "./offset_recorder.ts";
 export type { ArchiveTarget } from "../backup/archive_work.ts";
 export type { BackupSchedule, NextTime } from "../backup/schedule.ts";
@@ -41,6 +56,7 @@ export {
   type ClusterAdmin,
   type ClusterEvent,
   type ClusterView,
+  memberNamePattern,
   type MemberRole,
   memberRoles,
   type MemberView,
@@ -54,7 +70,11 @@ export type { NonVoters, PreviewedCommand } from "../../sharding/cluster/state/m
 export * from "../../sharding/placement/failure_points.ts";
 export type { PromotionOptions, PromotionPlan } from "../backup/standby_commands.ts";
 export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";
-export { reshardOutcomeOf } from "../../sharding/cluster/state/shards_state.ts";
+export {
+  replicaCountDefault,
+  reshardOutcomeOf,
+  shardCountMax,
+} from "../../sharding/cluster/state/shards_state.ts";
 export {
   SwitchoverError,
   type SwitchoverPeer,
@@ -68,7 +88,7 @@ export {
   type SwitchoverState,
 } from "../../sharding/cluster/state/switchover_state.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
-export type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
+export { plainLayout, type ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";
 export {
   checkThreadCount,
@@ -228,7 +248,7 @@ export {
   withSelectedLogs,
 } from "../../storage/mod.ts";
 export * from "../links/link_admin.ts";
-export type { LinksConfig } from "../links/links.ts";
+export { type LinksConfig, linksConfigDefault } from "../links/links.ts";
 export { withoutToken } from "../links/message.ts";
 export { changedPolicies, policyLimits, type PolicyWish } from "../links/policies.ts";
 export {

@@ -10,7 +10,7 @@ import {
   valueSizeBytesCeiling,
   valueSizeBytesDefault,
 } from "../../storage/mod.ts";
-import type { WatchOptions } from "../../sharding/shard/watch/queue.ts";
+import { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 
 const mebibyte = 1_048_576;
 
@@ -64,12 +64,18 @@ export interface NodeOptions {
   readonly handOverMs: number;
 }
 
+/** Bounds of `watchCountMax`. */
+export const watchCountBounds = [1, 1_000_000] as const;
+
+/** Bounds of `valueSizeBytesMax`. */
+export const valueSizeBytesBounds: readonly [number, number] = [1, valueSizeBytesCeiling];
+
 /** The default options. */
 export const nodeOptionsDefault: NodeOptions = {
   retentionMs: 600_000,
   upkeepMs: 5_000,
-  watchCountMax: 10_000,
-  watchLagMsMax: 600_000,
+  watchCountMax: watchOptionsDefault.watchCountMax,
+  watchLagMsMax: watchOptionsDefault.watchLagMsMax,
   clockOffsetMsMax: 500,
   watch: {},
   valueSizeBytesMax: valueSizeBytesDefault,
@@ -103,10 +109,10 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   const options = { ...nodeOptionsDefault, ...given };
   within("retentionMs", options.retentionMs, [0, 2 ** 40]);
   within("upkeepMs", options.upkeepMs, [1, 2 ** 31]);
-  within("watchCountMax", options.watchCountMax, [1, 1_000_000]);
+  within("watchCountMax", options.watchCountMax, watchCountBounds);
   within("watchLagMsMax", options.watchLagMsMax, [1, 2 ** 40]);
   within("clockOffsetMsMax", options.clockOffsetMsMax, [1, 2 ** 40]);
-  within("valueSizeBytesMax", options.valueSizeBytesMax, [1, valueSizeBytesCeiling]);
+  within("valueSizeBytesMax", options.valueSizeBytesMax, valueSizeBytesBounds);
   within("memoryBudgetBytes", options.memoryBudgetBytes, [1, 2 ** 50]);
   within("dataThreadCount", options.dataThreadCount, [1, 1_024]);
   within("compareEveryMs", options.compareEveryMs, [0, 2 ** 31 - 1]);

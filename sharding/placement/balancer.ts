@@ -27,7 +27,12 @@ import { whyUnconfirmed } from "../cluster/features.ts";
 import { beginMoves, planMoves } from "./placement_orders.ts";
 import { dataMembers, firstHolders } from "../cluster/state/placement_state.ts";
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
-import { dataGroupId, idsOf, shardCountMax } from "../cluster/state/shards_state.ts";
+import {
+  dataGroupId,
+  idsOf,
+  replicaCountDefault,
+  shardCountMax,
+} from "../cluster/state/shards_state.ts";
 import { isStandby } from "../cluster/state/standby_state.ts";
 import { reshard } from "./reshard_order.ts";
 import { type LeaderMove, planLeaderMoves, writesByLeader } from "./leader_moves.ts";
@@ -45,8 +50,6 @@ const balanceMs = 60_000;
 /** Time without a change of threads and shards after which they have arrived, and the longest wait for that. */
 const calmMs = 2_000;
 const calmMsMax = 10_000;
-/** Replicas of a cluster with threads that was made without a number, unless it has more machines. */
-const replicaCountDefault = 3;
 const workMsMax = 10_000;
 /** A split is futile if one half gets this fraction of the bytes, as with one large hash tag. */
 const lopsidedPart = 0.95;

@@ -26,7 +26,11 @@ export function invariant(
 }
 
 /** Checks that an option lies between two bounds, both included. @throws {InvariantError} */
-export function within(name: string, value: number, [smallest, largest]: [number, number]): void {
+export function within(
+  name: string,
+  value: number,
+  [smallest, largest]: readonly [number, number],
+): void {
   invariant(
     Number.isFinite(value) && value >= smallest && value <= largest,
     () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,

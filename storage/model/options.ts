@@ -50,6 +50,12 @@ export interface TreeOptions {
   readonly vacuumIoBytesPerSecond: number;
 }
 
+/** Upper bound of `memtableSizeBytesMax`. */
+export const memtableSizeBytesCeiling: number = 1_024 * mebibyte;
+
+/** Bounds of `autovacuumDeadRatio`. */
+export const autovacuumDeadRatioBounds = [0.01, 1] as const;
+
 /** The default options. */
 export const treeOptionsDefault: TreeOptions = {
   table: {
@@ -87,7 +93,7 @@ export function treeOptions(given: Partial<TreeOptions> = {}): TreeOptions {
   within("blockSizeBytes", options.table.blockSizeBytes, [128, 4 * mebibyte]);
   within("restartInterval", options.table.restartInterval, [1, 1_024]);
   within("filterBitsPerKey", options.table.filterBitsPerKey, [1, 64]);
-  within("memtableSizeBytesMax", options.memtableSizeBytesMax, [1_024, 1_024 * mebibyte]);
+  within("memtableSizeBytesMax", options.memtableSizeBytesMax, [1_024, memtableSizeBytesCeiling]);
   within("frozenMemtableCountMax", options.frozenMemtableCountMax, [1, 64]);
   within("level0FileCountCompact", options.level0FileCountCompact, [1, 1_000]);
   within("level0FileCountSlow", options.level0FileCountSlow, [
@@ -98,7 +104,7 @@ export function treeOptions(given: Partial<TreeOptions> = {}): TreeOptions {
   within("level1SizeBytesMax", options.level1SizeBytesMax, [1_024, 2 ** 50]);
   within("tableSizeBytesTarget", options.tableSizeBytesTarget, [512, 1_024 * mebibyte]);
   within("slowdownMsMax", options.slowdownMsMax, [0, 10_000]);
-  within("autovacuumDeadRatio", options.autovacuumDeadRatio, [0.01, 1]);
+  within("autovacuumDeadRatio", options.autovacuumDeadRatio, autovacuumDeadRatioBounds);
   within("vacuumIoBytesPerSecond", options.vacuumIoBytesPerSecond, [0, 2 ** 50]);
   return options;
 }

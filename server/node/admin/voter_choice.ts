@@ -13,6 +13,7 @@ import { isThread } from "../../../sharding/cluster/state/machines.ts";
 import type { Member } from "../../../sharding/cluster/state/member.ts";
 import type { MetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import { chooseVoters } from "../../../sharding/placement/voters.ts";
+import { replicaCountDefault } from "../../../sharding/cluster/state/shards_state.ts";
 
 /** What a node knows of the members, their versions and the meta group. */
 export type VoterSources = Pick<ClusterParts, "identity" | "machine" | "metaGroup" | "channel">;
@@ -25,8 +26,6 @@ export interface ChoiceOptions {
   readonly preferredId?: NodeId;
   isAvailable(nodeId: NodeId): boolean;
 }
-
-const replicaCountDefault = 3;
 
 /** Returns the members that can vote in the meta group: data nodes without their further threads, and witnesses. */
 export function votingMembers(members: readonly Member[]): readonly Member[] {

@@ -9,6 +9,7 @@ import { isThread } from "../state/machines.ts";
 import {
   type Member,
   type MemberIntroduction,
+  memberNamePattern,
   type MemberRole,
   memberRoles,
 } from "../state/member.ts";
@@ -61,7 +62,7 @@ export interface ClaimAnswer {
 /** Checks the fields of a node that wants to join. @throws {PeerCallError} `invalid`. */
 export function checkIntroduction(who: MemberIntroduction): MemberIntroduction {
   const { name, role, zone, peerAddress, apiUrl, nonce, machine } = who;
-  const isRight = typeof name === "string" && /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name) &&
+  const isRight = typeof name === "string" && memberNamePattern.test(name) &&
     (memberRoles as readonly string[]).includes(role) &&
     [zone, peerAddress, apiUrl].every((text) => typeof text === "string" && text.length <= 1_024) &&
     (machine === undefined || (typeof machine === "string" && machine !== name)) &&

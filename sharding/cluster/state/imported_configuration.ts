@@ -7,7 +7,7 @@
  * @module
  */
 import { accessLimits, type AccessState, type MadeToken, type Quota } from "./access_state.ts";
-import type { ClusterSettings } from "./member.ts";
+import { type ClusterSettings, clusterSettingsDefault } from "./member.ts";
 
 /** The part of the meta state that is archived. */
 export interface Configuration {
@@ -41,7 +41,7 @@ export interface ConfigurationImport
 export const nothingImported: ImportedConfiguration = {
   version: 0,
   tokenVersion: 0,
-  settings: { autoReplaceAfterMs: 0 },
+  settings: clusterSettingsDefault,
   quotas: [],
   digests: {},
 };

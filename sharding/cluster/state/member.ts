@@ -23,6 +23,9 @@ export const memberRoles = ["data", "learner", "witness", "router"] as const;
 /** One of {@linkcode memberRoles}. */
 export type MemberRole = typeof memberRoles[number];
 
+/** Matches the valid names of members and zones. */
+export const memberNamePattern: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
+
 /** The data with which a node joins. */
 export interface MemberIntroduction {
   readonly name: string;
@@ -190,6 +193,9 @@ export interface ClusterSettings {
   /** Load from which a shard is split; 0 or absent for never. */
   readonly splitWritesPerSecond?: number;
 }
+
+/** The settings of a new cluster. Part of the initial replicated state, so every version must agree on them. */
+export const clusterSettingsDefault: ClusterSettings = { autoReplaceAfterMs: 0 };
 
 /** An event in the life of the cluster. */
 export interface ClusterEvent {

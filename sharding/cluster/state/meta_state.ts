@@ -21,12 +21,13 @@ import {
   withImport,
 } from "./imported_configuration.ts";
 import { isThread, membersCalled } from "./machines.ts";
-import type {
-  AdminOutcome,
-  ClusterEvent,
-  ClusterSettings,
-  Member,
-  MemberIntroduction,
+import {
+  type AdminOutcome,
+  type ClusterEvent,
+  type ClusterSettings,
+  clusterSettingsDefault,
+  type Member,
+  type MemberIntroduction,
 } from "./member.ts";
 import {
   type PlacementChange,
@@ -229,7 +230,7 @@ export const emptyMetaState: MetaState = {
   members: [],
   removedIds: [],
   leaving: [],
-  settings: { autoReplaceAfterMs: 0 },
+  settings: clusterSettingsDefault,
   windowEnd: 0,
   archives: [],
   nextSequence: 1,

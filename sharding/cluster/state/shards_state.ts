@@ -33,6 +33,8 @@ export const cancelledByOperator = "an operator has cancelled it";
 export const shardCountMax = 1_024;
 /** The limit of members whose protocol lacks `manyShards`. */
 export const olderShardCountMax = 64;
+/** The replication factor of a cluster that was created without one. */
+export const replicaCountDefault = 3;
 
 /** Most shards that an error message lists. */
 const listedCountMax = 64;
