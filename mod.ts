@@ -29,7 +29,7 @@ export interface OpenOptions {
 }
 
 /** Fields that let others reach the node. */
-const networkFields = ["listen", "peerListen", "cluster", "join"];
+const networkFields = ["listen", "peerListen", "cluster", "join"] as const;
 
 /**
  * Runs a node inside this program, and returns a client that calls it without a socket. Disposing of the

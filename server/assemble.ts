@@ -32,7 +32,6 @@ import {
   type Disk,
   filePool,
   type Logger,
-  type LogLevel,
   MeteredDisk,
   noKeyId,
   PeriodicTask,
@@ -40,7 +39,6 @@ import {
   SystemClock,
 } from "../storage/env/mod.ts";
 import {
-  type Compression,
   InlineCompactionExecutor,
   treeOptionsDefault,
   WorkerCompactionExecutor,
@@ -57,8 +55,8 @@ import { type Credentials, withNames } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
 import { hostMemoryLimitBytes } from "./config/memory_settings.ts";
 import { tableFileCountMax } from "./config/open_files.ts";
-import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./http/context.ts";
-import type { PlusMeaning } from "./wire/query_encoding.ts";
+import { type NumberSettingName, settingBounds } from "./config/settings.ts";
+import { appConfig, type AppContext } from "./http/context.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./pipeline/serve.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
@@ -352,7 +350,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       tokens: withNames(credentials.tokens, namingKey),
       advertisedHost: advertisedHost(config),
       pageOrigin: config.word("corsOrigin"),
-      queryPlus: config.word("queryPlus") as PlusMeaning,
+      queryPlus: config.word("queryPlus"),
       isMetricsOpen: !config.isOn("metricsAuth"),
       valueSizeBytesMax: config.number("valueSizeMax"),
       requestCountMax: config.number("requestsMax"),
@@ -366,9 +364,9 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       slowRequestMs: config.number("slowRequest"),
       isAccessLogged: config.isOn("accessLog"),
       hasDiagnosticHeaders: config.isOn("diagnosticHeaders"),
-      auditLevel: config.word("audit") as AppConfig["auditLevel"],
+      auditLevel: config.word("audit"),
       auditSizeBytesMax: config.number("auditSizeMax"),
-      readPolicy: config.word("readPolicy") as ReadPolicy,
+      readPolicy: config.word("readPolicy"),
       zone: setup.zone,
       archiveUrls: Object.fromEntries(archives.map(({ target, url }) => [target, url])),
       // Fronts get a copy, so it is plain data: a schedule has functions.
@@ -522,7 +520,8 @@ function clusterConfig(
 
 /** Returns the options of the rooms below, as the settings give them. */
 export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[0]["options"] {
-  const partOf = (name: string) => Math.ceil(config.number(name) / config.number("dataThreads"));
+  const partOf = (name: NumberSettingName) =>
+    Math.ceil(config.number(name) / config.number("dataThreads"));
   return {
     retentionMs: config.number("retention"),
     upkeepMs: config.number("vacuumInterval"),
@@ -536,7 +535,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
     watchCountMax: config.number("watchesMax"),
     watchLagMsMax: config.number("watchLagMax"),
     valueSizeBytesMax: config.number("valueSizeMax"),
-    memoryBudgetBytes: Math.max(2 ** 21, partOf("memoryBudget")),
+    memoryBudgetBytes: Math.max(settingBounds("memoryBudget")[0], partOf("memoryBudget")),
     dataThreadCount: config.number("dataThreads"),
     blockCacheBytes: partOf("blockCache"),
     metadataCacheBytes: partOf("metadataCache"),
@@ -545,8 +544,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
       table: {
         ...treeOptionsDefault.table,
         blockSizeBytes: config.number("blockSize"),
-        // The table of fields lets no other word through.
-        compression: config.word("compression") as Compression,
+        compression: config.word("compression"),
       },
       memtableSizeBytesMax: config.number("memtableSize"),
       isAutovacuumOn: config.isOn("autovacuum"),
@@ -564,9 +562,8 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
 export function consoleLogger(config: ServerConfig): Logger {
   const encoder = new TextEncoder();
   return new ConsoleLogger({
-    // The table of fields allows no other words.
-    level: config.word("logLevel") as LogLevel,
-    format: config.word("logFormat") as "json" | "text",
+    level: config.word("logLevel"),
+    format: config.word("logFormat"),
     write: (line) => {
       try {
         Deno.stderr.writeSync(encoder.encode(line));

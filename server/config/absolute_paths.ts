@@ -5,6 +5,7 @@
  */
 import { isAbsolute, resolve } from "node:path";
 import { isPath, ServerConfig, type Setting } from "./config.ts";
+import { isSetting } from "./settings.ts";
 
 /**
  * Returns the configuration with absolute file and directory settings, and with its `workingDirectory` recorded.
@@ -18,7 +19,7 @@ export function withAbsolutePaths(config: ServerConfig): ServerConfig {
   const resolved = (setting: Setting): Setting => ({
     ...setting,
     ...isPath(setting) && { value: absolutePath(String(setting.value), workingDirectory) },
-    ...setting.field.name === "dataDir" && { workingDirectory },
+    ...isSetting(setting.field, "dataDir") && { workingDirectory },
   });
   return new ServerConfig(new Map(config.settings.map((one) => [one.field.name, resolved(one)])));
 }

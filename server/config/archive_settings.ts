@@ -12,6 +12,7 @@ import { durationHint, parseDurationMs } from "../wire/durations.ts";
 import { splitUrls } from "./archive_url.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { withoutSecrets } from "./values.ts";
+import type { SettingName } from "./settings.ts";
 
 /** The part of an archive that `expire` leaves. */
 export interface KeepTerms {
@@ -163,7 +164,7 @@ function nextTimeOf(expression: string): NextTime {
   return (afterMs) => cron.nextRun(new Date(afterMs))?.getTime();
 }
 
-function refuse(config: ServerConfig, name: string, why: string): ConfigError {
+function refuse(config: ServerConfig, name: SettingName, why: string): ConfigError {
   const given = config.word(name);
   const shown = name === "archive" ? splitUrls(given).map(withoutSecrets).join(",") : given;
   const message = `Cannot use ${name}=${shown} (${config.source(name)}): ${why}`;

@@ -14,9 +14,10 @@ import {
   certificateParts,
 } from "./certificate_health.ts";
 import type { ServerConfig } from "./config.ts";
+import type { SettingName } from "./settings.ts";
 
 const pollMs = 1_000;
-const settingsOf: Readonly<Record<CertificatePart, readonly string[]>> = {
+const settingsOf: Readonly<Record<CertificatePart, readonly SettingName[]>> = {
   tls: ["tlsCert", "tlsKey"],
   peerTls: ["peerTlsCert", "peerTlsKey", "peerTlsCa"],
 };

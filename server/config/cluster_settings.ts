@@ -3,9 +3,16 @@
  *
  * @module
  */
-import { type Founder, type MemberRole, type ShardLayout, threadName } from "../node/mod.ts";
+import {
+  type Founder,
+  memberNamePattern,
+  type MemberRole,
+  type ShardLayout,
+  threadName,
+} from "../node/mod.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { formatHostPort, parseHostPort } from "./values.ts";
+import type { SettingName } from "./settings.ts";
 
 /** The node's part in its cluster. */
 export interface ClusterSetup {
@@ -26,7 +33,6 @@ export interface ClusterSetup {
 }
 
 const portMax = 65_535;
-const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /**
  * Reads the fields about the cluster.
@@ -39,8 +45,7 @@ export function readClusterSetup(config: ServerConfig): ClusterSetup {
   if (founders !== undefined && join !== undefined) {
     throw refuse(config, "join", "--cluster and --join are mutually exclusive");
   }
-  // The table of fields allows no other word.
-  const role = config.word("role") as MemberRole;
+  const role = config.word("role");
   if (role !== "data" && founders === undefined && join === undefined) {
     throw refuse(config, "role", "this role requires --cluster or --join");
   }
@@ -83,7 +88,7 @@ function whyNoThreads(config: ServerConfig, setup: ClusterSetup): string | undef
   for (let number = 2; number <= count; number++) {
     const name = threadName(config.word("name"), number);
     const [listen, told] = [peerListen, peerAdvertise].map((one) => threadAddress(one, number));
-    if (!namePattern.test(name)) return `the thread name ${name} is too long`;
+    if (!memberNamePattern.test(name)) return `the thread name ${name} is too long`;
     if (!parseHostPort(listen) || !parseHostPort(told)) {
       return `the port for ${name} would exceed 65535`;
     }
@@ -97,7 +102,7 @@ function whyNoThreads(config: ServerConfig, setup: ClusterSetup): string | undef
 
 /** Leaves defaults out: a cluster that exists may have other shards. */
 function readLayout(config: ServerConfig): Partial<ShardLayout> {
-  const isGiven = (name: string) => config.source(name) !== "default";
+  const isGiven = (name: SettingName) => config.source(name) !== "default";
   const [kind, count] = config.word("partitionKey").split("=");
   const partition = kind === "segments"
     ? { kind, count: Number(count) } as const
@@ -114,7 +119,7 @@ function readFounders(config: ServerConfig): Founder[] {
   for (const part of config.word("cluster").split(",")) {
     const [name, text] = part.split("=");
     const address = parseHostPort(text);
-    if (!namePattern.test(name) || address === undefined || address.port === 0) {
+    if (!memberNamePattern.test(name) || address === undefined || address.port === 0) {
       throw refuse(config, "cluster", `${part} is not NAME=HOST:PORT`);
     }
     if (founders.some((other) => other.name === name)) {
@@ -143,7 +148,7 @@ function besideApi(config: ServerConfig): string {
   return formatHostPort({ host: api.host, port: api.port === 0 ? 0 : api.port + 1 });
 }
 
-function refuse(config: ServerConfig, name: string, why: string): ConfigError {
+function refuse(config: ServerConfig, name: SettingName, why: string): ConfigError {
   return new ConfigError(
     "invalid_config",
     `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ${why}`,

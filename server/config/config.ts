@@ -13,12 +13,21 @@
  *
  * @module
  */
+import { frameAlignmentBytes } from "../node/mod.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
 import { archiveUrls } from "./archive_url.ts";
 import { type ConfigField, type ConfigValue, environmentNameOf, flagOf } from "./field.ts";
 import { configFields } from "./fields.ts";
 import { memorySettings } from "./memory_settings.ts";
+import {
+  isSetting,
+  type NumberSettingName,
+  type SettingArgument,
+  type SettingName,
+  type SettingText,
+  type SwitchSettingName,
+} from "./settings.ts";
 import {
   formatHostPort,
   formatSize,
@@ -30,7 +39,8 @@ import {
   sizeHint,
 } from "./values.ts";
 
-const listenNames = ["listen", "peerListen"];
+const listenNames = ["listen", "peerListen"] as const;
+const secretNames: readonly SettingName[] = ["accessToken", "accessTokenFile", "clusterSecretFile"];
 
 /** The codes of a {@linkcode ConfigError}. */
 export type ConfigErrorCode = "invalid_config";
@@ -71,7 +81,7 @@ export interface ConfigSources {
   readonly resolvePath?: (path: string, field: ConfigField) => string;
 }
 
-/** The configuration of a node, by field name. */
+/** The configuration of a node, by field name. A misspelled name, or one of the wrong kind, does not compile. */
 export class ServerConfig {
   readonly #settings: ReadonlyMap<string, Setting>;
 
@@ -86,31 +96,33 @@ export class ServerConfig {
 
   /** The directory in which relative `file:` URLs are resolved, once a server has fixed it. */
   get workingDirectory(): string | undefined {
-    return this.#settings.get("dataDir")?.workingDirectory;
+    return this.#settings.get("dataDir" satisfies SettingName)?.workingDirectory;
   }
 
   /** Returns the value of a field as text, or `undefined` if it has none. */
-  text(name: string): string | undefined {
+  text<Name extends string>(name: SettingArgument<Name>): string | undefined {
     const { value } = this.#setting(name);
     return value === undefined ? undefined : String(value);
   }
 
   /** Returns the value of a field that has a default, as text. */
-  word(name: string): string {
-    return this.text(name) ?? "";
+  word<Name extends string>(name: SettingArgument<Name>): SettingText<Name> {
+    // `readConfig` accepts no other value than a field's choices.
+    return String(this.#setting(name).value ?? "") as SettingText<Name>;
   }
 
   /** Returns the value of a numeric field, in milliseconds, bytes or as a count. */
-  number(name: string): number {
+  number<Name extends string>(name: SettingArgument<Name, NumberSettingName>): number {
     return Number(this.#setting(name).value);
   }
 
-  isOn(name: string): boolean {
+  /** Returns the value of a boolean field. */
+  isOn<Name extends string>(name: SettingArgument<Name, SwitchSettingName>): boolean {
     return this.#setting(name).value === true;
   }
 
   /** Returns the source of a field's value. */
-  source(name: string): string {
+  source<Name extends string>(name: SettingArgument<Name>): string {
     return this.#setting(name).source;
   }
 
@@ -133,10 +145,9 @@ export function readConfig(sources: ConfigSources): ServerConfig {
   refuseUnknown(file, () => `file ${sources.file?.path}`);
   const settings = new Map<string, Setting>();
   for (const field of configFields) settings.set(field.name, readField(field, sources, file));
-  const isOpen = ["accessToken", "accessTokenFile", "clusterSecretFile"]
-    .every((name) => settings.get(name)?.value === undefined);
+  const isOpen = secretNames.every((name) => settings.get(name)?.value === undefined);
   for (const [name, setting] of settings) {
-    if (!isOpen || !listenNames.includes(name)) continue;
+    if (!isOpen || !isSetting(setting.field, ...listenNames)) continue;
     const given = String(findField(setting.field, sources, file)?.raw).trim();
     if (!given.startsWith(":")) continue;
     const notice = `${given} listens on loopback only, because other interfaces require ` +
@@ -175,7 +186,7 @@ export function formatBounds(field: ConfigField): string {
 
 /** Returns whether a setting names a file or a directory. */
 export function isPath({ field, value }: Pick<Setting, "field" | "value">): boolean {
-  if (field.name === "archiveKeyFile" && value === "none") return false;
+  if (isSetting(field, "archiveKeyFile") && value === "none") return false;
   return value !== undefined && (field.shape === "FILE" || field.shape === "DIR");
 }
 
@@ -261,7 +272,7 @@ function readField(
   const found = findField(field, sources, file);
   if (found === undefined) return { field, value: field.default, source: "default" };
   const { raw, source } = found;
-  const value = field.name === "advertise" && typeof raw === "string"
+  const value = isSetting(field, "advertise") && typeof raw === "string"
     ? parseValue(field, serverUrl(raw, hasTls(sources, file) ? "https" : "http"))
     : parseValue(field, raw);
   if (value === undefined) {
@@ -275,14 +286,16 @@ function readField(
   }
   if (typeof value !== "string") return { field, value, source };
   const resolvePath = (path: string) => sources.resolvePath?.(path, field) ?? path;
-  if (field.name === "archive" || field.name === "follow") {
+  if (isSetting(field, "archive", "follow")) {
     return { field, value: archiveUrls(value, resolvePath), source };
   }
   return { field, value: isPath({ field, value }) ? resolvePath(value) : value, source };
 }
 
 function hasTls(sources: ConfigSources, file: Readonly<Record<string, unknown>>): boolean {
-  return configFields.some((field) => field.name === "tlsCert" && findField(field, sources, file));
+  return configFields.some((field) =>
+    isSetting(field, "tlsCert") && findField(field, sources, file)
+  );
 }
 
 function hintOf(field: ConfigField, text: string): string {
@@ -341,7 +354,7 @@ function parseValue(field: ConfigField, raw: unknown): ConfigValue | undefined {
   if (field.isList && Array.isArray(raw) && raw.every((item) => typeof item === "string")) {
     return parseValue(field, raw.join(","));
   }
-  const isListen = listenNames.includes(field.name);
+  const isListen = isSetting(field, ...listenNames);
   const isCount = field.shape === "N|auto";
   if ((isListen || isCount) && typeof raw === "number") return parseValue(field, String(raw));
   if (typeof raw !== "string" || raw === "") return undefined;
@@ -405,11 +418,11 @@ function refuseHalfPairs(config: ServerConfig): void {
     );
   }
   const segmentSizeBytes = config.number("logSegmentSize");
-  if (segmentSizeBytes % 16 !== 0) {
+  if (segmentSizeBytes % frameAlignmentBytes !== 0) {
     throw new ConfigError(
       "invalid_config",
       `Cannot use logSegmentSize=${segmentSizeBytes} ` +
-        `(${config.source("logSegmentSize")}): expected a multiple of 16`,
+        `(${config.source("logSegmentSize")}): expected a multiple of ${frameAlignmentBytes}`,
     );
   }
 }

@@ -15,6 +15,7 @@ import {
 } from "./certificate_chain.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { decodeTextFile, trimmedLines } from "./text_file.ts";
+import type { SettingName } from "./settings.ts";
 
 /** An access token. */
 export interface AccessToken {
@@ -241,8 +242,8 @@ export function withNames(tokens: readonly AccessToken[], key: string): readonly
 /** Reads a certificate and its key. Two that do not fit would fail each handshake later. */
 function readPair(
   config: ServerConfig,
-  certName: string,
-  keyName: string,
+  certName: SettingName,
+  keyName: SettingName,
 ): { cert: string; key: string } {
   const cert = readPem(config, certName);
   const key = readPem(config, keyName);
@@ -257,7 +258,7 @@ function readPair(
   return { cert, key };
 }
 
-function readCertificate(config: ServerConfig, name: string, text: string): X509Certificate {
+function readCertificate(config: ServerConfig, name: SettingName, text: string): X509Certificate {
   try {
     return new X509Certificate(text);
   } catch {
@@ -266,16 +267,16 @@ function readCertificate(config: ServerConfig, name: string, text: string): X509
 }
 
 /** The runtime rejects a private key with trailing spaces or empty lines. */
-function readPem(config: ServerConfig, name: string): string {
+function readPem(config: ServerConfig, name: SettingName): string {
   const lines = trimmedLines(readSecret(config, name));
   return `${lines.filter((line) => line !== "").join("\n")}\n`;
 }
 
-function readSecret(config: ServerConfig, name: string): string {
+function readSecret(config: ServerConfig, name: SettingName): string {
   return decodeTextFile(readBytes(config, name));
 }
 
-function readBytes(config: ServerConfig, name: string): Uint8Array {
+function readBytes(config: ServerConfig, name: SettingName): Uint8Array {
   try {
     return Deno.readFileSync(config.word(name));
   } catch (error) {
@@ -283,7 +284,7 @@ function readBytes(config: ServerConfig, name: string): Uint8Array {
   }
 }
 
-function refuse(config: ServerConfig, name: string, found: string): ConfigError {
+function refuse(config: ServerConfig, name: SettingName, found: string): ConfigError {
   return new ConfigError(
     "invalid_config",
     `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ` +

@@ -4,11 +4,37 @@
  * `config.ts` reads values by this table, `serve --help` and `help config` print it, and the flags of
  * `serve` come from it.
  *
+ * A default or bound that the deterministic core also needs is defined there and imported here. The layers above
+ * read this table through `settings.ts`.
+ *
  * `serve --print-command` lets a node read each field of the shape `FILE`, and also write each `DIR`.
  *
  * @module
  */
+import {
+  autovacuumDeadRatioBounds,
+  backlogBytesDefault,
+  frameAlignmentBytes,
+  linksConfigDefault,
+  memberNamePattern,
+  memberRoles,
+  memtableSizeBytesCeiling,
+  nodeLogOptionsDefault,
+  nodeOptionsDefault,
+  plainLayout,
+  protocolVersionMax,
+  protocolVersionMin,
+  raftGroupOptionsDefault,
+  replicaCountDefault,
+  segmentSizeBytesCeiling,
+  shardCountMax,
+  treeOptionsDefault,
+  valueSizeBytesBounds,
+  watchCountBounds,
+} from "../node/mod.ts";
+import { ruleRetentionMsMax } from "../wire/limits.ts";
 import type { ConfigField } from "./field.ts";
+import { defaultPort } from "./values.ts";
 
 const kibibyte = 1_024;
 const mebibyte = 1_048_576;
@@ -16,6 +42,9 @@ const gibibyte = 1_073_741_824;
 const secondMs = 1_000;
 const minuteMs = 60_000;
 const dayMs = 86_400_000;
+
+/** The default of `tableFilesMax`. With logs, workers and the reserve, it leaves half of the common limit of 1,024 to connections. */
+export const tableFileCountDefault = 352;
 
 /** The shapes of the fields that name none, by kind. */
 const usualShapes = {
@@ -27,59 +56,56 @@ const usualShapes = {
 };
 
 type UsualField = Omit<ConfigField, "shape"> & { readonly kind: keyof typeof usualShapes };
-
-function withShapes(fields: readonly (ConfigField | UsualField)[]): readonly ConfigField[] {
-  return fields.map((one) => "shape" in one ? one : { ...one, shape: usualShapes[one.kind] });
-}
+type FieldGroup = readonly (ConfigField | UsualField)[];
 
 /** Fields of old versions and VACUUM. */
-const historyFields = withShapes([
+const historyFields = [
   {
     name: "retention",
     kind: "duration",
     description:
       "how long old versions remain readable; `ankylo retention` overrides it per prefix",
-    default: 10 * minuteMs,
-    bounds: [0, 3_650 * dayMs],
+    default: nodeOptionsDefault.retentionMs,
+    bounds: [0, ruleRetentionMsMax],
   },
   {
     name: "autovacuum",
     kind: "switch",
     description: "reclaim dead versions automatically in the background",
-    default: true,
+    default: treeOptionsDefault.isAutovacuumOn,
   },
   {
     name: "vacuumDeadRatio",
     kind: "integer",
     shape: "PERCENT",
     description: "percentage of dead bytes at which autovacuum rewrites a file",
-    default: 25,
-    bounds: [1, 100],
+    default: 100 * treeOptionsDefault.autovacuumDeadRatio,
+    bounds: [100 * autovacuumDeadRatioBounds[0], 100 * autovacuumDeadRatioBounds[1]],
   },
   {
     name: "vacuumIoMax",
     kind: "size",
     description: "vacuum I/O limit in bytes per second; 0 for no limit",
-    default: 64 * mebibyte,
+    default: treeOptionsDefault.vacuumIoBytesPerSecond,
     bounds: [0, 1_024 * gibibyte],
   },
   {
     name: "vacuumInterval",
     kind: "duration",
     description: "interval between autovacuum checks",
-    default: 5 * secondMs,
+    default: nodeOptionsDefault.upkeepMs,
     bounds: [100, dayMs],
   },
-]);
+] as const satisfies FieldGroup;
 
 /** Fields of tables and log. */
-const storageFields = withShapes([
+const storageFields = [
   {
     name: "valueSizeMax",
     kind: "size",
     description: "maximum size of a value",
-    default: mebibyte,
-    bounds: [1, 16 * mebibyte],
+    default: nodeOptionsDefault.valueSizeBytesMax,
+    bounds: valueSizeBytesBounds,
   },
   {
     name: "storageMemory",
@@ -98,8 +124,8 @@ const storageFields = withShapes([
     name: "memtableSize",
     kind: "size",
     description: "maximum size of a memtable before it is flushed",
-    default: 32 * mebibyte,
-    bounds: [64 * kibibyte, gibibyte],
+    default: treeOptionsDefault.memtableSizeBytesMax,
+    bounds: [64 * kibibyte, memtableSizeBytesCeiling],
   },
   {
     name: "blockCache",
@@ -116,7 +142,8 @@ const storageFields = withShapes([
   {
     name: "tableFilesMax",
     kind: "integer",
-    description: "file descriptors for SSTables; by default 352, or up to a quarter of " +
+    description:
+      `file descriptors for SSTables; by default ${tableFileCountDefault}, or up to a quarter of ` +
       "the open file limit on Linux with --allow-all",
     bounds: [32, 1_000_000],
   },
@@ -130,7 +157,7 @@ const storageFields = withShapes([
     name: "blockSize",
     kind: "size",
     description: "SSTable block size",
-    default: 8 * kibibyte,
+    default: treeOptionsDefault.table.blockSizeBytes,
     bounds: [kibibyte, mebibyte],
   },
   {
@@ -138,7 +165,7 @@ const storageFields = withShapes([
     kind: "choice",
     shape: "METHOD",
     description: "block compression; saves disk space, but slows uncached reads",
-    default: "none",
+    default: treeOptionsDefault.table.compression,
     choices: ["none", "deflate", "zstd"],
   },
   {
@@ -146,28 +173,26 @@ const storageFields = withShapes([
     kind: "size",
     description:
       "write-ahead log size that triggers a flush, which bounds recovery time at restart",
-    default: 256 * mebibyte,
+    default: nodeLogOptionsDefault.logSizeBytesMax,
     bounds: [32 * mebibyte, 1_024 * gibibyte],
   },
   {
     name: "logSegmentSize",
     kind: "size",
-    description: "size of a write-ahead log segment; must be a multiple of 16",
-    default: 64 * mebibyte,
-    bounds: [32 * mebibyte, gibibyte],
+    description: `size of a write-ahead log segment; must be a multiple of ${frameAlignmentBytes}`,
+    default: nodeLogOptionsDefault.segmentSizeBytes,
+    bounds: [32 * mebibyte, segmentSizeBytesCeiling],
   },
-]);
+] as const satisfies FieldGroup;
 
-const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
-
-const identityFields = withShapes([
+const identityFields = [
   {
     name: "name",
     kind: "text",
     shape: "NAME",
     description: "name of the node, unique in its cluster",
     default: "node1",
-    pattern: namePattern,
+    pattern: memberNamePattern,
   },
   {
     name: "dataDir",
@@ -181,7 +206,7 @@ const identityFields = withShapes([
     kind: "address",
     description: "listen address of the HTTP API; port 0 picks a free port. A non-loopback " +
       "address requires an access token and --cluster-secret-file",
-    default: "127.0.0.1:4512",
+    default: `127.0.0.1:${defaultPort}`,
   },
   {
     name: "peerListen",
@@ -208,11 +233,11 @@ const identityFields = withShapes([
     shape: "LABEL",
     description:
       "failure domain, such as a rack or availability zone; replicas are spread across zones",
-    pattern: namePattern,
+    pattern: memberNamePattern,
   },
-]);
+] as const satisfies FieldGroup;
 
-const clusterFields = withShapes([
+const clusterFields = [
   {
     name: "cluster",
     kind: "text",
@@ -234,13 +259,13 @@ const clusterFields = withShapes([
     description: "role at first start: a data node stores data and votes, a learner only stores " +
       "data, a witness only votes, and a router only forwards requests",
     default: "data",
-    choices: ["data", "learner", "witness", "router"],
+    choices: memberRoles,
   },
   {
     name: "heartbeat",
     kind: "duration",
     description: "interval between Raft heartbeats; at most half of --election-timeout",
-    default: 50,
+    default: raftGroupOptionsDefault.heartbeatMs,
     bounds: [5, 10 * secondMs],
   },
   {
@@ -248,7 +273,7 @@ const clusterFields = withShapes([
     kind: "duration",
     description: "time without contact from the leader before an election starts; must be the " +
       "same on all nodes",
-    default: 400,
+    default: raftGroupOptionsDefault.electionTimeoutMs,
     // The leases of other members depend on it (`consensus/raft/heartbeat.ts`).
     bounds: [200, minuteMs],
   },
@@ -257,7 +282,7 @@ const clusterFields = withShapes([
     kind: "duration",
     description:
       "maximum clock offset from the majority of voters; a node that exceeds it does not lead",
-    default: 500,
+    default: nodeOptionsDefault.clockOffsetMsMax,
     bounds: [10, 60 * minuteMs],
   },
   {
@@ -265,7 +290,7 @@ const clusterFields = withShapes([
     kind: "switch",
     description: "serve linearizable reads under a leader lease, without a quorum round trip; " +
       "disable it if virtual machines can be suspended",
-    default: true,
+    default: raftGroupOptionsDefault.isLeaseOn,
   },
   {
     name: "readPolicy",
@@ -281,20 +306,20 @@ const clusterFields = withShapes([
     kind: "integer",
     description: "highest peer protocol version to use; pin it to the previous release's during " +
       "a rolling upgrade to keep a downgrade possible",
-    default: 16,
-    bounds: [3, 16],
+    default: protocolVersionMax,
+    bounds: [protocolVersionMin, protocolVersionMax],
   },
   {
     name: "handOver",
     kind: "duration",
     description: "maximum time to wait for leadership transfer at shutdown",
-    default: 2 * secondMs,
+    default: nodeOptionsDefault.handOverMs,
     bounds: [0, minuteMs],
   },
-]);
+] as const satisfies FieldGroup;
 
 /** Fields of backups and log shipping. The schedules are in `archive_settings.ts`. */
-const archiveFields = withShapes([
+const archiveFields = [
   {
     name: "archive",
     kind: "text",
@@ -317,7 +342,7 @@ const archiveFields = withShapes([
     kind: "size",
     description: "maximum log retained for an unreachable archive; exceeding it leaves a gap in " +
       "the archive",
-    default: 8 * gibibyte,
+    default: backlogBytesDefault,
     bounds: [mebibyte, 1_024 * gibibyte],
   },
   {
@@ -372,27 +397,27 @@ const archiveFields = withShapes([
     default: 64 * mebibyte,
     bounds: [0, 1_024 * gibibyte],
   },
-]);
+] as const satisfies FieldGroup;
 
-const linkFields = withShapes([
+const linkFields = [
   {
     name: "linkLogMax",
     kind: "size",
     description: "maximum size of changes retained for an unreachable linked cluster; exceeding " +
       "it forces a full resynchronization",
-    default: 10 * gibibyte,
+    default: linksConfigDefault.logSizeBytesMax,
     bounds: [mebibyte, 1_024 * gibibyte],
   },
   {
     name: "linkAway",
     kind: "duration",
     description: "how long changes and deletions are retained for an unreachable linked cluster",
-    default: 7 * dayMs,
+    default: linksConfigDefault.awayMs,
     bounds: [1_000, 3_650 * dayMs],
   },
-]);
+] as const satisfies FieldGroup;
 
-const standbyFields = withShapes([
+const standbyFields = [
   {
     name: "follow",
     kind: "text",
@@ -408,9 +433,9 @@ const standbyFields = withShapes([
     default: 0,
     bounds: [0, 30 * dayMs],
   },
-]);
+] as const satisfies FieldGroup;
 
-const securityFields = withShapes([
+const securityFields = [
   {
     name: "accessToken",
     kind: "text",
@@ -494,6 +519,7 @@ const securityFields = withShapes([
     description: "what to record in audit/ in the data directory: admin records admin " +
       "operations and denied requests, writes adds data writes, and all adds reads",
     default: "admin",
+    // Each level includes those before it. Peers exchange the index, so never reorder them.
     choices: ["off", "admin", "writes", "all"],
   },
   {
@@ -525,13 +551,14 @@ const securityFields = withShapes([
     description: "require an access token for /metrics",
     default: false,
   },
-]);
+] as const satisfies FieldGroup;
 
-const limitFields = withShapes([
+const limitFields = [
   {
     name: "requestsMax",
     kind: "integer",
     description: "maximum number of concurrent requests; excess requests receive 429",
+    // Far more than two cores can serve, and far fewer than would fill the memory.
     default: 4_096,
     bounds: [1, 1_000_000],
   },
@@ -546,6 +573,7 @@ const limitFields = withShapes([
     name: "bodyMemoryMax",
     kind: "size",
     description: "total memory for request bodies; excess requests receive 429",
+    // Four of the largest batches by default, and at least one.
     default: 256 * mebibyte,
     bounds: [64 * mebibyte, 64 * gibibyte],
   },
@@ -584,14 +612,14 @@ const limitFields = withShapes([
     kind: "integer",
     description:
       "maximum number of open watches, including blocking reads; excess requests receive 429",
-    default: 10_000,
-    bounds: [1, 1_000_000],
+    default: nodeOptionsDefault.watchCountMax,
+    bounds: watchCountBounds,
   },
   {
     name: "watchLagMax",
     kind: "duration",
     description: "lag at which a slow watch is reset; until then it pins old versions",
-    default: 10 * minuteMs,
+    default: nodeOptionsDefault.watchLagMsMax,
     bounds: [secondMs, 30 * dayMs],
   },
   {
@@ -601,23 +629,23 @@ const limitFields = withShapes([
     default: 10 * secondMs,
     bounds: [0, 10 * minuteMs],
   },
-]);
+] as const satisfies FieldGroup;
 
-const scalingFields = withShapes([
+const scalingFields = [
   {
     name: "shards",
     kind: "integer",
     description: "number of shards in a new cluster; must be the same on all initial members. " +
       "Change it later with `ankylo split` and `ankylo merge`",
-    default: 1,
-    bounds: [1, 1_024],
+    default: plainLayout.shardCount,
+    bounds: [1, shardCountMax],
   },
   {
     name: "replicas",
     kind: "integer",
     description: "replication factor of a new cluster with several shards; change it later with " +
       "`ankylo rebalance --replicas`",
-    default: 3,
+    default: replicaCountDefault,
     bounds: [1, 1_000],
   },
   {
@@ -627,7 +655,7 @@ const scalingFields = withShapes([
     description: "part of a key that determines its shard: tag uses the text in {} or else the " +
       "entire key, whole uses the entire key, and segments=N the first N slash-separated " +
       "segments; fixed at cluster creation",
-    default: "tag",
+    default: plainLayout.partition.kind,
     pattern: /^(tag|whole|segments=[1-9]\d?)$/,
   },
   {
@@ -635,7 +663,7 @@ const scalingFields = withShapes([
     kind: "integer",
     description: "number of threads that divide this node's shards and memory; they use " +
       "consecutive peer ports",
-    default: 1,
+    default: nodeOptionsDefault.dataThreadCount,
     bounds: [1, 64],
   },
   {
@@ -647,9 +675,9 @@ const scalingFields = withShapes([
     default: "auto",
     pattern: /^(auto|[1-5]?\d|6[0-4])$/,
   },
-]);
+] as const satisfies FieldGroup;
 
-const loggingFields = withShapes([
+const loggingFields = [
   {
     name: "logLevel",
     kind: "choice",
@@ -685,9 +713,9 @@ const loggingFields = withShapes([
     description: "always send Ankylo-Node, Ankylo-Shard, Ankylo-Consistency and X-Request-Id",
     default: false,
   },
-]);
+] as const satisfies FieldGroup;
 
-const deprecatedFields = withShapes([
+const deprecatedFields = [
   {
     name: "tlsCa",
     kind: "text",
@@ -703,10 +731,9 @@ const deprecatedFields = withShapes([
     deprecation:
       "client certificates are NOT verified; use access tokens, or a proxy that verifies them",
   },
-]);
+] as const satisfies FieldGroup;
 
-/** The fields by heading, in the order of the help and the reference. */
-export const configGroups: Readonly<Record<string, readonly ConfigField[]>> = {
+const declaredGroups = {
   "Node": identityFields,
   "Cluster": clusterFields,
   "Shards and threads": scalingFields,
@@ -719,7 +746,19 @@ export const configGroups: Readonly<Record<string, readonly ConfigField[]>> = {
   "Limits and timeouts": limitFields,
   "Logging and diagnostics": loggingFields,
   "Deprecated": deprecatedFields,
-};
+} as const;
+
+/** The union of all fields as they are declared, with literal names, kinds and choices. */
+export type DeclaredField = typeof declaredGroups[keyof typeof declaredGroups][number];
+
+/** The fields by heading, in the order of the help and the reference. */
+export const configGroups: Readonly<Record<string, readonly ConfigField[]>> = Object.fromEntries(
+  Object.entries(declaredGroups).map(([heading, fields]) => [heading, withShapes(fields)]),
+);
 
 /** All fields. */
 export const configFields: readonly ConfigField[] = Object.values(configGroups).flat();
+
+function withShapes(fields: FieldGroup): readonly ConfigField[] {
+  return fields.map((one) => "shape" in one ? one : { ...one, shape: usualShapes[one.kind] });
+}

@@ -6,6 +6,7 @@
 import process from "node:process";
 import { getHeapStatistics } from "node:v8";
 import { cgroupLimitBytes } from "./cgroup_memory.ts";
+import { type NumberSettingName, settingBounds } from "./settings.ts";
 
 const mebibyte = 1_048_576;
 
@@ -15,10 +16,12 @@ const fractions = {
   blockCache: 1 / 4,
   metadataCache: 1 / 4,
   raftCache: 1 / 8,
-} as const;
+} as const satisfies Partial<Record<NumberSettingName, number>>;
 type Component = keyof typeof fractions;
 const components = Object.keys(fractions) as Component[];
-const componentBytes = { min: 2 * mebibyte, max: 262_144 * mebibyte };
+/** Every component is kept within the bounds of `memoryBudget`, which are the narrowest. */
+const [componentBytesMin, componentBytesMax] = settingBounds("memoryBudget");
+const componentBytes = { min: componentBytesMin, max: componentBytesMax };
 
 /** The rest of the memory limit is for requests, garbage, the runtime and the page cache. */
 const defaultFraction = 1 / 4;

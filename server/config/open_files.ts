@@ -4,16 +4,15 @@
  * @module
  */
 import type { ServerConfig } from "./config.ts";
+import { tableFileCountDefault } from "./fields.ts";
 
-/** With logs, workers and the reserve, this leaves half of the common limit of 1,024 to connections. */
-const countMin: number = 352;
 const countMax: number = 16_384;
 
 /** Returns `tableFilesMax`, by default a quarter of the process's limit. @param limits As in `/proc/self/limits`. */
 export function tableFileCountMax(config: ServerConfig, limits: string = processLimits()): number {
   if (config.text("tableFilesMax") !== undefined) return config.number("tableFilesMax");
   const limit = Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? 0);
-  return Math.min(countMax, Math.max(countMin, Math.floor(limit / 4)));
+  return Math.min(countMax, Math.max(tableFileCountDefault, Math.floor(limit / 4)));
 }
 
 function processLimits(): string {

@@ -16,7 +16,9 @@ const printedSizeUnits: readonly (readonly [string, number])[] = [
   ["MiB", 2 ** 20],
   ["KiB", 2 ** 10],
 ];
-const defaultPort = 4512;
+
+/** The default port of the HTTP API. */
+export const defaultPort = 4512;
 
 /** A host and a port. */
 export interface HostPort {

@@ -20,13 +20,18 @@ import type {
   Watch,
   WatchRequest,
 } from "../node/mod.ts";
-import type { PlusMeaning } from "../wire/query_encoding.ts";
-import { type Clock, type Disk, invariant, type Logger } from "../../storage/env/mod.ts";
+import { type Clock, type Disk, invariant, type Logger, within } from "../../storage/env/mod.ts";
 import type { ThreadMeter } from "../telemetry/thread_meter.ts";
 import type { Commons } from "./commons.ts";
 import type { Port } from "../wire/port.ts";
 import type { AccessToken } from "../config/credentials.ts";
 import type { KeepTerms } from "../config/archive_settings.ts";
+import {
+  settingBounds,
+  settingChoices,
+  settingDefault,
+  type SettingValue,
+} from "../config/settings.ts";
 
 /** A further data thread, as the first one knows it. */
 export interface DataThread {
@@ -38,7 +43,7 @@ export interface DataThread {
 }
 
 /** Levels of the audit. Each includes those before it. */
-export const auditLevels = ["off", "admin", "writes", "all"] as const;
+export const auditLevels: readonly SettingValue<"audit">[] = settingChoices("audit");
 
 /** Used part of a {@linkcode Node}. All results are plain data. */
 export interface NodeView {
@@ -96,12 +101,7 @@ export interface NodeView {
 }
 
 /** Nodes that answer bounded and eventual reads: this one, or data nodes chosen by a rule. */
-export type ReadPolicy =
-  | "local"
-  | "round-robin"
-  | "least-outstanding"
-  | "least-latency"
-  | "nearest-zone";
+export type ReadPolicy = SettingValue<"readPolicy">;
 
 /** A {@linkcode Database} that may be in another thread. Then holds and watches begin a little later. */
 export interface AppDatabase extends Omit<Database, "hold" | "watch" | "read"> {
@@ -149,7 +149,7 @@ const mebibyte = 1_048_576;
 
 const configDefault = {
   /** Stands in the header `Ankylo-Node`, where a client asks for it. */
-  nodeName: "node1",
+  nodeName: settingDefault("name"),
   /** Without tokens the API is open. */
   tokens: [] as readonly AccessToken[],
   /** Host that clients without tokens may use beside loopback; empty for none. */
@@ -157,15 +157,15 @@ const configDefault = {
   /** Origin whose web pages may use the API; empty for none but the node's own. */
   pageOrigin: "",
   /** True if `/metrics` needs no token. */
-  isMetricsOpen: true,
+  isMetricsOpen: !settingDefault("metricsAuth"),
   /** Largest value accepted. */
-  valueSizeBytesMax: mebibyte,
-  /** Requests in work at once: far more than two cores can serve, far fewer than fill the memory. */
-  requestCountMax: 4_096,
+  valueSizeBytesMax: settingDefault("valueSizeMax"),
+  /** Requests in work at once. */
+  requestCountMax: settingDefault("requestsMax"),
   /** Resident memory that the process must stay below. */
   memoryLimitBytes: Infinity,
-  /** Request bodies in memory at once: four of the largest batches. */
-  bodySizeBytesInFlightMax: 256 * mebibyte,
+  /** Request bodies in memory at once. */
+  bodySizeBytesInFlightMax: settingDefault("bodyMemoryMax"),
   /** Large answers in memory at once: sixteen of the largest pages. */
   answerSizeBytesInFlightMax: 256 * mebibyte,
   /** Values that requests in work may read at once, where there are several tenants: four of the largest batches. */
@@ -173,26 +173,26 @@ const configDefault = {
   /** Results of queries under way in memory at once. */
   querySizeBytesInFlightMax: 256 * mebibyte,
   /** Entries that a page, a count or the groups of a query may examine. */
-  queryEntryCountMax: 1_000_000,
+  queryEntryCountMax: settingDefault("queryEntriesMax"),
   /** NDJSON streams open at once. */
-  streamCountMax: 256,
+  streamCountMax: settingDefault("streamsMax"),
   /** Watches open at once. */
-  watchCountMax: 10_000,
+  watchCountMax: settingDefault("watchesMax"),
   /** Time that a stream or a large answer waits for a client that does not read. */
-  streamIdleMs: 60_000,
+  streamIdleMs: settingDefault("streamIdle"),
   /** Versions held by cursors at once. */
-  cursorCountMax: 1_024,
+  cursorCountMax: settingDefault("cursorsMax"),
   /** Duration from which a request is logged as slow. */
-  slowRequestMs: 1_000,
+  slowRequestMs: settingDefault("slowRequest"),
   /** True if every request is logged, at level debug. */
-  isAccessLogged: false,
+  isAccessLogged: settingDefault("accessLog"),
   /** True if every response names its node, shards, consistency level and request ID. */
-  hasDiagnosticHeaders: false,
-  queryPlus: "auto" as PlusMeaning,
-  auditLevel: "admin" as typeof auditLevels[number],
+  hasDiagnosticHeaders: settingDefault("diagnosticHeaders"),
+  queryPlus: settingDefault("queryPlus"),
+  auditLevel: settingDefault("audit"),
   /** Size of the audit's files, beyond which the oldest go. */
-  auditSizeBytesMax: 256 * mebibyte,
-  readPolicy: "local" as ReadPolicy,
+  auditSizeBytesMax: settingDefault("auditSizeMax"),
+  readPolicy: settingDefault("readPolicy") satisfies ReadPolicy,
   /** Failure domain of the node; empty for none. */
   zone: "",
   /** The terms of each archive, by its URL. */
@@ -200,6 +200,16 @@ const configDefault = {
   /** The complete URL of each archive, by its URL without parameters. */
   archiveUrls: {} as Readonly<Record<string, string | undefined>>,
 };
+
+/** The options that `appConfig` checks, and the settings whose bounds apply to them. */
+const boundedOptions = [
+  ["valueSizeBytesMax", "valueSizeMax"],
+  ["bodySizeBytesInFlightMax", "bodyMemoryMax"],
+  ["requestCountMax", "requestsMax"],
+  ["streamCountMax", "streamsMax"],
+  ["watchCountMax", "watchesMax"],
+  ["cursorCountMax", "cursorsMax"],
+] as const;
 
 /** Settings of the application. */
 export type AppConfig = Readonly<typeof configDefault>;
@@ -215,18 +225,8 @@ export function appConfig(given: Partial<AppConfig> = {}): AppConfig {
     /^[A-Za-z0-9._-]{1,255}$/.test(config.nodeName),
     () => `A node's name goes into a header: ${config.nodeName}`,
   );
-  invariant(
-    config.valueSizeBytesMax >= 1 && config.valueSizeBytesMax <= 16 * mebibyte,
-    () => `A value's limit is 1 byte to 16 MiB: ${config.valueSizeBytesMax}`,
-  );
-  invariant(
-    config.bodySizeBytesInFlightMax >= 64 * mebibyte,
-    () => `One batch must fit: ${config.bodySizeBytesInFlightMax}`,
-  );
-  for (
-    const name of ["requestCountMax", "streamCountMax", "watchCountMax", "cursorCountMax"] as const
-  ) {
-    invariant(config[name] >= 1, () => `Cannot use ${name}=${config[name]}: it must be 1 or more`);
+  for (const [option, setting] of boundedOptions) {
+    within(option, config[option], settingBounds(setting));
   }
   return config;
 }

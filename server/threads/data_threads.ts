@@ -25,6 +25,7 @@ import { ConfigError, type ServerConfig, type Setting } from "../config/config.t
 import type { Credentials } from "../config/credentials.ts";
 import type { DataThread } from "../http/context.ts";
 import { closePort, errorOf, type PlainError, Port, type PortEnd, portEnds } from "../wire/port.ts";
+import { isSetting } from "../config/settings.ts";
 
 /** The first message to a thread. Each later one is its end of a port to a front. */
 export interface ThreadStart {
@@ -187,10 +188,12 @@ export class DataThreads {
 /** Returns the settings of a further thread from those of its machine. */
 export function threadSettings({ settings, number }: ThreadStart): Setting[] {
   return settings.map((setting) => {
-    const { field: { name }, value } = setting;
-    if (name === "name") return { ...setting, value: threadName(String(value), number) };
-    if (name === "dataDir") return { ...setting, value: threadDirectory(String(value), number) };
-    return name === "follow" ? { ...setting, value: undefined } : setting;
+    const { field, value } = setting;
+    if (isSetting(field, "name")) return { ...setting, value: threadName(String(value), number) };
+    if (isSetting(field, "dataDir")) {
+      return { ...setting, value: threadDirectory(String(value), number) };
+    }
+    return isSetting(field, "follow") ? { ...setting, value: undefined } : setting;
   });
 }
 

@@ -17,6 +17,7 @@ Deno.test("configFields has defaults that fit their own bounds", () => {
   for (const field of configFields) {
     if (field.bounds !== undefined && typeof field.default === "number") {
       ok(field.default >= field.bounds[0] && field.default <= field.bounds[1], field.name);
+      ok([field.default, ...field.bounds].every(Number.isInteger), field.name);
     }
     if (field.choices !== undefined) ok(field.choices.includes(String(field.default)), field.name);
   }
