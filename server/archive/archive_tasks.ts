@@ -30,6 +30,7 @@ import {
 } from "../wire/fields.ts";
 import { timeText } from "../wire/times.ts";
 import type { KeepTerms } from "../config/archive_settings.ts";
+import { settingBounds, settingDefault } from "../config/settings.ts";
 
 /** The kinds of work. */
 export const archiveTasks = ["verify", "expire", "keep", "check"] as const;
@@ -54,7 +55,7 @@ export const taskQuery = {
   ),
   at: givenMoment,
   keep: duration(),
-  keep_full: integerText(1, 1_000),
+  keep_full: integerText(...settingBounds("backupKeepFull")),
   past: pastName,
   drop_past: pastName,
   dry_run: flag,
@@ -125,7 +126,7 @@ export async function runArchiveTask(
         clock,
         past: past ?? tools.past,
         keepMs,
-        keepFullCount: count ?? tools.terms?.keepFullCount ?? 1,
+        keepFullCount: count ?? tools.terms?.keepFullCount ?? settingDefault("backupKeepFull"),
         isDryRun,
       };
       const { start, reason = null, ...found } = await expireArchive(request);

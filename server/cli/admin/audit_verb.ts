@@ -23,6 +23,7 @@ import {
   withKeys,
   withServer,
 } from "../support/verb_options.ts";
+import { settingDefault } from "../../config/settings.ts";
 
 interface VerifyOptions extends ServerVerbOptions, KeyOptions {
   readonly dataDir?: string;
@@ -76,7 +77,10 @@ function beginningText({ beginning }: AuditReport): string {
 
 async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditReport> {
   const disk = diskOf(io, options);
-  const folder = givenPath(io, options.dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? "./data");
+  const folder = givenPath(
+    io,
+    options.dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? settingDefault("dataDir"),
+  );
   const identity = readIdentity(disk, folder);
   if (identity === undefined) {
     throw new CliError("file_not_found", `${folder} is not an Ankylo data directory`);

@@ -24,6 +24,7 @@ import {
   withKeys,
   withServer,
 } from "../support/verb_options.ts";
+import { settingDefault } from "../../config/settings.ts";
 
 interface CheckOptions extends ServerVerbOptions, KeyOptions {
   readonly dataDir?: string;
@@ -53,7 +54,10 @@ export function addCheck(program: Command, io: CliIo): void {
       "check a running node or an offline data directory for corruption. Reads all " +
         "data, and exits with 1 if it finds a problem",
     )
-    .option("--data-dir <dir>", "data directory of a stopped node (default ./data without --url)")
+    .option(
+      "--data-dir <dir>",
+      `data directory of a stopped node (default ${settingDefault("dataDir")} without --url)`,
+    )
     .option("--indexes", "check the indexes for missing and stale entries instead");
   withServer(withKeys(command), [
     "check --data-dir ./data",

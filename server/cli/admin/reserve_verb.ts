@@ -13,6 +13,7 @@ import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { type OutputForm, printJson, sizeText } from "../support/output.ts";
 import { size, withExamples, withKeys, withOutput } from "../support/verb_options.ts";
+import { settingDefault } from "../../config/settings.ts";
 
 interface ReserveOptions {
   readonly dataDir?: string;
@@ -50,7 +51,10 @@ async function runReserve(
   { dataDir, output, sizeBytes }: ReserveOptions & { readonly sizeBytes?: number },
 ): Promise<void> {
   const disk = new DenoDisk();
-  const folder = givenPath(io, dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? "./data");
+  const folder = givenPath(
+    io,
+    dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? settingDefault("dataDir"),
+  );
   if (!disk.exists(`${folder}/NODE`)) {
     throw new CliError("file_not_found", `${folder} is not an Ankylo data directory`);
   }

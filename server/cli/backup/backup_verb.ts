@@ -46,6 +46,7 @@ import {
   sizeText,
 } from "../support/output.ts";
 import { clientOf, diskOf, duration, wholeNumber, withExamples } from "../support/verb_options.ts";
+import { settingBounds } from "../../config/settings.ts";
 
 const route = "/v1/admin/backups";
 const timeHelp = '14:05, "yesterday 14:05", "2026-12-03 14:05" or a versionstamp';
@@ -121,7 +122,7 @@ function addUpkeep(command: Command, io: CliIo): void {
     .option(
       "--keep-full <n>",
       "minimum number of full backups to keep, regardless of age",
-      wholeNumber(1, 1_000),
+      wholeNumber(...settingBounds("backupKeepFull")),
     )
     .option("--drop-past <name>", "delete this entire timeline instead, as named by `backup list`")
     .option("--dry-run", "show what would be deleted, without deleting it");

@@ -32,6 +32,7 @@ import { showPlan } from "./restore_plan.ts";
 import { leasedText } from "./restore_prefix.ts";
 import { openRestoreSource } from "./restore_source.ts";
 import { diskOf, wholeNumber, withExamples } from "../support/verb_options.ts";
+import { settingBounds, settingDefault } from "../../config/settings.ts";
 
 interface RestoreOptions extends LiveOptions {
   readonly key?: string;
@@ -56,7 +57,7 @@ export function addRestore(program: Command, io: CliIo): void {
     .option(
       "--shards <n>",
       "number of shards in the new directory (default: as in the backup)",
-      wholeNumber(1, 1_024),
+      wholeNumber(...settingBounds("shards")),
     )
     .option("-p, --prefix <prefix>", "only keys with this prefix", once("--prefix"))
     .option("-k, --key <key>", "only this key", once("--key"))
@@ -178,7 +179,7 @@ async function restoreInto(
     random: new SeededRandom(seedFromHost()),
     logger: silentLogger,
     dataDirectory: givenPath(io, options.dataDir),
-    nodeName: "node1",
+    nodeName: settingDefault("name"),
     onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
   });
   progress.stop();

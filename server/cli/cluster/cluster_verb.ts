@@ -12,6 +12,8 @@ import { SystemClock } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
+import { settingBounds, settingDefault } from "../../config/settings.ts";
+import { defaultPort } from "../../config/values.ts";
 
 interface ClusterOptions {
   readonly nodes: number;
@@ -41,8 +43,17 @@ export function addCluster(program: Command, io: CliIo): void {
       "run a local development cluster. Starts one process per node; Ctrl-C stops them all",
     )
     .option("--nodes <n>", "number of nodes", wholeNumber(1, 9), 3)
-    .option("--shards <n>", "number of shards of a new cluster (default 1)", wholeNumber(1, 1_024))
-    .option("--data-threads <n>", "data threads per node", wholeNumber(1, portStep - 1), 1)
+    .option(
+      "--shards <n>",
+      `number of shards of a new cluster (default ${settingDefault("shards")})`,
+      wholeNumber(...settingBounds("shards")),
+    )
+    .option(
+      "--data-threads <n>",
+      "data threads per node",
+      wholeNumber(1, portStep - 1),
+      settingDefault("dataThreads"),
+    )
     .option(
       "--base-port <port>",
       "API port of the first node; each further node adds 10, and a peer port is the " +
@@ -51,7 +62,7 @@ export function addCluster(program: Command, io: CliIo): void {
         1,
         65_000,
       ),
-      4_512,
+      defaultPort,
     )
     .option("--data-dir <dir>", "parent of the nodes' data directories", "./data-cluster");
   withExamples(command, ["cluster", "cluster --nodes 5 --shards 4 --base-port 5000"]);

@@ -19,6 +19,7 @@ import {
   withExamples,
 } from "../support/verb_options.ts";
 import type { MoveView } from "../../node/mod.ts";
+import { settingBounds } from "../../config/settings.ts";
 
 interface MoveOptions extends ServerVerbOptions {
   readonly replicas?: number;
@@ -46,7 +47,7 @@ export function addMove(program: Command, io: CliIo): void {
     .option(
       "--replicas <n>",
       "set the replication factor: the number of data nodes that store each shard",
-      wholeNumber(1, 1_000),
+      wholeNumber(...settingBounds("replicas")),
     )
     .option("-y, --yes", "allow fewer than three replicas without confirmation");
   withExamples(withJobOptions(rebalance), [

@@ -8,6 +8,7 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { type CliIo, givenPath } from "../cli_io.ts";
+import { settingDefault } from "../../config/settings.ts";
 
 /** Resolves a path of `serve`. The checkout takes precedence, so that an upgraded node keeps its data and keys. */
 export function servedPath(io: CliIo, path: string, { isDataDirectory = false } = {}): string {
@@ -24,7 +25,7 @@ export function servedPath(io: CliIo, path: string, { isDataDirectory = false } 
 }
 
 /** Resolves the data directory of `check`. The caller's directory takes precedence. */
-export function checkedDirectory(io: CliIo, path = "./data"): string {
+export function checkedDirectory(io: CliIo, path: string = settingDefault("dataDir")): string {
   const given = givenPath(io, path);
   if (given !== resolve(path) && (hasNode(given) || !isDataInCheckout(path, given))) return given;
   return servedPath(io, path, { isDataDirectory: true });

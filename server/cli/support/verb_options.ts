@@ -15,9 +15,10 @@ import { type CliIo, givenPath } from "../cli_io.ts";
 import { localVersion } from "./moment_argument.ts";
 import type { OutputForm } from "./output.ts";
 import { ServerCalls } from "./server_calls.ts";
+import { settingDefault } from "../../config/settings.ts";
 
 /** The default address of the server. */
-export const defaultUrl = "http://127.0.0.1:4512";
+export const defaultUrl: string = `http://${settingDefault("listen")}`;
 
 /** Options of every verb that talks to a server. */
 export interface ServerVerbOptions {

@@ -21,6 +21,7 @@ import {
   wholeNumber,
   withServer,
 } from "../support/verb_options.ts";
+import { settingBounds } from "../../config/settings.ts";
 
 type BenchMode = "put" | "get" | "mixed" | "scan";
 
@@ -68,7 +69,12 @@ export function addBench(program: Command, io: CliIo): void {
       wholeNumber(1, 86_400),
     )
     .option("-n, --requests <n>", "total number of requests, instead of --seconds", wholeNumber(1))
-    .option("--value-size <bytes>", "size of each value in bytes", wholeNumber(0, 16_777_216), 100)
+    .option(
+      "--value-size <bytes>",
+      "size of each value in bytes",
+      wholeNumber(0, settingBounds("valueSizeMax")[1]),
+      100,
+    )
     .option("--keys <n>", "number of distinct keys", wholeNumber(1, 100_000_000), 10_000);
   withServer(command, [
     "bench",

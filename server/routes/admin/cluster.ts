@@ -9,6 +9,7 @@ import {
   type ClusterEvent,
   type ClusterView,
   groupTitle,
+  memberNamePattern,
   memberRoles,
   type MemberView,
   type PreviewedCommand,
@@ -41,12 +42,12 @@ import {
   type MemberVersion,
   memberVersionProperties,
 } from "./member_versions.ts";
+import { settingBounds } from "../../config/settings.ts";
 
 const pathPrefix = "/v1/admin/cluster/";
 const eventCountDefault = 100;
 
-const shortName = (given: string) =>
-  /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(given) ? given : undefined;
+const shortName = (given: string) => memberNamePattern.test(given) ? given : undefined;
 const memberName = textField("the name of a member", shortName);
 const memberNames: Field<readonly string[]> = {
   rule: "a list of names of members",
@@ -77,7 +78,6 @@ function order<Shape extends Fields>(
 
 const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
 const amount = integer(0, Number.MAX_SAFE_INTEGER);
-const replicaCountMax = 1_000;
 const replaceAfterMsMin = 5_000;
 const named = { name: required(memberName) };
 
@@ -129,7 +129,7 @@ const orders: Readonly<Record<string, Order>> = {
     ({ dryRun: isDry, ...rest }) => ({ kind: "move", ...rest, isDry }),
   ),
   rebalance: order(
-    { replicas: integer(1, replicaCountMax), dryRun: boolean },
+    { replicas: integer(...settingBounds("replicas")), dryRun: boolean },
     ({ replicas: replicaCount, dryRun: isDry }) => ({ kind: "rebalance", replicaCount, isDry }),
   ),
   cancel: order({ only: word("split", "moves") }, (given) => ({ kind: "cancel", ...given })),
