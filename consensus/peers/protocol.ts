@@ -6,7 +6,7 @@
  * so code asks `sharding/cluster/features.ts` before it proposes a newer command.
  *
  * A released number never changes, and gains no features. Add a feature under the unreleased version, or raise
- * {@linkcode protocolVersionMax} and the `peerProtocol` setting.
+ * {@linkcode protocolVersionMax}.
  *
  * @module
  */
