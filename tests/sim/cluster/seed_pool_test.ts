@@ -34,7 +34,7 @@ Deno.test("longestFirst() keeps every seed, and moves some ahead", () => {
 Deno.test("runSeeds() goes on after a failure and a crash, and knows the marks that no seed has reached", async () => {
   const worker = `self.onmessage = ({ data: seed }) => {
     if (seed === 3) throw new Error("This crash is part of the test");
-    const tables = { faults: [], rarities: [], outcomes: [], marks: [["copy piece pipelined", 1]] };
+    const tables = { features: [], faults: [], rarities: [], outcomes: [], marks: [["copy piece pipelined", 1]] };
     postMessage(seed === 2 ? { seed, failure: "wrong" } : { seed, report: tables });
   };`;
   const failed: number[] = [];
