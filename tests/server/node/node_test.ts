@@ -17,19 +17,19 @@ Deno.test("Node.open() finds everything that was acknowledged, with tiny memtabl
   const random = new SeededRandom(4);
   const model = new Map<string, string>();
   for (let round = 0; round < 6; round++) {
-    const writes: Promise<unknown>[] = [];
-    for (let count = 0; count < 150; count++) {
+    const writes = Array.from({ length: 150 }, async (_, count) => {
       const key = `key ${random.below(80)}`;
-      if (random.below(4) === 0) {
-        model.delete(key);
-        writes.push(test.run({ kind: "delete", key }));
-      } else {
-        const text = `${round} ${count} ${"x".repeat(random.below(60))}`;
-        model.set(key, text);
-        writes.push(test.run(putText(key, text)));
-      }
+      const isDelete = random.below(4) === 0;
+      const text = isDelete ? undefined : `${round} ${count} ${"x".repeat(random.below(60))}`;
+      const command: Command = text === undefined ? { kind: "delete", key } : putText(key, text);
+      return { key, text, version: await test.commit(command) };
+    });
+    // Concurrent writes commit in any order: a delete that waits for the disk is overtaken.
+    const commits = (await Promise.all(writes)).sort((left, right) => left.version - right.version);
+    for (const { key, text } of commits) {
+      if (text === undefined) model.delete(key);
+      else model.set(key, text);
     }
-    await Promise.all(writes);
     if (round === 2) await test.node.flush();
     await test.restart();
     const found = (await test.all(7)).map((
