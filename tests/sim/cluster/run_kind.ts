@@ -135,6 +135,12 @@ export function drawRunKind(random: Random): RunKind {
   return { ...drawListed(random), shardCount, isResharded, replicaCount, isDeclaring };
 }
 
+/** Draws the number of voters at the start: five in a third of the runs, and otherwise three. */
+export function drawFounderCount(random: Random, { replicaCount }: RunKind): number {
+  // Three replicas move only among more nodes.
+  return random.fork("voters").below(3) < (replicaCount === 3 ? 2 : 1) ? 5 : 3;
+}
+
 /** Returns seeds with the longest runs first. One of those at the end of a sweep would leave the other cores idle. */
 export function longestFirst(seeds: readonly number[]): number[] {
   const isLong = (seed: number) =>

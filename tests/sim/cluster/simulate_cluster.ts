@@ -65,7 +65,13 @@ import {
   runMovingOperator,
   runReshardingOperator,
 } from "./resharding_operator.ts";
-import { drawRunKind, hasOneShard, isIdleSeed, type RunKind } from "./run_kind.ts";
+import {
+  drawFounderCount,
+  drawRunKind,
+  hasOneShard,
+  isIdleSeed,
+  type RunKind,
+} from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
 import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
@@ -323,8 +329,7 @@ function begin(
   const notes = noClusterNotes();
   notes.isTimeKept = random.below(3) > 0;
   const rates = notes.isTimeKept ? usualRates : wildRates;
-  // Three replicas move only among more nodes.
-  const founderCount = random.below(3) < (kind.replicaCount === 3 ? 2 : 1) ? 5 : 3;
+  const founderCount = drawFounderCount(random, kind);
   const founders = Array.from({ length: founderCount }, (_, index) => ({
     name: `n${index + 1}`,
     address: `n${index + 1}:4513`,
