@@ -3,7 +3,7 @@
  *
  * Two nodes use the highest version that both support; `--peer-protocol` lowers what a node offers. A version covers
  * replicated commands as well as the wire format. A replica stops applying its log at a command that it does not know,
- * so code asks `sharding/cluster/features.ts` before it proposes a newer command.
+ * so each feature has a row in `sharding/cluster/feature_table.ts` that says when it may be used.
  *
  * A released number never changes, and gains no features. Add a feature under the unreleased version, or raise
  * {@linkcode protocolVersionMax}.

@@ -37,7 +37,8 @@ import type { VersionGiver } from "../../sharding/shard/replica/given_versions.t
 import { type GroupCalls, type GroupView, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ShardMap } from "../../sharding/shard/model/shard_map.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
-import type { FeatureGateConfig } from "../../sharding/cluster/feature_gate.ts";
+import { whyUnavailable } from "../../sharding/cluster/feature_gate.ts";
+import type { GateSources } from "../../sharding/cluster/feature_table.ts";
 import { type FeatureSources, knownOlderMember } from "../../sharding/cluster/features.ts";
 import {
   ArchiveFollower,
@@ -92,7 +93,7 @@ export interface StandbyConfig {
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
   readonly channel: FeatureSources["channel"];
-  readonly metaGroup: FeatureGateConfig["sources"]["metaGroup"];
+  readonly metaGroup: GateSources["metaGroup"];
   readonly identity: Pick<NodeIdentity, "nodeId" | "nodeName" | "clusterId" | "founders">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -327,10 +328,10 @@ export class Standby {
     if (withTokens && this.#config.hasRootToken !== true) {
       return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
     }
-    const older = knownOlderMember(this.#config, renewsTtl ? "ttlRenewal" : "archives");
+    const older = whyUnavailable(this.#config, renewsTtl ? "ttlRenewal" : "archives");
     if (older !== undefined) {
       const lack = renewsTtl ? "cannot renew TTLs" : "does not support archives";
-      return refused("older_version", `${older} runs an older version, which ${lack}`);
+      return refused("older_version", `${older}, which ${lack}`);
     }
     try {
       const archive = await open(request.from);
@@ -338,13 +339,10 @@ export class Standby {
       const found = await findSource(archive, { ...request, freeBytes });
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
-      const outdated = knownOlderMember(this.#config, "configurationImport");
+      const outdated = whyUnavailable(this.#config, "configurationImport");
       if (outdated !== undefined && (withTokens || found.pendingLog !== undefined)) {
         const lack = withTokens ? "restore API tokens" : "read a pending log";
-        return refused(
-          "older_version",
-          `${outdated} runs an older version, which cannot ${lack}`,
-        );
+        return refused("older_version", `${outdated}, which cannot ${lack}`);
       }
       let followed: FollowRequest = { from, delayMs, ...found, ...withTokens && { withTokens } };
       if (renewsTtl && found.until !== undefined) {
@@ -585,7 +583,7 @@ export class Standby {
         isSwitchover,
         selectPendingLog: (place) => metadata.selectPendingLog(place),
         assess: (place, target) => {
-          const readsPendingLog = !knownOlderMember(this.#config, "configurationImport");
+          const readsPendingLog = !whyUnavailable(this.#config, "configurationImport");
           const request = { standby: this.#state ?? standby, place, target, readsPendingLog };
           return assessPromotion({ ...request, store, scratch, clock });
         },

@@ -14,8 +14,8 @@ import {
   removeFolder,
   withSelectedLogs,
 } from "../../storage/mod.ts";
-import { FeatureGate, type FeatureGateConfig } from "../../sharding/cluster/feature_gate.ts";
-import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
+import { FeatureGate, whyUnavailable } from "../../sharding/cluster/feature_gate.ts";
+import type { GateSources } from "../../sharding/cluster/feature_table.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
 import { type AdminOutcome, refused } from "../../sharding/cluster/state/member.ts";
 import type { MetaCommand } from "../../sharding/cluster/state/meta_state.ts";
@@ -48,7 +48,7 @@ interface Deadline {
 
 /** Dependencies of {@linkcode StandbyCommands}. */
 export interface StandbyCommandsConfig {
-  readonly sources: FeatureGateConfig["sources"];
+  readonly sources: GateSources;
   readonly control: MetaProposer & { refreshAccess(options: Deadline): Promise<void> };
   readonly clock: Clock;
   readonly disk: Disk;
@@ -127,15 +127,13 @@ export class StandbyCommands {
   #scratchUse: Promise<unknown> = Promise.resolve();
 
   constructor(config: StandbyCommandsConfig) {
-    const { sources, control: proposer } = config;
     this.#config = config;
-    const title = "the control of a standby";
-    this.#gate = new FeatureGate({ feature: "standbyControl", title, sources, proposer });
+    this.#gate = new FeatureGate(config.sources, config.control);
   }
 
   /** Says which member prevents the commands of peer protocol 16; undefined if none does. */
   get whyLimited(): string | undefined {
-    return whyUnconfirmed(this.#config.sources, "standbyControl");
+    return whyUnavailable(this.#config.sources, "standbyControl");
   }
 
   /** Commits a change, and waits until this node has applied it. @throws {ShardError} */
@@ -145,7 +143,7 @@ export class StandbyCommands {
     if (standby() === undefined) return refusedBy(this.#absence);
     const { whyLimited } = this;
     if (whyLimited !== undefined) return refusedBy(unsupported(whyLimited));
-    await this.#gate.enable(options.deadlineMs);
+    await this.#gate.enable("standbyControl", options.deadlineMs);
     const outcome = await commit({ kind: "standby_control", change }, options);
     await control.refreshAccess(options);
     return outcome;
@@ -216,7 +214,7 @@ export class StandbyCommands {
   }
 
   async #check(request: PromotionOptions, options: Deadline): Promise<Checked | PromotionRefusal> {
-    const { sources, clock, disk, directory, open } = this.#config;
+    const { clock, disk, directory, open } = this.#config;
     const standby = this.#config.standby();
     if (!isStandby(standby)) return this.#absence;
     const place = standby.isEnding ? undefined : await this.#config.place(options);
@@ -224,7 +222,7 @@ export class StandbyCommands {
     const store = open(standby.from);
     const target = await this.#targetOf(request, { standby, store });
     if (typeof target === "object") return target;
-    const readsPendingLog = knownOlderMember(sources, "configurationImport") === undefined;
+    const readsPendingLog = this.#gate.isAvailable("configurationImport");
     const assessment = await this.inTurn(async () => {
       const scratch = openScratch({ disk, directory });
       try {

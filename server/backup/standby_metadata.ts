@@ -23,11 +23,9 @@ import type { MetaCommand } from "../../sharding/cluster/state/meta_state.ts";
 import { isStandby, type StandbyState } from "../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
-import {
-  type FeatureSources,
-  isConfirmed,
-  knownOlderMember,
-} from "../../sharding/cluster/features.ts";
+import { isInUse, whyUnavailable } from "../../sharding/cluster/feature_gate.ts";
+import type { GateSources } from "../../sharding/cluster/feature_table.ts";
+import { isConfirmed, knownOlderMember } from "../../sharding/cluster/features.ts";
 import {
   type ArchivedConfiguration,
   neverArchived,
@@ -37,7 +35,7 @@ import {
 import { storeWithin, unlessAborted } from "./ending_store.ts";
 
 /** Dependencies of {@linkcode StandbyMetadata}. */
-export type StandbyMetadataConfig = FeatureSources & {
+export type StandbyMetadataConfig = GateSources & {
   readonly standby: StandbyState;
   readonly store: ObjectStore;
   readonly clock: Clock;
@@ -104,7 +102,7 @@ export class StandbyMetadata {
     // After the base, this standby may have applied the writes of another cluster.
     const log = selected.find(({ base }) => position <= base && base < to);
     // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.
-    const older = knownOlderMember(this.#config, "configurationImport");
+    const older = whyUnavailable(this.#config, "configurationImport");
     if (log === undefined || older !== undefined) return false;
     // It is of no use behind a gap.
     const store = withPendingLog(this.#store, log);
@@ -122,7 +120,7 @@ export class StandbyMetadata {
    */
   async finish(position: number): Promise<readonly string[] | undefined> {
     const { machine, standby } = this.#config;
-    if (knownOlderMember(this.#config, "configurationImport") !== undefined) {
+    if (whyUnavailable(this.#config, "configurationImport") !== undefined) {
       return undefined;
     }
     let archived: ArchivedConfiguration;
@@ -157,10 +155,10 @@ export class StandbyMetadata {
 
   /** Enables the features that the archived cluster used, also while a member is down. Returns what it cannot enable. */
   async #inheritFeatures({ features }: ArchivedConfiguration): Promise<readonly string[]> {
-    const { machine, commit } = this.#config;
+    const { commit } = this.#config;
     const omitted: string[] = [];
     for (const feature of inheritedFeatures) {
-      if (!features?.includes(feature) || machine.state.features?.includes(feature)) continue;
+      if (!features?.includes(feature) || isInUse(this.#config, feature)) continue;
       const older = knownOlderMember(this.#config, feature);
       if (older === undefined) await commit({ kind: "feature", feature });
       else omitted.push(`support for ${feature}: ${older} runs an older version`);
@@ -171,7 +169,7 @@ export class StandbyMetadata {
   /** The first import waits for absent members, which may be older. Later ones carry revocations, and do not. */
   get #isUpgraded(): boolean {
     const { state } = this.#config.machine;
-    return state.standby?.imported !== undefined ||
+    return isInUse(this.#config, "configurationImport") ||
       state.members.every(({ nodeId, isExpected }) =>
         isExpected ||
         isConfirmed(this.#config, nodeId, "configurationImport")

@@ -7,7 +7,8 @@
  */
 import { type Clock, withTimeLimit } from "../../storage/env/mod.ts";
 import { type Catalog, hasLinks } from "../../storage/mod.ts";
-import { type FeatureSources, knownOlderMember } from "../../sharding/cluster/features.ts";
+import { featureRefusal, isInUse } from "../../sharding/cluster/feature_gate.ts";
+import type { GateSources } from "../../sharding/cluster/feature_table.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
 import type { ArchiveState } from "../../sharding/cluster/state/archive_state.ts";
 import {
@@ -35,7 +36,7 @@ import {
 } from "./switchover_steps.ts";
 
 /** Dependencies of a {@linkcode Switchover}. */
-export type SwitchoverConfig = FeatureSources & {
+export type SwitchoverConfig = GateSources & {
   readonly metaGroup: GroupView;
   readonly control: MetaProposer & {
     refreshAccess(options: Deadline): Promise<void>;
@@ -147,17 +148,14 @@ export class Switchover implements SwitchoverPeer {
     this.#checkMembers();
   }
 
-  /** A member that is down must not prevent a switchover, of which it may be the reason. */
   #checkMembers(): void {
-    const older = knownOlderMember(this.#config, "switchover");
-    if (older === undefined) return;
-    const message = `A switchover needs peer protocol 16, and ${older} runs an older version`;
-    throw new SwitchoverError("older_version", message);
+    const message = featureRefusal(this.#config, "switchover");
+    if (message !== undefined) throw new SwitchoverError("older_version", message);
   }
 
   /** Records that the cluster has commands which older nodes cannot apply. */
   async #enable(options: Deadline): Promise<void> {
-    if (this.#state.features?.includes("switchover")) return;
+    if (isInUse(this.#config, "switchover")) return;
     this.#checkMembers();
     await this.#commit({ kind: "feature", feature: "switchover" }, options);
   }

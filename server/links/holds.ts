@@ -6,11 +6,11 @@
  *
  * @module
  */
-import type { Feature } from "../../consensus/mod.ts";
 import type { Clock, Deadline } from "../../storage/env/mod.ts";
 import { WrittenBytes, type WrittenSources } from "../backup/written_bytes.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import type { LinkPosition } from "../../sharding/cluster/state/meta_state.ts";
+import type { ClusterFeatures } from "../../sharding/shard/api/features.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
@@ -21,8 +21,7 @@ export interface LinkHoldsConfig extends WrittenSources {
   readonly control: MetaProposer;
   readonly replica: Pick<ReplicaView, "versionNow" | "watermark">;
   readonly clock: Pick<Clock, "monotonicMs">;
-  /** Names a reachable member that lacks a feature. */
-  knownOlderMember(feature: Feature): string | undefined;
+  readonly features: Pick<ClusterFeatures, "isAvailable">;
   /** Returns the free bytes of the data disk. */
   roomBytes(): number;
   /** Tells whether the disk of any shard is full. */
@@ -76,7 +75,7 @@ export class LinkHolds {
     wanted: readonly WantedHold[],
     options: HoldLimits & Deadline,
   ): Promise<ReadonlyMap<string, string>> {
-    const { machine, control, clock, knownOlderMember } = this.#config;
+    const { machine, control, clock, features } = this.#config;
     const { links: before = [] } = machine.state;
     const nowMs = clock.monotonicMs();
     if (this.#shift === undefined || nowMs - this.#calledAtMs > restMs) {
@@ -107,7 +106,7 @@ export class LinkHolds {
         one.sizeBytes - old.sizeBytes < options.logSizeBytesMax / 64
       );
     // An older program would stop at the command.
-    if (isEnough || (before.length === 0 && knownOlderMember("links") !== undefined)) {
+    if (isEnough || (before.length === 0 && !features.isAvailable("links"))) {
       return reasons;
     }
     await control.propose({ kind: "links", positions }, options).catch((error) => {

@@ -34,8 +34,8 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   readonly commandSizeBytesMax: number;
   /** The monotonic time at which this node was opened. */
   readonly startedMs: number;
-  /** Returns why this cluster cannot use exact numbers yet; undefined if it can. */
-  whyInexact(): string | undefined;
+  /** Tells whether this cluster can use exact numbers. */
+  allowsExact(): boolean;
   /** Tells whether all members can store derived writes. */
   acceptsDerived(): boolean;
   /** Returns names for the recoveries of this cluster. */
@@ -189,7 +189,7 @@ export class Work {
     const prefixes = [...new Set(links.flatMap((link) => link.prefixes))].sort();
     const { prefixes: before = [], formerPrefixes = [] } = this.states.links ?? {};
     const former = [...before, ...formerPrefixes].filter((one) => !prefixes.includes(one));
-    const isExact = wantedExactness(this.states, this.config.whyInexact() === undefined);
+    const isExact = wantedExactness(this.states, this.config.allowsExact());
     return { prefixes, formerPrefixes: former.sort(), isExact };
   }
 

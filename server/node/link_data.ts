@@ -6,7 +6,6 @@
 import { isFenced } from "../../sharding/cluster/state/switchover_state.ts";
 import { hasLinks } from "../../storage/mod.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
-import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
@@ -46,7 +45,7 @@ export function openLinkData(
       roomBytes: () => disk.freeSpaceBytes(dataDirectory) ?? Infinity,
       isFull: () =>
         others.isFull || parts.shards.some(({ engine }) => engine.failure?.code === "disk_full"),
-      knownOlderMember: (feature) => knownOlderMember(parts, feature),
+      features: control.features,
     }),
   };
 }
@@ -56,8 +55,6 @@ export function openLinks(
   config: NodeConfig & LinkData & {
     readonly parts: NodeParts;
     readonly database: LocalDatabase;
-    whyInexact(): string | undefined;
-    acceptsDerived(): boolean;
   },
   opened: AsyncDisposableStack,
 ): Links {
@@ -71,11 +68,9 @@ export function openLinks(
     ...config.links,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),
-    whyInexact: () =>
-      parts.machine.state.members.length === 0
-        ? "the members are not known yet"
-        : config.whyInexact(),
-    acceptsDerived: config.acceptsDerived,
+    allowsExact: () =>
+      parts.machine.state.members.length > 0 && control.features.isAvailable("exactJson"),
+    acceptsDerived: () => control.features.isAvailable("patches"),
     clusterId: identity.clusterId,
     startedMs: parts.startedMs,
     // `recover-quorum` makes a new id.

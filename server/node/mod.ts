@@ -136,7 +136,7 @@ export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export { footprint } from "../../sharding/shard/commands/command.ts";
 export { filterOf } from "../../sharding/shard/commands/value_check.ts";
-export { commandOfOperation } from "../../sharding/shard/database_batch.ts";
+export { commandOfOperation } from "../../sharding/shard/writes/batch.ts";
 export type * from "../../sharding/shard/api/database.ts";
 export type * from "../../sharding/shard/api/leases.ts";
 export { leaseKeyOf } from "../../storage/mod.ts";

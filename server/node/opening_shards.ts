@@ -4,7 +4,7 @@
  * @module
  */
 import { hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
-import { knownOlderMember, whyUnconfirmed } from "../../sharding/cluster/features.ts";
+import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import type { WriteHold } from "../backup/write_hold.ts";
 import { ClusterControl } from "./admin/control.ts";
@@ -30,7 +30,7 @@ import { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
 import { WriteRates } from "./write_rates.ts";
 import type { Held } from "./opening_folder.ts";
 import type { NodeConfig } from "./node_config.ts";
-import { FeatureGate } from "../../sharding/cluster/feature_gate.ts";
+import { whyUnavailable } from "../../sharding/cluster/feature_gate.ts";
 import type { LeaseCounts } from "../../sharding/shard/leases/reaper.ts";
 
 /** The open directory, and what the shards share. */
@@ -51,7 +51,7 @@ export interface OpenShards {
   readonly placed: PlacedData;
   readonly sampler: Sampler;
   /** What the leases of all shards share. */
-  readonly leases: { readonly gate: FeatureGate; readonly counts: LeaseCounts };
+  readonly leases: { readonly counts: LeaseCounts };
 }
 
 /** Opens the parts without starting them. `given.opened` closes them. */
@@ -124,9 +124,7 @@ export function openShards(config: NodeConfig, given: Given): OpenShards {
     memoryBytes: options.sampleMemoryBytes,
   });
   opened.defer(() => sampler.stop());
-  const sources = { ...given, machine, metaGroup: groups.metaGroup };
   const leases = {
-    gate: new FeatureGate({ feature: "leases", title: "leases", sources, proposer: control }),
     counts: { grantedCount: 0, renewedCount: 0, revokedCount: 0, expiredCount: 0 },
   };
   const parts = { router, control, shards, placed, sampler, leases };
@@ -167,7 +165,7 @@ function openRouter(config: NodeConfig, given: Given): Router {
     calls,
     clock,
     random: config.random.fork("router"),
-    whyUnconfirmed: (feature) => whyUnconfirmed({ ...given, machine, metaGroup }, feature),
+    whyUnconfirmed: (feature) => whyUnavailable({ ...given, machine, metaGroup }, feature),
     isDistant: () => groups.host.isDistant,
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
@@ -313,7 +311,7 @@ function workOpener(
       database,
       leases: {
         counts: leases.counts,
-        enable: (deadlineMs) => leases.gate.enable(deadlineMs, { hasData: true }),
+        enable: (deadlineMs) => control.features.enable("leases", deadlineMs, { hasData: true }),
       },
       watches: router.watchesOf(replica),
       successor: () => replica.isServing || shards.get(groupId) !== undefined ? undefined : router,

@@ -216,7 +216,7 @@ function openReads(
         throw resharding();
       },
     },
-    mend: (error, options) => repair.mend(error, options),
+    repair: (error, options) => repair.mend(error, options),
   });
 }
 

@@ -20,6 +20,7 @@ import { type AccessChange, isOfSecrets } from "./state/access_state.ts";
 import type { AdminOutcome } from "./state/member.ts";
 import { memberOfId } from "./state/meta_state.ts";
 import { type ClusterParts, proposeMeta } from "./parts.ts";
+import { whyUnavailable } from "./feature_gate.ts";
 import { whyUnconfirmed } from "./features.ts";
 
 const indexKind = jsonKind<null, number>("access-index");
@@ -39,8 +40,8 @@ export async function changeAccess(
   const { machine, calls, channel, clock, identity, metaGroup: group } = parts;
   const { access } = machine.state;
   const isFirst = change.step === "create" && access?.isClosed !== true;
-  // After the first change no older member joins. A token must be revoked also while a member is away.
-  const reason = access === undefined || isFirst ? whyUnconfirmed(parts, "access") : undefined;
+  // The first token turns authentication on, so it needs all members even if the feature is in use.
+  const reason = isFirst ? whyUnconfirmed(parts, "access") : whyUnavailable(parts, "access");
   if (reason !== undefined) return { isDone: false, code: "member_missing", reason };
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
   if (!outcome.isDone || !isOfSecrets(change)) return outcome;

@@ -1,17 +1,11 @@
 /**
- * Answers whether the cluster may use a feature of the peer protocol. For a message to one node, use `peerSupports`.
+ * Tells which members support a feature of the peer protocol. For a message to one node, use `peerSupports`.
  *
- * A node learns a member's version when they connect, and forgets it at a restart. So an unreachable member may be
- * older, and each caller chooses what that means:
+ * A node learns a member's version when they connect, and forgets it at a restart. A member that was not seen since
+ * then counts as having the version that the meta group has recorded.
  *
- * | function | an unreachable member | for |
- * | --- | --- | --- |
- * | `whyUnconfirmed` | blocks, unless last seen with the feature | work that can wait, or has a fallback |
- * | `knownOlderMember` | is ignored | work that must go on while a member is down |
- *
- * A member that was not seen since the restart counts as having the version that the meta group has recorded.
- *
- * Prefer the first. After the second, an older member that returns stops at the new command until it is upgraded.
+ * To decide whether a feature may be used, call `feature_gate.ts`, which applies its policy. These functions are for
+ * the exceptions: restored data that already has the feature, and decisions that concern only some members.
  *
  * @module
  */
@@ -54,8 +48,8 @@ export function isConfirmed(sources: FeatureSources, nodeId: NodeId, feature: Fe
   const { channel, identity } = sources;
   if (nodeId === identity.nodeId) return versionSupports(channel.ownProtocol, feature);
   if (peerSupports(channel, nodeId, feature)) return true;
-  const isUnseen = !channel.isConnected(nodeId) && channel.protocolOf(nodeId) <= protocolVersionMin;
-  return isUnseen && versionSupports(recordedProtocol(sources.machine.state), feature);
+  return isUnseen(sources, nodeId) &&
+    versionSupports(recordedProtocol(sources.machine.state), feature);
 }
 
 /** Tells whether a member is this node or connected, and lacks a feature. */
@@ -65,9 +59,22 @@ export function isKnownOlder(sources: FeatureSources, nodeId: NodeId, feature: F
 }
 
 /** Returns the name of a reachable member that lacks a feature. */
-export function knownOlderMember(sources: FeatureSources, feature: Feature): string | undefined {
-  return knownMembers(sources.machine, sources.identity)
-    .find(({ nodeId }) => isKnownOlder(sources, nodeId, feature))?.name;
+export function knownOlderMember(
+  sources: FeatureSources,
+  feature: Feature,
+  exemptsSelf = false,
+): string | undefined {
+  const { machine, identity } = sources;
+  return knownMembers(machine, identity).find(({ nodeId }) =>
+    !(exemptsSelf && nodeId === identity.nodeId) && isKnownOlder(sources, nodeId, feature)
+  )?.name;
+}
+
+/** Tells whether a member lacked a feature when this node last saw it, even if it is unreachable now. */
+export function hasSeenOlderMember(sources: FeatureSources, feature: Feature): boolean {
+  return sources.machine.state.members.some(({ nodeId, isExpected }) =>
+    !isExpected && !isUnseen(sources, nodeId) && !isConfirmed(sources, nodeId, feature)
+  );
 }
 
 /** Says which member is not known to support a feature, and why; undefined if all are. */
@@ -93,6 +100,12 @@ export function whyUnconfirmed(
   if (unconfirmed === undefined) return undefined;
   const { nodeId, name } = unconfirmed;
   return `${name} ${channel.isConnected(nodeId) ? "runs an older version" : "is unreachable"}`;
+}
+
+/** Tells whether a member has not been connected since this node started. */
+function isUnseen({ identity, channel }: FeatureSources, nodeId: NodeId): boolean {
+  return nodeId !== identity.nodeId && !channel.isConnected(nodeId) &&
+    channel.protocolOf(nodeId) <= protocolVersionMin;
 }
 
 /** Returns the version that an entry of `MetaState.features` implies; 0 for a feature of a later release. */

@@ -23,7 +23,7 @@ import { isThread } from "../cluster/state/machines.ts";
 import type { AdminOutcome, ShardView } from "../cluster/state/member.ts";
 import { memberOfId, memberOfName } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
-import { whyUnconfirmed } from "../cluster/features.ts";
+import { whyUnavailable } from "../cluster/feature_gate.ts";
 import { beginMoves, planMoves } from "./placement_orders.ts";
 import { dataMembers, firstHolders } from "../cluster/state/placement_state.ts";
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
@@ -143,7 +143,7 @@ export class Balancer {
     const splits = splitSizeBytesOf(state) + (state.settings.splitWritesPerSecond ?? 0) > 0;
     const balances = state.shards?.replicaCount !== undefined ||
       (dataMembers(state.members).length > 1 && shardsOf(this.#parts).current.length > 1);
-    return !(splits || balances) || whyUnconfirmed(this.#parts, "placement") !== undefined;
+    return !(splits || balances) || whyUnavailable(this.#parts, "placement") !== undefined;
   }
 
   /** Tells whether threads may still be on their way. */
@@ -168,7 +168,7 @@ export class Balancer {
     return placedCount === undefined &&
       (members.some(isThread) || dataMembers(members).length > replicaCount) &&
       current.length > 1 && job === undefined && !isStandby(standby) &&
-      whyUnconfirmed(this.#parts, "placement") === undefined &&
+      whyUnavailable(this.#parts, "placement") === undefined &&
       (await this.#shards(options)).some(({ sizeBytes = 0 }) => sizeBytes > 0);
   }
 

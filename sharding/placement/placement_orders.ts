@@ -16,7 +16,7 @@ import {
   type MetaState,
 } from "../cluster/state/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
-import { whyUnconfirmed } from "../cluster/features.ts";
+import { featureRefusal } from "../cluster/feature_gate.ts";
 import { place } from "./placement.ts";
 import type { ShardLoads } from "./shard_loads.ts";
 import {
@@ -217,13 +217,8 @@ function planRebalance(
     const reason = "The cluster has only its initial shard, which is on all nodes: split it first";
     return { code: "one_shard", reason };
   }
-  const unknown = known === undefined ? whyUnconfirmed(parts, "placement") : undefined;
-  if (unknown !== undefined) {
-    return {
-      code: "member_missing",
-      reason: `${unknown}, and all members must support shard placement`,
-    };
-  }
+  const reason = known === undefined ? featureRefusal(parts, "placement") : undefined;
+  if (reason !== undefined) return { code: "member_missing", reason };
   const shards = planMoves(parts, { replicaCount, extent: "all", loads });
   const why = `an operator requested a rebalance with ${replicaCount} replicas`;
   return { shards, replicaCount, pins: "none", why };

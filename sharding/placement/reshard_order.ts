@@ -9,7 +9,7 @@ import { type ClusterParts, proposeMeta, shardsOf } from "../cluster/parts.ts";
 import { layoutFrom } from "../cluster/state/shard_layout.ts";
 import { olderShardCountMax, planMerge, planSplit } from "../cluster/state/shards_state.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { whyUnconfirmed } from "../cluster/features.ts";
+import { featureRefusal } from "../cluster/feature_gate.ts";
 
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
@@ -26,16 +26,12 @@ export async function reshard(
     ? planSplit(state, command)
     : planMerge(state, command.shards);
   if ("code" in job) return refused(job.code, job.reason);
-  const unknown = whyUnconfirmed(parts, "resumableResharding");
-  if (unknown !== undefined) {
-    return refused("member_missing", `${unknown}, and all members are needed to create shards`);
-  }
+  const unknown = featureRefusal(parts, "resumableResharding");
+  if (unknown !== undefined) return refused("member_missing", unknown);
   const older = command.kind === "split" && state.current.length >= olderShardCountMax
-    ? whyUnconfirmed(parts, "manyShards")
+    ? featureRefusal(parts, "manyShards")
     : undefined;
-  if (older !== undefined) {
-    return refused("too_many_shards", `${older}, which supports ${olderShardCountMax} shards`);
-  }
+  if (older !== undefined) return refused("too_many_shards", older);
   const lack = await whyNoRoom(parts, job.sources, options);
   if (lack !== undefined) return refused("no_room", lack);
   const change = {

@@ -48,6 +48,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/maintenance"],
   ["sharding/shard/reads"],
   ["sharding/shard/leases"],
+  ["sharding/shard/writes"],
   ["sharding/shard"],
   ["sharding/cluster/state"],
   ["sharding/cluster/directory"],

@@ -206,7 +206,7 @@ const protocolGate: Deno.lint.Rule = {
       ImportSpecifier(node) {
         if (keyName(node.imported) !== "protocolSince") return;
         const message = "Cannot compare protocol versions here: use peerSupports() or " +
-          "sharding/cluster/features.ts";
+          "sharding/cluster/feature_gate.ts";
         context.report({ node, message });
       },
     };

@@ -210,10 +210,10 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: the gets behind a write of their key read without a bound",
-    file: "sharding/shard/database_batch.ts",
+    file: "sharding/shard/writes/batch.ts",
     find: "readSizeBytes > readsSizeBytesMax",
     replace: "false",
-    tests: ["tests/sharding/shard/database_batch_test.ts"],
+    tests: ["tests/sharding/shard/writes/batch_test.ts"],
   },
   {
     name: "fair use: a router counts a batch as one operation",
@@ -238,14 +238,14 @@ export const accessBugs: readonly PlantedBug[] = [
   },
   {
     name: "fair use: a quota refuses the repeat of an applied write",
-    file: "sharding/shard/database_local.ts",
-    find: "isRepeat ? propose() : Promise.reject(refusal)",
+    file: "sharding/shard/writes/writer.ts",
+    find: "isRepeat ? propose(command, options) : Promise.reject(refusal)",
     replace: "isRepeat ? Promise.reject(refusal) : Promise.reject(refusal)",
     tests: ["tests/server/access/quotas_test.ts"],
   },
   {
     name: "fair use: a quota fails a whole batch by its first operation",
-    file: "sharding/shard/database_batch.ts",
+    file: "sharding/shard/writes/batch.ts",
     find: " && first.error !== ownRefusal",
     replace: " && first !== ownRefusal",
     tests: ["tests/server/access/quotas_test.ts"],

@@ -99,7 +99,7 @@ export const checkBugs: readonly PlantedBug[] = [
   },
   {
     name: "checks: a version from before a forced recovery passes the validation",
-    file: "sharding/shard/range_validation.ts",
+    file: "sharding/shard/writes/range_validation.ts",
     find: "failedBelow(checks, recovered)",
     replace: "failedBelow(checks, 0)",
     tests: afterRecovery,

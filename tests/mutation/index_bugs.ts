@@ -146,7 +146,7 @@ export const indexBugs: readonly PlantedBug[] = [
   },
   {
     name: "an older node joins a cluster with an index",
-    file: "server/node/admin/joins.ts",
+    file: "sharding/cluster/feature_table.ts",
     find: "parts.hasCatalog?.()",
     replace: "false",
     tests: ["tests/server/routes/admin/indexes_test.ts"],

@@ -40,17 +40,17 @@ export const patchBugs: readonly PlantedBug[] = [
   },
   {
     name: "patch: an older member that is down does not hold edits back",
-    file: "server/node/node.ts",
-    find: "updates.enable(deadlineMs)",
-    replace: "void [updates, deadlineMs]",
+    file: "sharding/shard/writes/writer.ts",
+    find: "enableFeatures(command, this.#features, options.deadlineMs)",
+    replace: "undefined as ReturnType<typeof enableFeatures>",
     tests: ["tests/sharding/router/edits_test.ts"],
   },
   {
     name: "patch: a batch ignores the sizes of its documents",
-    file: "sharding/shard/batch_weights.ts",
+    file: "sharding/shard/writes/batch_weights.ts",
     find: "value?.bytes.length ?? 0",
     replace: "value ? 1 : 0",
-    tests: ["tests/sharding/shard/database_batch_test.ts"],
+    tests: ["tests/sharding/shard/writes/batch_test.ts"],
   },
   {
     name: "patch: every append parses its whole value",

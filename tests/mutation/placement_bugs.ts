@@ -320,7 +320,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...orders,
     name: "shards are placed beside an older program",
-    find: 'known === undefined ? whyUnconfirmed(parts, "placement") : undefined',
+    find: 'known === undefined ? featureRefusal(parts, "placement") : undefined',
     replace: "undefined",
   },
   {

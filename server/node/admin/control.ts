@@ -45,6 +45,7 @@ import {
   proposeMeta,
   shardGroupsOf,
 } from "../../../sharding/cluster/parts.ts";
+import { FeatureGate } from "../../../sharding/cluster/feature_gate.ts";
 import { goneFrom, PeerBook } from "../../../sharding/cluster/peer_book.ts";
 import { serveRecovery } from "../../../sharding/placement/shard_recovery.ts";
 import { serveCopies } from "../../../sharding/placement/shards_view.ts";
@@ -69,6 +70,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   cannotStore = false;
   /** Resolves once this node, if it leads a new cluster, has written the members table or failed to. */
   created: Promise<void> = Promise.resolve();
+  readonly features: FeatureGate;
   readonly #events: EventRecorder;
   readonly #parts: ClusterParts;
   readonly #keeper: ClusterKeeper;
@@ -87,6 +89,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   constructor(parts: ClusterParts) {
     super(parts);
     this.#parts = parts;
+    this.features = new FeatureGate(parts, this);
     const balancer = new Balancer(parts, (options) => this.shards(options));
     this.#keeper = new ClusterKeeper(parts, balancer);
     this.#peers = new PeerBook(parts);

@@ -8,7 +8,7 @@
  */
 import type { NodeId } from "../../../consensus/mod.ts";
 import { type ClusterParts, shardsOf } from "../../../sharding/cluster/parts.ts";
-import { machineOf } from "../../../sharding/cluster/state/machines.ts";
+import { machineOf, votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import {
   type AdminOutcome,
   type PreviewedCommand,
@@ -29,7 +29,7 @@ import {
 } from "../../../sharding/placement/failure_points.ts";
 import { planMoves } from "../../../sharding/placement/placement_orders.ts";
 import { whyNotRemovable } from "./admin_commands.ts";
-import { chooseMetaVoters, isReachable, votingMembers } from "./voter_choice.ts";
+import { chooseMetaVoters, isReachable } from "./voter_choice.ts";
 
 /** Returns the refusal that a command would get, or else its warnings. */
 export function preview(parts: ClusterParts, command: PreviewedCommand): AdminOutcome {

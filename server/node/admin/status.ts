@@ -30,7 +30,7 @@ import {
 } from "../../../sharding/cluster/state/shards_state.ts";
 import { type CopyReport, shardsView } from "../../../sharding/placement/shards_view.ts";
 import { LagMeter } from "./view.ts";
-import { votingMembers } from "./voter_choice.ts";
+import { votingMembers } from "../../../sharding/cluster/state/machines.ts";
 
 /** The read-only part of a {@linkcode ClusterAdmin}. */
 export class ClusterStatus {

@@ -6,10 +6,10 @@
  *
  * @module
  */
-import { type NodeId, protocolVersionMin } from "../../../consensus/mod.ts";
-import { isConfirmed } from "../../../sharding/cluster/features.ts";
+import type { NodeId } from "../../../consensus/mod.ts";
+import { whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
 import type { ClusterParts } from "../../../sharding/cluster/parts.ts";
-import { isThread } from "../../../sharding/cluster/state/machines.ts";
+import { votingMembers } from "../../../sharding/cluster/state/machines.ts";
 import type { Member } from "../../../sharding/cluster/state/member.ts";
 import type { MetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import { chooseVoters } from "../../../sharding/placement/voters.ts";
@@ -27,13 +27,6 @@ export interface ChoiceOptions {
   isAvailable(nodeId: NodeId): boolean;
 }
 
-/** Returns the members that can vote in the meta group: data nodes without their further threads, and witnesses. */
-export function votingMembers(members: readonly Member[]): readonly Member[] {
-  return members.filter((member) =>
-    !member.isExpected && !isThread(member) && (member.role === "data" || member.role === "witness")
-  );
-}
-
 /** Tells whether a member is this node, or connected to it. */
 export function isReachable({ identity, channel }: VoterSources, nodeId: NodeId): boolean {
   return nodeId === identity.nodeId || channel.isConnected(nodeId);
@@ -45,7 +38,7 @@ export function chooseMetaVoters(
   { state = sources.machine.state, preferredId, isAvailable }: ChoiceOptions,
 ): readonly NodeId[] | undefined {
   const members = votingMembers(state.members);
-  if (!members.some(({ zone }) => zone) || !allowsReserves(sources)) return undefined;
+  if (!members.some(({ zone }) => zone) || whyUnavailable(sources, "reserves")) return undefined;
   const { membership: { voters }, leaderId } = sources.metaGroup;
   const meritsOf = ({ nodeId, isDraining }: Member) => [
     !isDraining,
@@ -86,23 +79,6 @@ export function reservesOf(sources: VoterSources): readonly NodeId[] {
   const { learners } = sources.metaGroup.membership;
   return votingMembers(sources.machine.state.members).map(({ nodeId }) => nodeId)
     .filter((nodeId) => learners.includes(nodeId) && !chosen.includes(nodeId));
-}
-
-/**
- * Tells whether all members know reserves. An older one would never become ready as a reserve, and would promote all
- * reserves as a leader. A node forgets versions when it restarts, so a member that it has not seen since then keeps
- * reserves from being introduced, but does not end them.
- */
-function allowsReserves(sources: VoterSources): boolean {
-  const { machine: { state: { members } }, metaGroup, channel } = sources;
-  const unconfirmed = members.filter(({ nodeId, isExpected }) =>
-    !isExpected && !isConfirmed(sources, nodeId, "reserves")
-  );
-  if (unconfirmed.length === 0) return true;
-  const isUnseen = ({ nodeId }: Member) =>
-    !isReachable(sources, nodeId) && channel.protocolOf(nodeId) <= protocolVersionMin;
-  return unconfirmed.every(isUnseen) &&
-    votingMembers(members).some(({ nodeId }) => metaGroup.membership.learners.includes(nodeId));
 }
 
 /**

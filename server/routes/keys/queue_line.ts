@@ -17,7 +17,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import type { QueueCounts } from "../../telemetry/queue_counts.ts";
 import { parseItemName } from "../../wire/queue_item.ts";
 import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
-import { canFileLastAttempts, type Item, leaseItem, type TakenItem } from "./queue_moves.ts";
+import { type Item, leaseItem, type TakenItem } from "./queue_moves.ts";
 import { ageMicrosMax, itemsOf, moveOn } from "./queue_time.ts";
 
 /** A worker that waits. */
@@ -248,7 +248,7 @@ export class QueueLine {
   ): Promise<boolean> {
     const { exchange, heldMicros } = taker;
     const until = version + heldMicros;
-    const canFile = canFileLastAttempts(this.#context);
+    const canFile = this.#context.cluster.features.isAvailable("lastAttempts");
     const lease = { prefix: this.#prefix, now: version, until, canFile, counts: this.#counts };
     const results = await Promise.allSettled(items.map((item) => leaseItem(exchange, item, lease)));
     const taken = results.flatMap((one) => one.status === "fulfilled" && one.value || []);

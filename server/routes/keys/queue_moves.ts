@@ -17,16 +17,14 @@
  *
  * @module
  */
-import {
-  type CommandResult,
-  type Mutation,
-  type NewValue,
-  peerSupports,
-  type RequestIdentity,
-  type StoredEntry,
+import type {
+  CommandResult,
+  Mutation,
+  NewValue,
+  RequestIdentity,
+  StoredEntry,
 } from "../../node/mod.ts";
 import { submit } from "../../access/gate.ts";
-import type { AppContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { QueueCounts } from "../../telemetry/queue_counts.ts";
 import { queueReasonLengthMax, timeoutMsDefault } from "../../wire/limits.ts";
@@ -85,14 +83,6 @@ interface Move {
 
 type Opened = ReturnType<typeof openItem>;
 type Committed = Extract<CommandResult, { outcome: "committed" }>;
-
-/** False while a reachable member is older: its extension of a last attempt would return a wrong ID. */
-export function canFileLastAttempts({ cluster, peers }: AppContext): boolean {
-  return cluster.members().every(({ nodeId }) =>
-    nodeId === cluster.identity.nodeId || !peers.isConnected(nodeId) ||
-    peerSupports(peers, nodeId, "lastAttempts")
-  );
-}
 
 /** Leases an item. Returns undefined if another node was faster, or the item had no attempt left. */
 export async function leaseItem(

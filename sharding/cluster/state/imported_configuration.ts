@@ -18,7 +18,7 @@ export interface Configuration {
   readonly features?: readonly string[];
 }
 
-/** The gated features that a cluster takes over with the data of an archive (`feature_gate.ts`). */
+/** The gated features that a cluster takes over with the data of an archive (`feature_table.ts`). */
 export const inheritedFeatures = ["leases", "patches"] as const;
 
 /** The result of all imports so far. */

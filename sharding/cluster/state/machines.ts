@@ -54,3 +54,10 @@ export function siblingsAmong(
   return (own === undefined ? [] : idsCalled(members, machineOf(own)))
     .filter((other) => other !== nodeId && among.includes(other));
 }
+
+/** Returns the members that can vote in the meta group: data nodes without their further threads, and witnesses. */
+export function votingMembers(members: readonly Member[]): readonly Member[] {
+  return members.filter((member) =>
+    !member.isExpected && !isThread(member) && (member.role === "data" || member.role === "witness")
+  );
+}

@@ -4,6 +4,7 @@
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
+import type { ClusterFeatures } from "../../shard/api/features.ts";
 import type { LeaderView } from "../../shard/rpc/group_calls.ts";
 import type {
   HashRange,
@@ -345,6 +346,8 @@ export type AdminOutcome =
 /** The server's access to the cluster. */
 export interface ClusterAdmin {
   readonly identity: { readonly clusterId: string; readonly nodeId: NodeId };
+  /** Tells which protocol features the members allow. */
+  readonly features: Pick<ClusterFeatures, "isAvailable">;
   /** Tells the shard of each key. */
   readonly shardMap: ShardMap;
   /** The change of shards that is in progress. A split or merge hides concurrent moves. */

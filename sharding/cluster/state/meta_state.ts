@@ -95,7 +95,7 @@ export interface MetaState {
   readonly recoveredVersion?: number;
   /** Set by an offline restore. Earlier releases record only an event, which later ones displace. */
   readonly isRestored?: true;
-  /** Protocol features that have left data behind: see `feature_gate.ts`. Absent until the first. */
+  /** Protocol features that have left data behind: see `feature_table.ts`. Absent until the first. */
   readonly features?: readonly string[];
   readonly nextSequence: number;
   /** Oldest first. */

@@ -1,7 +1,7 @@
 /**
  * Range checks: no key of a range was written, deleted or dropped after a version, and none has expired.
  *
- * The proposer does the work that grows with the range or with the age of the version (`../range_validation.ts`). It
+ * The proposer does the work that grows with the range or with the age of the version (`../writes/range_validation.ts`). It
  * moves `since` up to a fresh closed version, and records the next expiry as `validUntil`. The keys that can expire
  * change only by a write, which fails the check anyway. So applying reads only the change records of the time that
  * the command was in flight. Each part then locks the range against writers until it is settled (`locks.ts`).

@@ -17,7 +17,7 @@ import {
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { west } from "../../support/server/link_view.ts";
 import { type RealNode, withNode } from "../../support/server/real_node.ts";
-import { commandOfOperation } from "../../../sharding/shard/database_batch.ts";
+import { commandOfOperation } from "../../../sharding/shard/writes/batch.ts";
 import { grant } from "./made_tokens.ts";
 import { readTree } from "../../lint/tree.ts";
 

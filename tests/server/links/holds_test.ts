@@ -28,7 +28,7 @@ function world() {
         newestVersion: () => it.versionNow,
         roomBytes: () => it.room,
         isFull: () => it.isFull,
-        knownOlderMember: () => it.older,
+        features: { isAvailable: () => it.older === undefined },
       }),
     held: (): string[] => (it.state.links ?? []).map((one) => `${one.target} ${one.position}`),
   };

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { recoverQuorum } from "../../../server/node/mod.ts";
 import type { CommandResult } from "../../../sharding/shard/model/command_result.ts";
-import { RangeTurns } from "../../../sharding/shard/range_turns.ts";
+import { RangeLatches } from "../../../sharding/shard/writes/range_latches.ts";
 import { GroupCalls } from "../../../sharding/shard/rpc/group_calls.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
@@ -123,12 +123,12 @@ for (const shardCount of [1, 2]) {
     const [opened, image] = await withStaleCopy(shardCount);
     await using cluster = opened;
     const seen = await list(cluster, "a");
-    const { take } = RangeTurns.prototype;
+    const { take } = RangeLatches.prototype;
     using patch = new DisposableStack();
-    patch.defer(() => void (RangeTurns.prototype.take = take));
+    patch.defer(() => void (RangeLatches.prototype.take = take));
     // The nodes are lost between the validation and the proposal.
     const lost = Promise.withResolvers<void>();
-    RangeTurns.prototype.take = function (command) {
+    RangeLatches.prototype.take = function (command) {
       for (const name of "de") cluster.kill(name);
       lost.resolve();
       return take.call(this, command);

@@ -84,10 +84,9 @@ Deno.test("while a member runs an older release, the last attempt stays in its q
   const { cluster } = h.server.context;
   const mixed = otherNode(h, {
     cluster: Object.assign(Object.create(cluster), {
-      members: () => [{ nodeId: 77 }],
+      features: { isAvailable: (feature: string) => feature !== "lastAttempts" },
       onAccess() {},
     }),
-    peers: { handle() {}, onPeer() {}, isConnected: () => true, protocolOf: () => 14 },
   });
   await add(h, "a", "?attempts=1");
   match(`${(await take(mixed, "?for=1s"))?.id}`, /^[0-9a-f-]{25}-01$/);

@@ -9,12 +9,12 @@
  *
  * With a request identity every operation, gets included, is a command with an identity of its own,
  * made of the request's and the operation's index. The first is decided alone: if it fails, or the
- * identity is remembered with another body, no other operation runs. The others wait for it half of
+ * identity was recorded with another body, no other operation runs. The others wait for it half of
  * the time at most: its shard may have no leader.
  *
  * @module
  */
-import { type Clock, InvariantError, Slices, withTimeLimit } from "../../storage/env/mod.ts";
+import { type Clock, InvariantError, Slices, withTimeLimit } from "../../../storage/env/mod.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -27,18 +27,18 @@ import type {
   SnapshotHold,
   SnapshotHolder,
   WriteOptions,
-} from "./api/database.ts";
+} from "../api/database.ts";
 import { patchedSizesOf } from "./batch_weights.ts";
-import { editSizeOf, isEdit } from "./commands/edit.ts";
-import { readsSizeBytesMax } from "./commands/transaction.ts";
-import { ShardError } from "./model/errors.ts";
+import { editSizeOf, isEdit } from "../commands/edit.ts";
+import { readsSizeBytesMax } from "../commands/transaction.ts";
+import { ShardError } from "../model/errors.ts";
 
 /** Most operations of a batch that wait for the log at a time. */
 const inFlightCountMax = 1_024;
 
 /**
  * Most bytes of values that wait at a time: a quarter of the log's limit. With more, a large batch
- * would take all the room itself and be refused.
+ * would fill the log's queue by itself and be refused.
  */
 const inFlightSizeBytesMax = 16_777_216;
 
@@ -55,8 +55,8 @@ const patchWeightBytesMax = inFlightSizeBytesMax / 2;
 /** Longest time for which the other operations wait for the first. */
 const firstMsMax = 10_000;
 
-/** Number of keys that are read before other work gets its turn, and at once: they may be on other nodes. */
-const readCountPerTurn = 256;
+/** Number of keys that are read before yielding to other work, and at once: they may be on other nodes. */
+const readCountPerYield = 256;
 const readCountAtOnce = 64;
 
 /** Operations start in time slices. The clock is read before each large one, and after a few small ones. */
@@ -67,7 +67,7 @@ const startCountPerCheck = 8;
 /** Dependencies of {@linkcode runBatch}. */
 export interface BatchTarget extends Pick<Database, "get"> {
   readonly clock: Clock;
-  /** Holds the version that a read of some keys sees now. */
+  /** Pins the version that a read of some keys sees now. */
   hold(holder: SnapshotHolder, keys: readonly string[]): Promise<SnapshotHold>;
   /** Proposes a command, also one that only reads. */
   propose(command: Command, options: WriteOptions): Promise<CommandResult>;
@@ -93,7 +93,7 @@ export function runBatch(
   }
   return options.request === undefined
     ? runPlain(operations, options, target)
-    : runRemembered(operations, { ...options, request: options.request }, target);
+    : runIdempotent(operations, { ...options, request: options.request }, target);
 }
 
 async function runPlain(
@@ -126,7 +126,7 @@ async function runPlain(
   return complete(results);
 }
 
-async function runRemembered(
+async function runIdempotent(
   operations: readonly BatchOperation[],
   options: WriteOptions & { readonly request: RequestIdentity },
   target: BatchTarget,
@@ -175,7 +175,7 @@ async function readEarly(
   try {
     let sizeBytes = 0;
     for (let count = 0; count < indexes.length; count += readCountAtOnce) {
-      if (count > 0 && count % readCountPerTurn === 0) await target.clock.yield();
+      if (count > 0 && count % readCountPerYield === 0) await target.clock.yield();
       const some = indexes.slice(count, count + readCountAtOnce);
       const found = sizeBytes > readsSizeBytesMax ? [] : await Promise.all(
         some.map((index) => readOne(operations[index].key, { deadlineMs, snapshot, target })),
@@ -253,7 +253,7 @@ async function runInOrder(
       pending.length % startCountPerCheck === startCountPerCheck - 1;
     if (isCheckDue && slices.isOver) await slices.pause();
     if (operation.op === "get" && readSizeBytes > readsSizeBytesMax) {
-      target.results[index] = { kind: "failed", error: answerFull() };
+      target.results[index] = { kind: "failed", error: responseFull() };
       continue;
     }
     sizeBytesInFlight += sizeBytes;
@@ -326,7 +326,7 @@ function complete(results: Results): readonly BatchOperationResult[] {
   });
 }
 
-function answerFull(): ShardError {
+function responseFull(): ShardError {
   return new ShardError(
     "overloaded",
     "Cannot read the value: the response size limit is reached; request it again",

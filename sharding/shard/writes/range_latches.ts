@@ -6,13 +6,13 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
-import { rangeChecksOf } from "./commands/check.ts";
-import { contains } from "./commands/range_check.ts";
-import type { Transaction } from "./commands/transaction.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
+import { rangeChecksOf } from "../commands/check.ts";
+import { contains } from "../commands/range_check.ts";
+import type { Transaction } from "../commands/transaction.ts";
 
 /** The transactions of one node that write into a range that they check. */
-export class RangeTurns {
+export class RangeLatches {
   readonly #clock: Clock;
   /** By range: resolves once the running transaction has its result. */
   readonly #running = new Map<string, Promise<void>>();
@@ -21,17 +21,17 @@ export class RangeTurns {
     this.#clock = clock;
   }
 
-  /** Resolves once the rival of a transaction has ended, or at a time. Undefined if there is nothing to wait for. */
+  /** Resolves once the conflicting transaction has ended, or at a time. Undefined if there is nothing to wait for. */
   whenFree(command: Transaction, untilMs: number): Promise<void> | undefined {
-    const rival = this.#running.get(nameOf(command));
+    const conflicting = this.#running.get(nameOf(command));
     const leftMs = untilMs - this.#clock.monotonicMs();
-    if (rival === undefined || leftMs < 1) return undefined;
+    if (conflicting === undefined || leftMs < 1) return undefined;
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = this.#clock.setTimer(leftMs, resolve);
-    return Promise.race([rival, promise]).finally(() => timer.cancel());
+    return Promise.race([conflicting, promise]).finally(() => timer.cancel());
   }
 
-  /** Makes the rivals of a transaction wait until disposal. */
+  /** Makes conflicting transactions wait until disposal. */
   take(command: Transaction): Disposable | undefined {
     const name = nameOf(command);
     if (name === "" || this.#running.has(name)) return undefined;

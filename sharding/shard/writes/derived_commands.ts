@@ -7,10 +7,10 @@
  *
  * @module
  */
-import type { Command } from "./api/database.ts";
-import type { Mutation } from "./commands/mutation.ts";
-import type { Transaction } from "./commands/transaction.ts";
-import { contentTypeU64 } from "./model/kv_number.ts";
+import type { Command } from "../api/database.ts";
+import type { Mutation } from "../commands/mutation.ts";
+import type { Transaction } from "../commands/transaction.ts";
+import { contentTypeU64 } from "../model/kv_number.ts";
 
 /** Returns whether a command has one of those older mutations. */
 export function hasDerivable(command: Command): command is Transaction {

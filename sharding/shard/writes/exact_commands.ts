@@ -6,11 +6,11 @@
  *
  * @module
  */
-import type { Command, Database, WriteOptions } from "./api/database.ts";
-import { operandText } from "./commands/mutation.ts";
-import { calculate } from "./model/decimal.ts";
-import { ShardError } from "./model/errors.ts";
-import { numberTextIn, wouldRound } from "./model/numbers.ts";
+import type { Command, Database, WriteOptions } from "../api/database.ts";
+import { operandText } from "../commands/mutation.ts";
+import { calculate } from "../model/decimal.ts";
+import { ShardError } from "../model/errors.ts";
+import { numberTextIn, wouldRound } from "../model/numbers.ts";
 
 const readCountAtOnce = 64;
 /** An `add` must stay below 2^53 even if this many like it commit between the check and its own commit. */
@@ -38,14 +38,14 @@ export function withExactNumbers(command: Command): Command {
  * be read. The values are read outside the commands, so a concurrent write of a much larger number escapes the check.
  * A version check would catch it, but would fail busy counters, and idempotency records would keep those failures.
  *
- * @param context.reason Why exact arithmetic is unavailable.
+ * @param context.message The error message for arithmetic that could round.
  */
 export async function refusingToRound<Options extends WriteOptions>(
   commands: readonly Command[],
   options: Options,
-  { database, reason, deadlineMs }: {
+  { database, message, deadlineMs }: {
     readonly database: Pick<Database, "get">;
-    readonly reason: string;
+    readonly message: string;
     readonly deadlineMs: number;
   },
 ): Promise<Options> {
@@ -66,10 +66,7 @@ export async function refusingToRound<Options extends WriteOptions>(
   }
   const rounded = roundedKeys(commands, numbers);
   if (rounded.size + refusals.size === 0) return options;
-  const refusal = new ShardError(
-    "upgrading",
-    `Cannot calculate exactly near or beyond 2^53 until all members support it: ${reason}`,
-  );
+  const refusal = new ShardError("upgrading", message);
   for (const key of rounded) refusals.set(key, refusal);
   return {
     ...options,

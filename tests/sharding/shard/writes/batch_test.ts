@@ -4,14 +4,14 @@ import type {
   BatchOperationResult,
   Command,
   WriteOptions,
-} from "../../../sharding/shard/api/database.ts";
-import { runBatch } from "../../../sharding/shard/database_batch.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { SystemClock } from "../../../storage/env/mod.ts";
-import { identity, putText, transaction } from "../../support/sharding/entry_building.ts";
-import { keysIn, placedCluster } from "../router/placed_cluster.ts";
-import { TestCluster } from "../../support/sharding/test_cluster.ts";
-import { hourMicros, TestNode } from "../../support/sharding/test_node.ts";
+} from "../../../../sharding/shard/api/database.ts";
+import { runBatch } from "../../../../sharding/shard/writes/batch.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import { SystemClock } from "../../../../storage/env/mod.ts";
+import { identity, putText, transaction } from "../../../support/sharding/entry_building.ts";
+import { keysIn, placedCluster } from "../../router/placed_cluster.ts";
+import { TestCluster } from "../../../support/sharding/test_cluster.ts";
+import { hourMicros, TestNode } from "../../../support/sharding/test_node.ts";
 
 const value = { bytes: Uint8Array.of(1), contentType: "a/b" };
 const options = { deadlineMs: Infinity };

@@ -1,10 +1,10 @@
 import { equal } from "node:assert/strict";
-import type { WriteOptions } from "../../../sharding/shard/api/database.ts";
-import { refusingToRound } from "../../../sharding/shard/exact_commands.ts";
-import { ShardError } from "../../../sharding/shard/model/errors.ts";
-import { decodeValue } from "../../../sharding/shard/model/value.ts";
-import { transaction } from "../../support/sharding/entry_building.ts";
-import { envelopeOf } from "./conflicts/fixture.ts";
+import type { WriteOptions } from "../../../../sharding/shard/api/database.ts";
+import { refusingToRound } from "../../../../sharding/shard/writes/exact_commands.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import { decodeValue } from "../../../../sharding/shard/model/value.ts";
+import { transaction } from "../../../support/sharding/entry_building.ts";
+import { envelopeOf } from "../conflicts/fixture.ts";
 
 async function refusalCode(
   stored: number | ShardError,
@@ -15,7 +15,7 @@ async function refusalCode(
     stored instanceof ShardError
       ? Promise.reject(stored)
       : Promise.resolve({ value: decodeValue(envelopeOf(String(stored)), 1), version: 1 });
-  const context = { database: { get }, reason: "b is older", deadlineMs: 1 };
+  const context = { database: { get }, message: "b is older", deadlineMs: 1 };
   const { refusalOf } = await refusingToRound<WriteOptions>([command], { deadlineMs: 1 }, context);
   return (refusalOf?.(command) as ShardError | undefined)?.code;
 }

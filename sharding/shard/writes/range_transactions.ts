@@ -3,14 +3,14 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
-import type { ReadOptions, RequestIdentity, WriteOptions } from "./api/database.ts";
-import { footprint } from "./commands/command.ts";
-import type { Footprint } from "./commands/footprint.ts";
-import type { Transaction } from "./commands/transaction.ts";
-import type { CommandResult } from "./model/command_result.ts";
-import { ShardError } from "./model/errors.ts";
-import { RangeTurns } from "./range_turns.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
+import type { ReadOptions, RequestIdentity, WriteOptions } from "../api/database.ts";
+import { footprint } from "../commands/command.ts";
+import type { Footprint } from "../commands/footprint.ts";
+import type { Transaction } from "../commands/transaction.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import { ShardError } from "../model/errors.ts";
+import { RangeLatches } from "./range_latches.ts";
 import {
   failedBelow,
   isFailedRange,
@@ -18,8 +18,8 @@ import {
   withFailedRanges,
 } from "./range_validation.ts";
 
-/** Longest wait for a rival on this node, which may be stuck at another key. */
-const turnMsMax = 1_000;
+/** Longest wait for a conflicting transaction on this node, which may be stuck at another key. */
+const latchWaitMsMax = 1_000;
 
 /** Dependencies of {@linkcode RangeTransactions}. */
 export interface RangeTransactionsConfig {
@@ -40,11 +40,11 @@ export interface RangeTransactionsConfig {
 /** The transactions with range checks of one database. */
 export class RangeTransactions {
   readonly #config: RangeTransactionsConfig;
-  readonly #turns: RangeTurns;
+  readonly #latches: RangeLatches;
 
   constructor(config: RangeTransactionsConfig) {
     this.#config = config;
-    this.#turns = new RangeTurns(config.clock);
+    this.#latches = new RangeLatches(config.clock);
   }
 
   /** Validates the ranges, and commits unless one has changed. */
@@ -56,7 +56,7 @@ export class RangeTransactions {
     const isRead = given.mutations.length === 0 && options.request === undefined;
     const keys = isRead ? footprint(given).reads : undefined;
     const nowMs = this.#config.clock.monotonicMs();
-    const patientUntilMs = nowMs + Math.min(turnMsMax, (deadlineMs - nowMs) / 4);
+    const waitUntilMs = nowMs + Math.min(latchWaitMsMax, (deadlineMs - nowMs) / 4);
     for (;;) {
       using validated = await validateRanges(given.checks, {
         reader: this.#config.reader,
@@ -70,9 +70,9 @@ export class RangeTransactions {
         return withFailedRanges(await this.#config.read(command, { deadlineMs, at }), checks);
       }
       if (checks.some(isFailedRange)) return await this.#failRanges(command, options);
-      const waiting = this.#turns.whenFree(command, patientUntilMs);
+      const waiting = this.#latches.whenFree(command, waitUntilMs);
       if (waiting === undefined) {
-        using _turn = this.#turns.take(command);
+        using _latch = this.#latches.take(command);
         return await this.#commit(command, options);
       }
       await waiting;

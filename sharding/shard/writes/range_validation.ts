@@ -3,13 +3,13 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
-import type { Check, CommandResult, KeyRange } from "./api/database.ts";
-import { rangeChecksOf } from "./commands/check.ts";
-import { ShardError } from "./model/errors.ts";
-import { type DatabaseContext, dispatch, type ShardReader } from "./reads/dispatcher.ts";
-import { rangeChangesRead } from "./reads/range_changes.ts";
-import { readHolder } from "./reads/range_read.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
+import type { Check, CommandResult, KeyRange } from "../api/database.ts";
+import { rangeChecksOf } from "../commands/check.ts";
+import { ShardError } from "../model/errors.ts";
+import { type DatabaseContext, dispatch, type ShardReader } from "../reads/dispatcher.ts";
+import { rangeChangesRead } from "../reads/range_changes.ts";
+import { readHolder } from "../reads/range_read.ts";
 
 /** Checks whose ranges were validated at a version. They stay usable until disposal. */
 export interface ValidatedChecks extends Disposable {

@@ -13,11 +13,11 @@ import {
   runSteps,
   StepMeter,
   type Steps,
-} from "../../storage/env/mod.ts";
-import type { BatchOperation, Database } from "./api/database.ts";
-import { isFieldArithmetic, type Patch, scanPatch } from "./commands/edit.ts";
-import { parseJsonPatch } from "./patches/json_patch.ts";
-import { PatchError } from "./patches/limits.ts";
+} from "../../../storage/env/mod.ts";
+import type { BatchOperation, Database } from "../api/database.ts";
+import { isFieldArithmetic, type Patch, scanPatch } from "../commands/edit.ts";
+import { parseJsonPatch } from "../patches/json_patch.ts";
+import { PatchError } from "../patches/limits.ts";
 
 /** Dependencies of {@linkcode patchedSizesOf}. */
 export interface SizeSource extends Pick<Database, "get"> {

@@ -1,0 +1,258 @@
+/**
+ * The rules of every protocol feature: when a node may use it, and which nodes it keeps from joining.
+ *
+ * A replica stops at a command that it cannot decode, and an unreachable member may run any version. Each row
+ * chooses between waiting for that member and risking that it stops until it is upgraded. `feature_gate.ts` applies
+ * the rows to proposals and joins.
+ *
+ * @module
+ */
+import type { Feature } from "../../consensus/mod.ts";
+import { type FeatureSources, knownOlderMember } from "./features.ts";
+import { type AdminGroup, type ClusterParts, shardsOf } from "./parts.ts";
+import { isThread, votingMembers } from "./state/machines.ts";
+import { wasRestored } from "./state/meta_state.ts";
+import { olderShardCountMax } from "./state/shards_state.ts";
+
+/**
+ * The members that must support a feature before a node uses it.
+ *
+ * | Policy | Until the feature is in use | From then on |
+ * | --- | --- | --- |
+ * | `peer` | The receiver of the message; the sender calls `peerSupports` | The same |
+ * | `all` | All members | The same |
+ * | `all_then_seen` | All members | Those seen since this node started |
+ * | `all_then_reachable` | All members | The reachable ones |
+ * | `all_then_none` | All members | None |
+ * | `reachable` | The reachable members | The same |
+ *
+ * Prefer `all` for work that can wait or has a fallback, and `all_then_none` with `isRecorded` for client operations.
+ */
+type Policy =
+  | "peer"
+  | "all"
+  | "all_then_seen"
+  | "all_then_reachable"
+  | "all_then_none"
+  | "reachable";
+
+/** What a node knows of the members and of the data. Without the latter, a feature counts as unused. */
+export type GateSources =
+  & FeatureSources
+  & Pick<ClusterParts, "hasCatalog" | "hasLinks" | "usesExactJson" | "hasCompoundUnique">
+  & { readonly metaGroup: Pick<AdminGroup, "membership"> };
+
+/** A sign that the cluster has used a feature. */
+interface Use {
+  /** Proves it, for both the policy and joins. */
+  isInUse?(sources: GateSources, feature: Feature): boolean | undefined;
+  /** Cannot rule it out. This keeps older nodes from joining, but does not relax the policy. */
+  mayBeInUse?(parts: ClusterParts): boolean | undefined;
+  /** Completes "NAME runs an older version, …". Null if this sign alone refuses no join. */
+  readonly joinRefusal: string | null;
+}
+
+/** The rules of one feature. */
+export interface FeatureRule {
+  readonly policy: Policy;
+  /** Empty if the feature leaves nothing behind that a joining node must understand. */
+  readonly uses: readonly Use[];
+  /** Builds the error message from a reason such as "n3 is unreachable". Absent if the callers word it, or fall back. */
+  message?(reason: string): string;
+  /** The first use is committed to the meta group. From then on, nodes of an older protocol cannot join. */
+  readonly isRecorded?: true;
+  /** The proposer selects it by the policy, so only a reachable older member rejects a command that has it. */
+  readonly isPreselected?: true;
+  /** This node supports it even with an older `--peer-protocol`. */
+  readonly exemptsSelf?: true;
+}
+
+const betweenPeers: FeatureRule = { policy: "peer", uses: [] };
+
+/** One row per feature. A join is refused with the message of the first use that applies. */
+export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
+  heartbeatNotes: betweenPeers,
+  batchedCalls: betweenPeers,
+  followerLoad: betweenPeers,
+  batchedReads: betweenPeers,
+  decodedSecret: betweenPeers,
+  pushedLogEnds: betweenPeers,
+  unchangedReports: betweenPeers,
+  relay: betweenPeers,
+  flushRequests: betweenPeers,
+  processIds: betweenPeers,
+  endorsements: betweenPeers,
+  abandonedInAnswers: betweenPeers,
+  cleanStop: betweenPeers,
+
+  archives: { policy: "reachable", uses: [] },
+  extendedMutations: { policy: "reachable", uses: [] },
+  ttlRenewal: { policy: "reachable", uses: [] },
+  rangeDeleteWithin: { policy: "reachable", uses: [] },
+  outlastingParts: { policy: "all", uses: [] },
+  // Only the voters of the shard in question are checked.
+  evenLeaders: { policy: "reachable", uses: [] },
+  // An older member would return a wrong ID when it extends a last attempt.
+  lastAttempts: { policy: "reachable", uses: [], exemptsSelf: true },
+  totals: {
+    policy: "reachable",
+    uses: [],
+    message: (reason) =>
+      `Cannot compute totals or group by several fields: ${reason}; upgrade it first`,
+  },
+  // These two are recorded as `patches`, which came with the same protocol version.
+  valueChecks: { policy: "reachable", uses: [] },
+  rangeChecks: { policy: "reachable", uses: [] },
+  // The row of `resumableResharding` covers the joins of these two.
+  resharding: { policy: "all", uses: [] },
+  placement: {
+    policy: "all",
+    uses: [],
+    message: (reason) => `${reason}, and all members must support shard placement`,
+  },
+  // An older member would never become ready as a reserve, and as a leader it would promote all reserves.
+  reserves: { policy: "all_then_seen", uses: [{ isInUse: hasReserves, joinRefusal: null }] },
+
+  resumableResharding: {
+    policy: "all",
+    uses: [{
+      isInUse: ({ machine }) => machine.state.shards !== undefined,
+      joinRefusal: "and shards were split, merged or moved",
+    }],
+    message: (reason) => `${reason}, and all members are needed to create shards`,
+  },
+  catalog: {
+    policy: "reachable",
+    uses: [{
+      isInUse: (parts) => parts.hasCatalog?.(),
+      joinRefusal: "and indexes or partitions were declared",
+    }],
+  },
+  links: {
+    policy: "reachable",
+    uses: [{ isInUse: (parts) => parts.hasLinks?.(), joinRefusal: "which does not support links" }],
+  },
+  // It must be possible to revoke a token while a member is down.
+  access: {
+    policy: "all_then_none",
+    uses: [{
+      isInUse: ({ machine }) => machine.state.access !== undefined,
+      joinRefusal: "which does not support permissions",
+    }],
+  },
+  reconciliation: {
+    policy: "all",
+    uses: [{
+      mayBeInUse: (parts) => parts.mayHaveDeclaredRules?.(),
+      joinRefusal: "which cannot read the changes of retention rules in this cluster",
+    }, {
+      isInUse: ({ machine }) => machine.state.reconciliation !== undefined,
+      joinRefusal: "and the cluster has had a forced recovery",
+    }],
+  },
+  // Waiting for an unreachable member could lose the writes in a pending log.
+  configurationImport: {
+    policy: "reachable",
+    uses: [{
+      isInUse: ({ machine }) => machine.state.standby?.imported !== undefined,
+      joinRefusal: "which cannot import the configuration of an archive",
+    }],
+  },
+  exactJson: {
+    policy: "all_then_reachable",
+    isPreselected: true,
+    uses: [{
+      isInUse: (parts) => parts.usesExactJson?.(),
+      joinRefusal: "which does not support the exact numbers in this cluster's counters or indexes",
+    }],
+    message: untilSupported("calculate exactly near or beyond 2^53"),
+  },
+  leases: {
+    policy: "all_then_none",
+    ...recorded("which does not support leases"),
+    message: untilSupported("use leases"),
+  },
+  patches: {
+    policy: "all_then_none",
+    ...recorded("which does not support patches, conditions or range checks", {
+      mayBeInUse: mayHaveRestoredPatches,
+      joinRefusal: "which may not read the link records that were restored",
+    }),
+    message: untilSupported("use patches, fields, keepTtl, conditions or range checks"),
+  },
+  // A member that is down may be the reason for the switchover.
+  switchover: {
+    policy: "reachable",
+    ...recorded("and the cluster has taken part in a switchover"),
+    message: (reason) => `A switchover needs peer protocol 16, and ${reason}`,
+  },
+  standbyControl: {
+    policy: "all",
+    ...recorded(null),
+    message: untilSupported("use the control of a standby"),
+  },
+  manyShards: {
+    policy: "all",
+    uses: [{
+      mayBeInUse: hasManyShards,
+      joinRefusal: `which supports ${olderShardCountMax} shards`,
+    }],
+    message: (reason) => `${reason}, which supports ${olderShardCountMax} shards`,
+  },
+  dataThreads: {
+    policy: "all_then_none",
+    uses: [{
+      isInUse: ({ machine }) => machine.state.members.some(isThread),
+      joinRefusal: "which does not support data threads",
+    }],
+    message: (reason) => `${reason}, and all members must support data threads`,
+  },
+  compoundUnique: {
+    policy: "all_then_reachable",
+    uses: [{
+      isInUse: (parts) => parts.hasCompoundUnique?.(),
+      joinRefusal: "which cannot enforce the unique indexes with several fields in this cluster",
+    }],
+    message: untilSupported("create a unique index with several fields"),
+  },
+  rounds: {
+    policy: "all",
+    uses: [{
+      mayBeInUse: (parts) => parts.mayHaveRounds?.(),
+      joinRefusal: "which cannot apply the cross-shard transactions of this cluster",
+    }],
+  },
+};
+
+/** Returns the columns of a feature whose first use is committed to the meta group. */
+function recorded(
+  joinRefusal: string | null,
+  ...otherUses: Use[]
+): Pick<FeatureRule, "isRecorded" | "uses"> {
+  const isInUse: Use["isInUse"] = ({ machine }, feature) =>
+    machine.state.features?.includes(feature);
+  return { isRecorded: true, uses: [{ isInUse, joinRefusal }, ...otherUses] };
+}
+
+function untilSupported(action: string): (reason: string) => string {
+  return (reason) => `Cannot ${action} until all members support it: ${reason}`;
+}
+
+function hasReserves({ machine, metaGroup }: GateSources): boolean {
+  const { learners } = metaGroup.membership;
+  return votingMembers(machine.state.members).some(({ nodeId }) => learners.includes(nodeId));
+}
+
+/** An archive keeps the marks of patches in linked keys, but not the record that patches were used. */
+function mayHaveRestoredPatches(parts: ClusterParts): boolean {
+  const { state } = parts.machine;
+  return (wasRestored(state) || state.standby !== undefined) && parts.hasLinks?.() === true &&
+    knownOlderMember(parts, "patches") === undefined;
+}
+
+/** Counts the shards that a running split will add. */
+function hasManyShards(parts: ClusterParts): boolean {
+  const { current, job } = shardsOf(parts);
+  const addedCount = job === undefined ? 0 : Math.max(0, job.ranges.length - job.sources.length);
+  return current.length + addedCount > olderShardCountMax;
+}

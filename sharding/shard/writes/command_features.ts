@@ -1,0 +1,45 @@
+/**
+ * Finds the protocol features that a command needs, and enables them.
+ *
+ * @module
+ */
+import type { Feature } from "../../../consensus/mod.ts";
+import type { Command } from "../api/database.ts";
+import type { ClusterFeatures } from "../api/features.ts";
+import { featureOfChecks } from "../commands/check.ts";
+import { isEdit } from "../commands/edit.ts";
+import { featureFor } from "../commands/mutation.ts";
+import { declaresCompoundUnique, isExactDeclaration } from "../model/declarations.ts";
+import { bringsDerivedWrites } from "./derived_commands.ts";
+
+/** Returns the protocol feature that all members need for a command, if any. */
+export function featureOf(command: Command): Feature | undefined {
+  if (command.kind === "link" || command.kind === "resolve") return "links";
+  if (command.kind === "declare") {
+    if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
+    if (isExactDeclaration(command.declaration)) return "exactJson";
+    return command.declaration.action === "set_links" ? "links" : "catalog";
+  }
+  if (command.kind !== "transaction") return undefined;
+  return featureOfChecks(command.checks) ?? featureFor(command.mutations);
+}
+
+/** Returns whether a command has an edit, a condition on a value or a range check. */
+export function isUpdate(command: Command): boolean {
+  return command.kind === "transaction" &&
+    (featureOfChecks(command.checks) !== undefined || command.mutations.some(isEdit));
+}
+
+/** Records the first use of a command's features. Returns undefined if there is nothing to wait for. */
+export function enableFeatures(
+  command: Command,
+  features: ClusterFeatures,
+  deadlineMs: number,
+): Promise<unknown> | undefined {
+  const feature = featureOf(command);
+  if (feature === undefined) return undefined;
+  const own = features.enable(feature, deadlineMs);
+  if (feature === "patches" || !(isUpdate(command) || bringsDerivedWrites(command))) return own;
+  const updates = features.enable("patches", deadlineMs);
+  return own && updates ? Promise.all([own, updates]) : own ?? updates;
+}

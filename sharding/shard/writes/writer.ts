@@ -1,0 +1,307 @@
+/**
+ * The write half of a database: checks a command, selects the semantics that all members support, and passes it to
+ * the leader (`replica/leader.ts`).
+ *
+ * @module
+ */
+import { type ByteWriter, type Clock, invariant } from "../../../storage/env/mod.ts";
+import type {
+  BatchOperation,
+  BatchOperationResult,
+  BatchOptions,
+  Command,
+  CommandResult,
+  Database,
+  KeyRange,
+  RequestIdentity,
+  WriteOptions,
+} from "../api/database.ts";
+import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
+import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
+import { encodeCommand, footprint, freesRoom, refusalOf } from "../commands/command.ts";
+import {
+  firstKey,
+  type Footprint,
+  type ProbedReplica,
+  probeInSlices,
+} from "../commands/footprint.ts";
+import { involvesLease, withAttachments } from "../leases/attachment.ts";
+import type { LeaseGateway } from "../leases/gateway.ts";
+import { checkKept } from "../model/abandoned_span.ts";
+import { ShardError } from "../model/errors.ts";
+import { toShardError } from "../model/failures.ts";
+import { type Attempt, type Repair, retryingAfter } from "../model/repair_retry.ts";
+import { WriterTexts } from "../model/value.ts";
+import type { Leader } from "../replica/leader.ts";
+import type { ReadGate } from "../replica/read_gate.ts";
+import type { ReplicaView } from "../replica/replica_view.ts";
+import { commandOfOperation, runBatch } from "./batch.ts";
+import { enableFeatures, featureOf, isUpdate } from "./command_features.ts";
+import { hasDerivable, withDerivedWrites } from "./derived_commands.ts";
+import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
+import { inOrderOfKeys, type KeyOrder } from "./key_order.ts";
+
+/** Longest wait for all shards to apply a retention rule that has committed. */
+const ruleSettledMsMax = 1_000;
+
+/** Dependencies of a {@linkcode CommandWriter}. */
+export interface CommandWriterConfig {
+  readonly replica: ReplicaView;
+  readonly leader: Pick<Leader, "run">;
+  readonly gate: Pick<ReadGate, "version">;
+  readonly clock: Clock;
+  readonly valueSizeBytesMax: number;
+  /** The name of this node, which is stored with the writer of each value. */
+  readonly nodeName: string;
+  /** Absent in a database that serves no clients. */
+  readonly leases?: LeaseGateway;
+  /** Absent in a database that serves no clients. */
+  readonly features?: ClusterFeatures;
+  readonly repair?: Repair;
+  hasSeveralShards?(): boolean;
+  /** Says why the cluster rejects writes while it follows an archive. Undefined if it follows none. */
+  standbyReason?(): string | undefined;
+  /** Returns the error for new writes and watches once a switchover has fenced all shards. */
+  switchoverRefusal?(): ShardError | undefined;
+  /** Returns an identity for a command that needs one, since its keys are in several shards. */
+  identify?(touched: Footprint): RequestIdentity | undefined;
+}
+
+/** The reads that writes depend on. */
+interface Reader extends Pick<Database, "get" | "catalog" | "hold"> {
+  /** Returns whether a request has an idempotency record. @param key The first key of its command. */
+  remembers(
+    key: string,
+    options: { readonly id: Uint8Array; readonly deadlineMs: number },
+  ): Promise<boolean>;
+}
+
+/** Runs the commands, batches and lease requests that one node receives. */
+export class CommandWriter {
+  readonly #config: CommandWriterConfig;
+  readonly #reader: Reader;
+  readonly #features: ClusterFeatures;
+  readonly #attempt: Attempt;
+  readonly #writers: WriterTexts;
+
+  constructor(config: CommandWriterConfig, reader: Reader) {
+    this.#config = config;
+    this.#reader = reader;
+    this.#features = config.features ?? uncheckedFeatures;
+    this.#attempt = retryingAfter(config.repair);
+    this.#writers = new WriterTexts(config.nodeName);
+  }
+
+  /** Runs a command through the log. Its range checks must be validated (`range_transactions.ts`). */
+  run(command: Command, options: WriteOptions): Promise<CommandResult> {
+    const inexact = hasArithmetic(command) ? this.#features.refusal("exactJson") : undefined;
+    if (inexact !== undefined) return this.#runInexact(command, options, inexact);
+    const refusal = this.#refusalOf(command, options);
+    return refusal === undefined
+      ? this.#propose(command, options)
+      : this.#refuse(command, options, { refusal });
+  }
+
+  /** See `Database.batch`. */
+  batch(
+    operations: readonly BatchOperation[],
+    options: BatchOptions,
+  ): Promise<readonly BatchOperationResult[]> {
+    const inexact = operations.some((one) => "operand" in one)
+      ? this.#features.refusal("exactJson")
+      : undefined;
+    if (inexact === undefined) return this.#batch(operations, options);
+    return this.#refusingToRound(operations.map(commandOfOperation), options, inexact)
+      .then((guarded) => this.#batch(operations, guarded));
+  }
+
+  /** See `Database.lease`. */
+  lease(request: LeaseRequest, options: { readonly deadlineMs: number }): Promise<LeaseResult> {
+    const { leases } = this.#config;
+    invariant(leases !== undefined, "A database that serves clients has leases");
+    const standby = this.standbyRefusal("use leases");
+    if (standby !== undefined) return Promise.reject(standby);
+    return this.#attempt(options, () => leases.call(request, options.deadlineMs));
+  }
+
+  /** Returns the error for an action that is not allowed while the cluster follows an archive. */
+  standbyRefusal(action: string): ShardError | undefined {
+    const reason = this.#config.standbyReason?.();
+    return reason === undefined
+      ? undefined
+      : new ShardError("standby", `Cannot ${action}: ${reason}`);
+  }
+
+  #batch(
+    operations: readonly BatchOperation[],
+    options: BatchOptions,
+  ): Promise<readonly BatchOperationResult[]> {
+    const propose = inOrderOfKeys((command, writeOptions, order) =>
+      this.#propose(command, writeOptions, order)
+    );
+    return runBatch(operations, options, {
+      clock: this.#config.clock,
+      get: (key, readOptions) => this.#reader.get(key, readOptions),
+      hold: async (holder, keys) => {
+        const fresh = () => this.#config.gate.version({ ...options, keys });
+        return this.#reader.hold(holder, { version: await this.#attempt(options, fresh), keys });
+      },
+      propose: (command, writeOptions) => {
+        const refusal = this.#refusalOf(command, writeOptions);
+        return refusal === undefined
+          ? propose(command, writeOptions)
+          : this.#refuse(command, writeOptions, { refusal, propose });
+      },
+    });
+  }
+
+  /** Runs arithmetic with doubles, unless it could round. */
+  #runInexact(command: Command, options: WriteOptions, message: string): Promise<CommandResult> {
+    return this.#refusingToRound([command], options, message).then((guarded) => {
+      const refusal = this.#refusalOf(command, guarded);
+      return refusal === undefined
+        ? this.#propose(command, options)
+        : this.#refuse(command, options, { refusal });
+    });
+  }
+
+  #refusingToRound<Options extends WriteOptions>(
+    commands: readonly Command[],
+    options: Options,
+    message: string,
+  ): Promise<Options> {
+    // One unavailable shard must leave time for the operations on the others.
+    const deadlineMs = (this.#config.clock.monotonicMs() + options.deadlineMs) / 2;
+    return refusingToRound(commands, options, { database: this.#reader, message, deadlineMs });
+  }
+
+  #refusalOf(command: Command, options: WriteOptions): Error | undefined {
+    return this.#config.switchoverRefusal?.() ?? options.refusalOf?.(command);
+  }
+
+  /** Rejects a command, except the retry of an applied request, which gets its result from the log. */
+  #refuse(
+    command: Command,
+    options: WriteOptions,
+    { refusal, propose = this.#propose.bind(this) }: {
+      readonly refusal: Error;
+      readonly propose?: (command: Command, options: WriteOptions) => Promise<CommandResult>;
+    },
+  ): Promise<CommandResult> {
+    const { request, deadlineMs } = options;
+    if (request === undefined) return Promise.reject(refusal);
+    const key = firstKey(footprint(withAttachments(command)));
+    return this.#reader.remembers(key, { id: request.id, deadlineMs })
+      .then((isRepeat) => isRepeat ? propose(command, options) : Promise.reject(refusal));
+  }
+
+  /** Routes an accepted command. One that needs no newer feature and no lease is submitted directly. */
+  #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+    if (given.kind === "retention") return this.#setRetention(given, options);
+    const command = hasDerivable(given) && (this.#features.isInUse("patches") || isUpdate(given))
+      ? withDerivedWrites(given)
+      : given;
+    const isPlain = featureOf(command) === undefined && !involvesLease(command);
+    return isPlain || this.standbyRefusal("write")
+      ? this.#submit(command, options, order)
+      : this.#submitWhenReady(command, options, order);
+  }
+
+  /** Submits a command once its features are enabled, through the lease gateway if it concerns leases. */
+  #submitWhenReady(
+    command: Command,
+    options: WriteOptions,
+    order?: KeyOrder,
+  ): Promise<CommandResult> {
+    const enabling = enableFeatures(command, this.#features, options.deadlineMs);
+    const leases = isLinking(command) || involvesLease(command) ? this.#config.leases : undefined;
+    if (enabling === undefined && leases === undefined) {
+      return this.#submit(command, options, order);
+    }
+    // It may wait, or run twice. The next command on its key must not overtake it.
+    if (order?.own !== undefined) order.own.isElsewhere = true;
+    const submit = (ready: Command, final: WriteOptions) => this.#submit(ready, final, order);
+    const proceed = () =>
+      leases === undefined ? submit(command, options) : this.#attempt(
+        options,
+        () => leases[isLinking(command) ? "link" : "write"](command, options, submit),
+      );
+    return enabling?.then(proceed, (error) => Promise.reject(toShardError(error))) ?? proceed();
+  }
+
+  /** Changes a retention rule in all shards. */
+  async #setRetention(
+    command: Extract<Command, { kind: "retention" }>,
+    options: WriteOptions,
+  ): Promise<CommandResult> {
+    if (!this.#config.hasSeveralShards?.() || this.standbyRefusal("write")) {
+      return await this.#submit(command, options);
+    }
+    const { deadlineMs } = options;
+    if (!this.#features.isAvailable("reconciliation")) {
+      // The shards change one by one, so an unavailable one must fail the request before any has changed.
+      await this.#reader.catalog({ deadlineMs });
+      return await this.#submit(command, options);
+    }
+    const { prefix, rule } = command;
+    const declaration = { action: "set_retention", prefix, rule } as const;
+    const result = await this.#submit({ kind: "declare", declaration }, options);
+    // The other shards apply it after the decision. It is committed even if this wait for them fails.
+    const settledMs = Math.min(deadlineMs, this.#config.clock.monotonicMs() + ruleSettledMsMax);
+    await this.#reader.catalog({ deadlineMs: settledMs }).catch((error) => {
+      if (!(error instanceof ShardError)) throw error;
+    });
+    return result;
+  }
+
+  /** Validates a command and passes it to the leader. */
+  #submit(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+    const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
+      this.#features.isAvailable("exactJson");
+    const command = isExact ? withExactNumbers(given) : given;
+    const standby = this.standbyRefusal("write");
+    if (standby !== undefined) return Promise.reject(standby);
+    const { valueSizeBytesMax, leader, gate } = this.#config;
+    const refusal = refusalOf(command, valueSizeBytesMax);
+    if (refusal !== undefined) return Promise.resolve(refusal);
+    const feature = featureOf(command);
+    const unsupported = feature && this.#features.commandRefusal(feature);
+    if (unsupported !== undefined) return Promise.reject(new ShardError("upgrading", unsupported));
+    const touched = footprint(command);
+    const { past } = touched;
+    const { deadlineMs } = options;
+    const request = options.request ?? this.#config.identify?.(touched);
+    const writer = this.#writers.of(options.writer ?? "", options.label);
+    const context = { request, writer, valueSizeBytesMax };
+    const encode = (out: ByteWriter) => encodeCommand(out, command, context);
+    const offer = {
+      encode,
+      touched,
+      probe: (replica: ProbedReplica, clock: Clock) =>
+        probeInSlices(touched, { request, replica, clock }),
+      reach: past === undefined ? undefined : () => {
+        const freshness = { kind: "linearizable", sessionVersion: past.version } as const;
+        return gate.version({ deadlineMs, freshness }, past.key);
+      },
+      isRemembered: request !== undefined,
+      within: request === undefined ? undefined : this.#withinOf(command),
+      freesRoom: freesRoom(command, touched),
+      own: order?.own,
+      before: order?.before,
+    };
+    return this.#attempt(options, () => {
+      if (past !== undefined) checkKept(this.#config.replica.abandoned, past.version);
+      return leader.run(offer, { deadlineMs });
+    });
+  }
+
+  /** Returns the range of the request that a deletion is a part of, if the members support it. */
+  #withinOf(command: Command): KeyRange | undefined {
+    if (command.kind !== "delete_range") return undefined;
+    return this.#features.isAvailable("rangeDeleteWithin") ? command.within : undefined;
+  }
+}
+
+function isLinking(command: Command): boolean {
+  return command.kind === "declare" && command.declaration.action === "set_links";
+}
