@@ -6,10 +6,13 @@
  * @module
  */
 import {
+  clientPolicyOf,
   type Command,
   type CommandResult,
   footprint,
+  hasCondition,
   type NewValue,
+  newValueOf,
   type RequestIdentity,
 } from "../node/mod.ts";
 import { itemType, openItem } from "../wire/queue_item.ts";
@@ -41,7 +44,7 @@ export function submit(
   const refusalOf = isInDoubt ? undefined : isMove ? quotas.refusalOfMove : quotas.refusalOf;
   const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });
   const isChecked = "checks" in command
-    ? command.checks.length > 0 || command.mutations.some((one) => "condition" in one)
+    ? command.checks.length > 0 || command.mutations.some(hasCondition)
     : "condition" in command && command.condition !== undefined;
   if (rights.isAll && !isChecked) return running;
   return running.then((result) => {
@@ -71,13 +74,8 @@ export function shownResult<Result extends CommandResult>(rights: Rights, result
   return isHidden ? { ...result, key: "", values: undefined } : result;
 }
 
-/** All other kinds are orders. */
-const kindsOfKeys: ReadonlySet<Command["kind"]> = new Set(
-  ["put", "delete", "delete_range", "transaction", "revert", "resolve"] as const,
-);
-
 function checkRights(rights: Rights, command: Command, isMove: boolean): void {
-  if (!kindsOfKeys.has(command.kind)) rights.checkPrefix("admin", "");
+  if (clientPolicyOf(command).access === "admin") rights.checkPrefix("admin", "");
   const { reads, writes, range, checkedRanges = [] } = footprint(command);
   // A stamped key begins with the key that its mutation names, and so lies under the same prefixes.
   for (const key of writes) rights.checkKey("write", key);
@@ -88,7 +86,8 @@ function checkRights(rights: Rights, command: Command, isMove: boolean): void {
   if (command.kind === "put") checkItem(rights, command.value);
   if (command.kind !== "transaction") return;
   for (const mutation of command.mutations) {
-    if ("value" in mutation) checkItem(rights, mutation.value);
+    const value = newValueOf(mutation);
+    if (value !== undefined) checkItem(rights, value);
   }
 }
 

@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { type Command, hashCount, type Quota, type ShardBytes } from "../node/mod.ts";
+import {
+  clientPolicyOf,
+  type Command,
+  hashCount,
+  type Quota,
+  type ShardBytes,
+} from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
 import { formatSize } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
@@ -141,24 +147,9 @@ export class Quotas {
 function refusalUnder(quotas: readonly Quota[]): Quotas["refusalOf"] {
   const full = quotas.map((quota) => ({ prefix: quota.prefix, error: exceeded(quota) }));
   return full.length === 0 ? undefined : (command) => {
-    const keys = keysAddedTo(command);
+    const keys = clientPolicyOf(command).quotaKeys(command);
     return full.find(({ prefix }) => keys.some((key) => key.startsWith(prefix)))?.error;
   };
-}
-
-/** Returns the keys to which a command adds a value. A `touch` writes the value again. */
-function keysAddedTo(command: Command): readonly string[] {
-  switch (command.kind) {
-    case "put":
-    case "revert":
-      return [command.key];
-    case "resolve":
-      return command.take === "lost" ? [command.key] : [];
-    case "transaction":
-      return command.mutations.filter(({ op }) => op !== "delete").map(({ key }) => key);
-    default:
-      return [];
-  }
 }
 
 function exceeded({ prefix, sizeBytesMax: limit }: Quota): RequestError {

@@ -115,9 +115,16 @@ export type { NodeClusterConfig } from "./node_config.ts";
 export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
 export type { WriterNames } from "../../sharding/shard/model/value.ts";
-export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation.ts";
+export type { Mutation } from "../../sharding/shard/commands/mutation.ts";
 export {
-  editSizeOf,
+  hasCondition,
+  hasNumber,
+  mayAttach,
+  newValueOf,
+  payloadSizeOf,
+  traitsOf,
+} from "../../sharding/shard/commands/mutation_traits.ts";
+export {
   type FieldArithmetic,
   isEdit,
   type Patch,
@@ -134,7 +141,7 @@ export {
 } from "../../sharding/shard/patches/limits.ts";
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
-export { footprint } from "../../sharding/shard/commands/command.ts";
+export { clientPolicyOf, footprint } from "../../sharding/shard/commands/command.ts";
 export { filterOf } from "../../sharding/shard/commands/value_check.ts";
 export { commandOfOperation } from "../../sharding/shard/writes/batch.ts";
 export type * from "../../sharding/shard/api/database.ts";

@@ -6,7 +6,7 @@
 import { type ByteWriter, latin1Decode, type Random } from "../../storage/env/mod.ts";
 import type { RequestIdentity } from "../shard/api/database.ts";
 import {
-  type CommandName,
+  commandPolicyOf,
   encodeCommand,
   footprint,
   freesRoom,
@@ -20,14 +20,6 @@ import { isUncertain } from "../shard/model/failures.ts";
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { Offer } from "../shard/replica/leader.ts";
 import type { SpannedShard } from "./transaction_plan.ts";
-
-/** Steps that release locks. */
-const urgentKinds: ReadonlySet<CommandName> = new Set([
-  "decide",
-  "settle",
-  "decide_member",
-  "settle_round",
-]);
 
 /** Returns a name for an attempt that is never used twice. It begins with the id of its home's group. */
 export function drawName(random: Random, homeId: number): string {
@@ -44,6 +36,7 @@ export function offerOf(
 ): Offer {
   const touched = footprint(command);
   const { request, writer } = context;
+  const { commitPhase } = commandPolicyOf(command);
   return {
     encode: (out: ByteWriter) =>
       encodeCommand(out, command, { request, writer, valueSizeBytesMax: 0 }),
@@ -52,7 +45,7 @@ export function offerOf(
     isRemembered: false,
     freesRoom: freesRoom(command, touched),
     isStep: true,
-    isUrgent: urgentKinds.has(command.kind),
+    isUrgent: commitPhase === "decide" || commitPhase === "settle",
     ...options,
   };
 }

@@ -8,6 +8,7 @@ import { buildProgram } from "../../server/cli/program.ts";
 import { fakeIo } from "../server/cli/harness.ts";
 import { brokenLinks, missingFiles, missingTasks, missingVerbs } from "./document_rules.ts";
 import { unmatchedGuarantees } from "./guarantee_rules.ts";
+import { strayMutationBranches } from "./mutation_rules.ts";
 import { readFacts } from "./source_facts.ts";
 import {
   deadExports,
@@ -46,6 +47,10 @@ const rules: { name: string; find: () => string[] }[] = [
   { name: "no check is suppressed", find: () => suppressedChecks(tree) },
   { name: "no path of one machine", find: () => machinePaths(tree) },
   { name: "every package is used", find: () => unusedPackages(tree, facts()) },
+  {
+    name: "only listed files branch on a mutation's kind",
+    find: () => strayMutationBranches(tree),
+  },
   { name: "links lead somewhere", find: () => brokenLinks(tree) },
   { name: "guarantees and their tests cite the same IDs", find: () => unmatchedGuarantees(tree) },
   { name: "files named in documents exist", find: () => missingFiles(tree) },

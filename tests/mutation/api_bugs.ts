@@ -104,8 +104,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a member with an older program gets a command that it stops at",
     file: "sharding/shard/commands/mutation.ts",
-    find: "basicOps.includes(op)",
-    replace: "op !== undefined",
+    find: "newest < 0 ?",
+    replace: "newest < Infinity ?",
     tests: ["tests/server/node/node_test.ts"],
   },
   {

@@ -13,8 +13,8 @@ export const patchBugs: readonly PlantedBug[] = [
   {
     name: "patch: an edit drops the TTL",
     file: "sharding/shard/commands/edit.ts",
-    find: "expiry: expiresAtOf(current, 0, current.length),",
-    replace: "",
+    find: "lifetimeAfter(edit, current, version)",
+    replace: "lifetimeAfter(edit, undefined, version)",
     tests: routes,
   },
   {
@@ -62,8 +62,8 @@ export const patchBugs: readonly PlantedBug[] = [
   {
     name: "patch: a returned document has no place among the reads of several shards",
     file: "sharding/shard/commands/part.ts",
-    find: 'list === "reads" || isReturned',
-    replace: 'list === "reads"',
+    find: 'resultOf(mutation) === "document"',
+    replace: "false",
     tests: ["tests/sharding/router/edits_test.ts"],
   },
 ];

@@ -10,10 +10,12 @@
 import { InvariantError } from "../../../storage/env/mod.ts";
 import type { AppContext } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
-import { documentForm, isInvalidJson } from "../../node/mod.ts";
+import { documentForm, isInvalidJson, type NewValue, traitsOf } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
 import type { EnqueuingTransaction } from "./queue_enqueue.ts";
+
+type Write = EnqueuingTransaction["mutations"][number];
 
 const readKeyCountMax = 16;
 const readMsMax = 500;
@@ -32,14 +34,14 @@ const allowances = new WeakMap<AppContext, Allowance>();
 /** Examines the keys that a committed transaction has appended to. Returns undefined at once if there are none. */
 export function warnOfBrokenJson(
   exchange: Exchange,
-  mutations: EnqueuingTransaction["mutations"],
+  mutations: readonly Write[],
   version: number,
 ): Promise<unknown> | undefined {
-  if (!mutations.some(({ op }) => op === "append")) return undefined;
+  if (!mutations.some(isAppend)) return undefined;
   const nowMs = exchange.context.clock.monotonicMs();
   const allowance = allowanceAt(nowMs, exchange.context);
   if (allowance.keyCount <= 0 || allowance.parsedBytes <= 0) return undefined;
-  const appends = mutations.filter((one) => one.op === "append");
+  const appends = mutations.filter(isAppend);
   const ofJson = new Set(appends.filter(({ value }) => isJson(value)).map(({ key }) => key));
   const keys = [...new Set([...ofJson, ...appends.map(({ key }) => key)])].slice(
     0,
@@ -52,6 +54,10 @@ export function warnOfBrokenJson(
       examine(exchange, { key, version, deadlineMs, allowance, isLikelyJson: ofJson.has(key) })
     ),
   );
+}
+
+function isAppend(write: Write): write is Write & { readonly value: NewValue } {
+  return traitsOf(write)?.writes === "suffix";
 }
 
 function allowanceAt(nowMs: number, context: AppContext): Allowance {

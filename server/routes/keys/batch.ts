@@ -10,9 +10,7 @@ import {
   type BatchOperation,
   type BatchOperationResult,
   commandOfOperation,
-  type Condition,
-  editSizeOf,
-  isEdit,
+  traitsOf,
 } from "../../node/mod.ts";
 import {
   invariant,
@@ -34,19 +32,9 @@ import {
 } from "../../middleware/large_messages.ts";
 import { type Route, route, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
-import { entryObject, keyJson, readValue, storedJson, valueFields } from "../../wire/entries.ts";
-import {
-  list,
-  readFields,
-  refuseFields,
-  required,
-  schemaOf,
-  textField,
-  ttl,
-  unreadable,
-  word,
-} from "../../wire/fields.ts";
-import { keyDetails, keyFields, readKey } from "../../wire/keys.ts";
+import { entryObject, keyJson, storedJson } from "../../wire/entries.ts";
+import { list, readFields, required, schemaOf } from "../../wire/fields.ts";
+import { keyDetails } from "../../wire/keys.ts";
 import {
   batchAnswerSizeBytesMax,
   batchOperationCountMax,
@@ -61,11 +49,11 @@ import {
   versionstamp,
 } from "../../wire/schemas.ts";
 import { freshnessQuery } from "../../wire/parameters.ts";
-import { parseConditionVersion, versionstampText } from "../../wire/times.ts";
+import { versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
-import { checkEditFields, editFields, readPatch } from "./edits.ts";
+import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
   type BatchEnqueue,
   type Enqueue,
@@ -75,27 +63,10 @@ import {
   readEnqueue,
   withBatchEnqueues,
 } from "./queue_enqueue.ts";
-import { readArithmetic, readTouch } from "./transaction.ts";
 import { responseNumber } from "../../wire/numbers.ts";
-import { lease } from "../../wire/leases.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
 
-const operationFields = {
-  op: required(word("get", "set", "delete", "add", "min", "max", "touch", "merge", "patch")),
-  ...keyFields,
-  ...valueFields,
-  ...editFields,
-  ttl,
-  window: ttl,
-  lease,
-  ifMatch: textField<Condition>("* or a versionstamp", (given) => {
-    if (given === "*") return { kind: "exists" };
-    const version = parseConditionVersion(given);
-    return version === undefined ? undefined : { kind: "version", versions: [version] };
-  }),
-  ifNoneMatch: word("*"),
-};
 const batchFields = {
   operations: required(
     list({ anyOf: [schemaOf(operationFields), enqueueSchema] }, batchOperationCountMax),
@@ -214,65 +185,8 @@ function readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | En
         throw error;
       }
     },
-    (one) =>
-      one instanceof RequestError
-        ? Infinity
-        : one.op === "set" || one.op === "enqueue"
-        ? one.value.bytes.length
-        : isEdit(one)
-        ? editSizeOf(one)
-        : 0,
+    (one) => one instanceof RequestError ? Infinity : parsedSizeOf(one),
   );
-}
-
-function readOperation(given: unknown, where: string, sizeBytesMax: number): BatchOperation {
-  const fields = readFields(operationFields, given, where);
-  const { op, ttl: ttlMicros, ifMatch, ifNoneMatch, lease } = fields;
-  const key = readKey(fields, where);
-  checkEditFields(fields, where);
-  if (op !== "set") refuseFields(fields, where, ["lease"]);
-  switch (op) {
-    case "merge":
-    case "patch":
-      refuseFields(fields, where, ["ifNoneMatch"]);
-      return { ...readPatch({ ...fields, op }, { key, where, sizeBytesMax }), condition: ifMatch };
-    case "get":
-    case "delete":
-      refuseFields(fields, where, [
-        "value",
-        "valueBase64",
-        "contentType",
-        "ttl",
-        "window",
-        "ifNoneMatch",
-      ]);
-      if (op === "delete") return { op, key, condition: ifMatch };
-      refuseFields(fields, where, ["ifMatch"]);
-      return { op, key };
-    case "set": {
-      refuseFields(fields, where, ["window"]);
-      if (ifMatch !== undefined && ifNoneMatch !== undefined) {
-        throw unreadable({ field: `${where}.ifNoneMatch` }, "it cannot be combined with ifMatch");
-      }
-      const value = {
-        ...readValue(fields, { where, sizeBytesMax }),
-        ttlMicros,
-        ...lease && { lease },
-      };
-      return {
-        op: fields.keepTtl ? "overwrite" : op,
-        key,
-        value,
-        condition: ifNoneMatch ? { kind: "absent" } : ifMatch,
-      };
-    }
-    case "touch":
-      refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);
-      return readTouch(fields, { key, where });
-    default:
-      refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);
-      return readArithmetic({ ...fields, op }, { key, where });
-  }
 }
 
 function isOperation<One>(one: One | RequestError): one is One {
@@ -371,11 +285,12 @@ function writeResult(
   const { version, deletedCount, numbers } = result.result;
   exchange.wroteKey(version, key);
   const versionstamp = versionstampText(version);
-  if (op === "delete") return { status: 200, deleted: deletedCount > 0, versionstamp };
   if (op === "transaction") {
     return { status: 200, id: enqueuedId(operation as BatchEnqueue, result.result), versionstamp };
   }
-  if (op === "touch") return { status: 200, touched: numbers?.[0] === 1, versionstamp };
+  const row = traitsOf(operation);
+  if (row?.writes === "tombstone") return { status: 200, deleted: deletedCount > 0, versionstamp };
+  if (row?.result === "found") return { status: 200, touched: numbers?.[0] === 1, versionstamp };
   return numbers === undefined
     ? { status: 200, versionstamp }
     : { status: 200, value: responseNumber(numbers[0], exchange.form), versionstamp };

@@ -7,7 +7,7 @@
  * @module
  */
 import type { Exchange } from "../../middleware/exchange.ts";
-import { isLinked, linksOf, policyOf } from "../../node/mod.ts";
+import { isLinked, linksOf, policyOf, traitsOf } from "../../node/mod.ts";
 import { keyText } from "../../wire/keys.ts";
 import { excerpt } from "../../wire/warnings.ts";
 import { CatalogCache } from "./catalog_cache.ts";
@@ -32,7 +32,7 @@ export function warnOfLinkedIncrements(
 }
 
 function isIncrement(write: Write): write is Required<Write> {
-  return write.op === "field_add";
+  return traitsOf(write)?.link.isUnsummedIncrement === true;
 }
 
 async function warn(exchange: Exchange, writes: readonly Write[]): Promise<void> {

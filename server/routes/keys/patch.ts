@@ -12,7 +12,7 @@ import { unreadable } from "../../wire/fields.ts";
 import { acceptPatch, mergeType, patchType } from "../../wire/forms.ts";
 import { written } from "../../wire/schemas.ts";
 import { identityOf, runCommand } from "./commands.ts";
-import { checkedPatch } from "./edits.ts";
+import { checkedPatch } from "./mutations.ts";
 import {
   answerStored,
   answerWritten,

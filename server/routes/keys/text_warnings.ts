@@ -14,6 +14,7 @@ import {
   type NewValue,
   parseIndexFields,
   prefixRange,
+  traitsOf,
   userKeyOf,
 } from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
@@ -56,7 +57,7 @@ export function warnOfJsonAsText(
 }
 
 function isSuspect(write: Write): write is SetWrite {
-  return (write.op === "set" || write.op === "overwrite") &&
+  return traitsOf(write)?.writes === "value" &&
     mayBeJsonAsText(write.value as NewValue);
 }
 

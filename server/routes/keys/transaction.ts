@@ -3,13 +3,7 @@
  *
  * @module
  */
-import {
-  editSizeOf,
-  type FieldArithmetic,
-  hasNumber,
-  isEdit,
-  type Mutation,
-} from "../../node/mod.ts";
+import { hasNumber, traitsOf } from "../../node/mod.ts";
 import { mapInSteps, runSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
@@ -20,19 +14,14 @@ import {
 } from "../../middleware/large_messages.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
-import { entryJson, entryObject, readValue, valueFields } from "../../wire/entries.ts";
+import { entryJson, entryObject } from "../../wire/entries.ts";
 import {
   type Field,
   list,
   readFields,
-  refuseFields,
-  required,
   ruleBroken,
   schemaOf,
-  ttl,
-  unreadable,
   type ValuesOf,
-  word,
 } from "../../wire/fields.ts";
 import { checkKey, keyFields, plainBytes, readKey } from "../../wire/keys.ts";
 import {
@@ -63,21 +52,12 @@ import {
 } from "./queue_enqueue.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
-import { checkEditFields, editFields, readPatch } from "./edits.ts";
-import { numberText, responseNumber } from "../../wire/numbers.ts";
-import { lease, leaseProblems } from "../../wire/leases.ts";
+import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";
+import { responseNumber } from "../../wire/numbers.ts";
+import { leaseProblems } from "../../wire/leases.ts";
 
 type Transaction = EnqueuingTransaction;
 
-const mutationFields = {
-  op: required(word("set", "delete", "add", "min", "max", "append", "touch", "merge", "patch")),
-  ...keyFields,
-  ...valueFields,
-  ...editFields,
-  ttl,
-  window: ttl,
-  lease,
-};
 const readSchema = { anyOf: [plainBytes.schema, schemaOf(keyFields)] };
 const labelPattern = /^[\x20-\x7e]{1,100}$/;
 const labelField: Field<string> = {
@@ -206,8 +186,10 @@ function resultsOf(
   mutations: Transaction["mutations"],
   numbers: readonly unknown[],
 ): readonly unknown[] {
-  const answered = mutations.filter((one) => one.op !== "enqueue" && hasNumber(one));
-  return numbers.map((number, at) => answered[at].op === "touch" ? number === 1 : number);
+  const answered = mutations.filter(hasNumber);
+  return numbers.map((number, at) =>
+    traitsOf(answered[at])?.result === "found" ? number === 1 : number
+  );
 }
 
 /** @throws {RequestError} for the first field that is wrong, by its path. */
@@ -224,12 +206,7 @@ function* readTransaction(
       (given, index) =>
         readEnqueue(exchange, given, `mutations[${index}]`) ??
           readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
-      (mutation) =>
-        isEdit(mutation)
-          ? editSizeOf(mutation)
-          : "value" in mutation
-          ? mutation.value.bytes.length
-          : 0,
+      parsedSizeOf,
     ),
     reads: reads.map((given, index) => readRead(given, `reads[${index}]`)),
   };
@@ -247,73 +224,4 @@ function readRead(given: unknown, where: string): string {
   const key = plainBytes.parse(given);
   if (key === undefined) throw ruleBroken({ field: where }, plainBytes);
   return checkKey(key);
-}
-
-function readMutation(given: unknown, where: string, sizeBytesMax: number): Mutation {
-  const fields = readFields(mutationFields, given, where);
-  const { op, ttl: ttlMicros, lease } = fields;
-  const key = readKey(fields, where);
-  checkEditFields(fields, where);
-  if (op !== "set" && op !== "append") refuseFields(fields, where, ["lease"]);
-  switch (op) {
-    case "merge":
-    case "patch":
-      return readPatch({ ...fields, op }, { key, where, sizeBytesMax });
-    case "set":
-    case "append":
-      refuseFields(fields, where, ["window"]);
-      return {
-        op: fields.keepTtl ? "overwrite" : op,
-        key,
-        value: { ...readValue(fields, { where, sizeBytesMax }), ttlMicros, ...lease && { lease } },
-      };
-    case "delete":
-      refuseFields(fields, where, ["value", "valueBase64", "contentType", "ttl", "window"]);
-      return { op, key };
-    case "touch":
-      return readTouch(fields, { key, where });
-    default:
-      return readArithmetic({ ...fields, op }, { key, where });
-  }
-}
-
-/** Reads a new time to live. @throws {RequestError} `invalid_request`. */
-export function readTouch(
-  fields: Omit<ValuesOf<typeof mutationFields>, "op">,
-  { key, where }: { readonly key: string; readonly where: string },
-): Extract<Mutation, { readonly op: "touch" }> {
-  refuseFields({ ...fields, op: "touch" }, where, [
-    "value",
-    "valueBase64",
-    "contentType",
-    "window",
-  ]);
-  if (fields.ttl === undefined) throw unreadable({ field: `${where}.ttl` }, "it is missing");
-  return { op: "touch", key, ttlMicros: fields.ttl };
-}
-
-type Arithmetic = Extract<Mutation, { readonly op: "add" | "min" | "max" }>;
-
-const fieldOps = { add: "field_add", min: "field_min", max: "field_max" } as const;
-
-/** Reads a change of a number. @throws {RequestError} `invalid_request`. */
-export function readArithmetic(
-  fields: Omit<ValuesOf<typeof mutationFields>, "op"> & Pick<Arithmetic, "op">,
-  { key, where }: { readonly key: string; readonly where: string },
-): Arithmetic | FieldArithmetic {
-  const { op, field, value, ttl: ttlMicros, window: windowMicros } = fields;
-  refuseFields(fields, where, ["valueBase64", "contentType"]);
-  const digits = numberText(value);
-  if (digits === undefined) {
-    throw unreadable({ field: `${where}.value` }, "it must be a number");
-  }
-  if (ttlMicros !== undefined && windowMicros !== undefined) {
-    throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
-  }
-  if (field !== undefined) return { op: fieldOps[op], key, field, digits, ttlMicros, windowMicros };
-  const operand = typeof value === "number"
-    ? { operand: value }
-    : { operand: Number(digits), digits };
-  if (windowMicros === undefined) return { op, key, ...operand, ttlMicros };
-  return { op, key, ...operand, windowMicros };
 }

@@ -108,6 +108,15 @@ function decodeAttempt(reader: ByteReader): Attempt {
 
 export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
   code: 9,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: true,
+    commitPhase: "prepare",
+    isForwardedAsStep: true,
+  },
   encode(out, { attempt, isPatient, part }) {
     encodeAttempt(out, attempt);
     out.u8(isPatient ? 1 : 0);
@@ -161,6 +170,15 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
 
 export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
   code: 10,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "decide",
+    isForwardedAsStep: false,
+  },
   encode(out, { attempt, validUntil, others, places, part }) {
     encodeAttempt(out, attempt);
     encodeVersion(out, validUntil === Infinity ? 0 : validUntil);
@@ -224,8 +242,16 @@ export function* writeDecided(
 
 export const settle: CommandKind<Settle> = {
   code: 11,
-  // Locks hold VACUUM up.
-  freesRoom: true,
+  policy: {
+    runsWhenCeded: true,
+    runsWhenFenced: true,
+    // Locks hold VACUUM up.
+    freesRoom: true,
+    waitsForRecovery: "content",
+    handlesLocks: true,
+    commitPhase: "settle",
+    isForwardedAsStep: true,
+  },
   encode(out, { name, version }) {
     out.latin1(name);
     encodeVersion(out, version);

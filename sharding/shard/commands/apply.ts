@@ -27,6 +27,7 @@ import {
   applyCommand,
   type CommandName,
   commandNames,
+  commandPolicyOf,
   decodeCommand,
   type DecodedCommand,
   footprint,
@@ -46,29 +47,6 @@ import type { LeaseWrite } from "../model/lease.ts";
 import { isWriteFenced } from "../model/write_fence.ts";
 
 const lengthSizeBytes = 4;
-
-/** Kinds of commands that a shard applies after it has ceded: they change no key and no rule. */
-const kindsOfCeded: ReadonlySet<CommandName> = new Set([
-  "advance",
-  "settle",
-  "settle_round",
-  "reshard",
-]);
-/** Kinds that a shard applies behind the fence of a switchover: they decide no write of a client. */
-const kindsOfFenced: ReadonlySet<CommandName> = new Set([
-  ...kindsOfCeded,
-  "build",
-  "claim",
-  "write_fence",
-]);
-/** Steps of cross-shard transactions that look at the locks themselves. */
-const lockingKinds: ReadonlySet<CommandName> = new Set([
-  "prepare",
-  "settle",
-  "prepare_round",
-  "decide_member",
-  "settle_round",
-]);
 
 /** Commands applied since the start, by kind, and what became of them. A part with only claims counts as `claim`. */
 export interface ApplyCounts extends Record<CommandName, number> {
@@ -224,7 +202,9 @@ export class Applier {
     commit.writer = writer;
     commit.request = request;
     this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
-    if (commit.tenure.cededAt > 0 && !kindsOfCeded.has(command.kind)) return { outcome: "blocked" };
+    if (commit.tenure.cededAt > 0 && !commandPolicyOf(command).runsWhenCeded) {
+      return { outcome: "blocked" };
+    }
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
     return request === undefined ? this.#evaluate(command) : this.#applyOnce(command, request);
   }
@@ -276,8 +256,13 @@ export class Applier {
 
   #evaluate(command: DecodedCommand["command"]): AppliedResult | Steps<AppliedResult> {
     const { locks, tenure } = this.#commit;
-    if (isWriteFenced(tenure) && !kindsOfFenced.has(command.kind)) return { outcome: "blocked" };
-    if (locks.size > 0 && !lockingKinds.has(command.kind) && locks.isBlocked(footprint(command))) {
+    if (isWriteFenced(tenure) && !commandPolicyOf(command).runsWhenFenced) {
+      return { outcome: "blocked" };
+    }
+    if (
+      locks.size > 0 && !commandPolicyOf(command).handlesLocks &&
+      locks.isBlocked(footprint(command))
+    ) {
       return { outcome: "blocked" };
     }
     const work = applyCommand(command, this.#commit);
@@ -297,8 +282,8 @@ export class Applier {
 }
 
 /** Returns the answer to a client's command that was on its way when the shard began to follow an archive. */
-function refusalOf({ kind }: DecodedCommand["command"]): AppliedResult {
-  if (kind === "decide" || lockingKinds.has(kind)) return { outcome: "blocked" };
+function refusalOf(command: DecodedCommand["command"]): AppliedResult {
+  if (commandPolicyOf(command).commitPhase !== "none") return { outcome: "blocked" };
   const reason = "Cannot write: the cluster has just begun to follow an archive";
   return { outcome: "invalid", key: "", reason };
 }

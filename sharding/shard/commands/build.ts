@@ -38,6 +38,15 @@ export interface Build {
 
 export const build: CommandKind<Build> = {
   code: 15,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: true,
+    freesRoom: false,
+    waitsForRecovery: "always",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
 
   encode(out, { indexVersion, keyCountMax, sizeBytesMax, position, start, end }) {
     for (const number of [indexVersion, keyCountMax, sizeBytesMax]) out.varint(number);

@@ -30,6 +30,15 @@ export interface Claim {
 
 export const claim: CommandKind<Claim> = {
   code: 0x80,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: true,
+    freesRoom: false,
+    waitsForRecovery: "always",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
 
   encode: (out, { notes }) => encodeClaimNotes(out, notes),
 

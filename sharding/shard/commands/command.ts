@@ -29,7 +29,7 @@ import { type Claim, claim } from "./claim.ts";
 import { declare } from "./declare.ts";
 import { deletion, rangeDeletion } from "./delete.ts";
 import { importing } from "./import.ts";
-import type { CommandContext, CommandKind } from "./kind.ts";
+import type { ClientPolicy, CommandContext, CommandKind, CommandPolicy } from "./kind.ts";
 import { link } from "./link.ts";
 import { partOf } from "./part.ts";
 import { put } from "./put.ts";
@@ -44,7 +44,7 @@ import { writeFence } from "./write_fence.ts";
 import type { Commit } from "./commit.ts";
 import type { Footprint } from "./footprint.ts";
 import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
-import { endsLease } from "./lease_mutation.ts";
+import { traitsOf } from "./mutation_traits.ts";
 
 /** Kinds of commands that clients ask for. */
 const clientKinds = {
@@ -138,6 +138,16 @@ function kindOf({ kind }: AnyCommand): AnyKind {
   return kinds[kind] as AnyKind;
 }
 
+/** Returns when a command may run. */
+export function commandPolicyOf({ kind }: { readonly kind: CommandName }): CommandPolicy {
+  return kinds[kind].policy;
+}
+
+/** Returns the permissions and quotas that apply to a client's command. */
+export function clientPolicyOf({ kind }: Command): ClientPolicy<Command> {
+  return clientKinds[kind].client as ClientPolicy<Command>;
+}
+
 /** Returns the answer to a command that no replica would accept; undefined for all others. */
 export function refusalOf(command: Command, valueSizeBytesMax: number): CommandResult | undefined {
   return kindOf(command).refusal?.(command, valueSizeBytesMax);
@@ -161,12 +171,12 @@ export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
     return deletesOnly(body) && (body.mutations.length > 0 || body !== command);
   }
   // A range is there to be deleted.
-  return kindOf(command).freesRoom === true || touched.range !== undefined;
+  return commandPolicyOf(command).freesRoom || touched.range !== undefined;
 }
 
 function deletesOnly(command: AnyCommand): boolean {
   return command.kind === "transaction" &&
-    command.mutations.every((one) => one.op === "delete" || (one.op === "lease" && endsLease(one)));
+    command.mutations.every((one) => traitsOf(one).runsOnFullDisk(one));
 }
 
 /** Applies a command, or returns the steps that do. */

@@ -34,7 +34,7 @@ import {
   withRule,
 } from "../model/retention_rules.ts";
 import {
-  type CommandKind,
+  type ClientCommandKind,
   durationMicrosMax,
   type Effects,
   type Evaluating,
@@ -53,9 +53,18 @@ const noWrites: Effects["writes"] = new Map();
 // On disk: never change.
 const reconciliationTag = "reconcile ";
 
-export const declare: CommandKind<Declare> & Evaluating<Declare> = {
+export const declare: ClientCommandKind<Declare> & Evaluating<Declare> = {
   code: 14,
-  freesRoom: true,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: true,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "admin", quotaKeys: () => [] },
 
   refusal({ declaration }) {
     if (declaration.action === "set_retention") {

@@ -22,7 +22,7 @@ import {
   userSpaceEnd,
 } from "../model/key_codec.ts";
 import {
-  type CommandKind,
+  type ClientCommandKind,
   decodeCondition,
   type Effects,
   encodeKeyed,
@@ -48,9 +48,18 @@ export interface DeleteRange {
   readonly within?: KeyRange;
 }
 
-export const deletion: CommandKind<Delete> = {
+export const deletion: ClientCommandKind<Delete> = {
   code: 2,
-  freesRoom: true,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: true,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "keys", quotaKeys: () => [] },
 
   encode: encodeKeyed,
 
@@ -81,59 +90,70 @@ export const deletion: CommandKind<Delete> = {
 /** A deletion of a range in the log. */
 export type LoggedRangeDeletion = DeleteRange;
 
-export const rangeDeletion: CommandKind<DeleteRange> & Evaluating<DeleteRange, Steps<Effects>> = {
-  code: 3,
-  freesRoom: true,
+export const rangeDeletion:
+  & ClientCommandKind<DeleteRange>
+  & Evaluating<DeleteRange, Steps<Effects>> = {
+    code: 3,
+    policy: {
+      runsWhenCeded: false,
+      runsWhenFenced: false,
+      freesRoom: true,
+      waitsForRecovery: "content",
+      handlesLocks: false,
+      commitPhase: "none",
+      isForwardedAsStep: false,
+    },
+    client: { access: "keys", quotaKeys: () => [] },
 
-  encode(out, { range, keyCountMax }) {
-    const { start, end } = treeRange(range);
-    out.latin1Prefixed(start);
-    out.latin1Prefixed(end);
-    out.u32(keyCountMax);
-  },
+    encode(out, { range, keyCountMax }) {
+      const { start, end } = treeRange(range);
+      out.latin1Prefixed(start);
+      out.latin1Prefixed(end);
+      out.u32(keyCountMax);
+    },
 
-  decode(reader) {
-    const start = reader.latin1Prefixed();
-    const end = reader.latin1Prefixed();
-    const keyCountMax = reader.u32();
-    reader.expectEnd();
-    const isInside = start[0] === userSpace && (end[0] === userSpace || end === userSpaceEnd);
-    if (!isInside) throw new MalformedBytesError("A range delete leaves the space of user keys");
-    const range = {
-      start: userKeyOf(start),
-      end: end === userSpaceEnd ? undefined : userKeyOf(end),
-    };
-    return { kind: "delete_range", range, keyCountMax };
-  },
+    decode(reader) {
+      const start = reader.latin1Prefixed();
+      const end = reader.latin1Prefixed();
+      const keyCountMax = reader.u32();
+      reader.expectEnd();
+      const isInside = start[0] === userSpace && (end[0] === userSpace || end === userSpaceEnd);
+      if (!isInside) throw new MalformedBytesError("A range delete leaves the space of user keys");
+      const range = {
+        start: userKeyOf(start),
+        end: end === userSpaceEnd ? undefined : userKeyOf(end),
+      };
+      return { kind: "delete_range", range, keyCountMax };
+    },
 
-  footprint: ({ range, keyCountMax }) => ({
-    reads: noKeys,
-    writes: noKeys,
-    range: { ...range, keyCountMax },
-  }),
+    footprint: ({ range, keyCountMax }) => ({
+      reads: noKeys,
+      writes: noKeys,
+      range: { ...range, keyCountMax },
+    }),
 
-  *evaluate({ range, keyCountMax }, commit) {
-    const treeKeys = yield* liveKeysOf({ ...range, keyCountMax }, commit);
-    const limit = yield* limitOf(treeKeys, keyCountMax, commit);
-    return treeKeys.length > limit
-      ? { result: { outcome: "too_many_keys", limit }, writes: new Map() }
-      : { result: commit.committed(treeKeys.length), writes: removalsOf(treeKeys) };
-  },
+    *evaluate({ range, keyCountMax }, commit) {
+      const treeKeys = yield* liveKeysOf({ ...range, keyCountMax }, commit);
+      const limit = yield* limitOf(treeKeys, keyCountMax, commit);
+      return treeKeys.length > limit
+        ? { result: { outcome: "too_many_keys", limit }, writes: new Map() }
+        : { result: commit.committed(treeKeys.length), writes: removalsOf(treeKeys) };
+    },
 
-  *apply({ range, keyCountMax }, commit): Steps<CommandResult> {
-    const treeKeys = yield* liveKeysOf({ ...range, keyCountMax }, commit);
-    const limit = yield* limitOf(treeKeys, keyCountMax, commit);
-    if (treeKeys.length > limit) return { outcome: "too_many_keys", limit };
-    if (commit.links !== undefined) {
-      return yield* commit.end({
-        result: commit.committed(treeKeys.length),
-        writes: removalsOf(treeKeys),
-      });
-    }
-    yield* commit.removeAll(treeKeys);
-    return commit.committed(treeKeys.length);
-  },
-};
+    *apply({ range, keyCountMax }, commit): Steps<CommandResult> {
+      const treeKeys = yield* liveKeysOf({ ...range, keyCountMax }, commit);
+      const limit = yield* limitOf(treeKeys, keyCountMax, commit);
+      if (treeKeys.length > limit) return { outcome: "too_many_keys", limit };
+      if (commit.links !== undefined) {
+        return yield* commit.end({
+          result: commit.committed(treeKeys.length),
+          writes: removalsOf(treeKeys),
+        });
+      }
+      yield* commit.removeAll(treeKeys);
+      return commit.committed(treeKeys.length);
+    },
+  };
 
 /** Returns the number of keys that may go at once: fewer if their entries in indexes are too much. */
 function* limitOf(treeKeys: readonly string[], keyCountMax: number, commit: Commit): Steps<number> {

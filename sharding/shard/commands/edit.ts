@@ -18,6 +18,7 @@
 import {
   type ByteReader,
   ByteWriter,
+  InvariantError,
   latin1Bytes,
   type Steps,
   UnknownFormatError,
@@ -32,10 +33,7 @@ import {
   encodeHead,
   encodeSizedValue,
   type EnvelopeHead,
-  expiresAtOf,
-  expiryOf,
   leaseOf,
-  type NewValue,
   valueBodyStart,
   valueContentType,
 } from "../model/value.ts";
@@ -52,42 +50,11 @@ import {
 } from "../patches/limits.ts";
 import { merged } from "../patches/merge_patch.ts";
 import type { Commit } from "./commit.ts";
-import {
-  decodeCondition,
-  encodeKeyed,
-  isMet,
-  type KeyedCommand,
-  ttlRefusal,
-  valueRefusal,
-} from "./kind.ts";
+import { decodeCondition, encodeKeyed, isMet } from "./kind.ts";
+import { lifetimeAfter } from "./mutation_traits.ts";
+import type { Edit, FieldArithmetic, Mutation, Overwrite, Patch } from "./mutation_types.ts";
 
-/** A mutation of this file. A `condition` is about the state before the transaction. */
-export type Edit<Value = NewValue> = Patch | Overwrite<Value> | FieldArithmetic;
-
-/** A JSON Merge Patch or a JSON Patch of a document that exists. */
-export interface Patch extends KeyedCommand {
-  readonly op: "merge" | "patch";
-  readonly patch: Uint8Array;
-  /** Puts the new value among the `reads` of the result, before those of the transaction. */
-  readonly isReturned?: boolean;
-}
-
-/** A `set` that keeps the time to live, and the lease unless it names one. */
-export interface Overwrite<Value = NewValue> extends KeyedCommand {
-  readonly op: "overwrite";
-  readonly value: Value;
-}
-
-/** `add`, `min` or `max` on a field. It creates the document if the key has no value. */
-export interface FieldArithmetic extends KeyedCommand {
-  readonly op: keyof typeof arithmeticOps;
-  readonly field: readonly string[];
-  /** The operand as JSON. */
-  readonly digits: string;
-  readonly ttlMicros?: number;
-  /** Time to live of a new document only. */
-  readonly windowMicros?: number;
-}
+export type { Edit, FieldArithmetic, Patch };
 
 /** The commit that an edit is part of. */
 export interface EditContext {
@@ -108,8 +75,17 @@ export type EditOutcome =
 /** The first byte of every edit. */
 export const editCode = 12;
 
-const ops = ["merge", "patch", "overwrite", "field_add", "field_min", "field_max"] as const;
-const opSet: ReadonlySet<string> = new Set(ops);
+const editForms: Readonly<Record<Edit["op"], number>> = {
+  merge: 0,
+  patch: 1,
+  overwrite: 2,
+  field_add: 3,
+  field_min: 4,
+  field_max: 5,
+};
+const opsByForm: (Edit["op"] | undefined)[] = [];
+for (const [op, form] of Object.entries(editForms)) opsByForm[form] = op as Edit["op"];
+const opSet: ReadonlySet<string> = new Set(Object.keys(editForms));
 const arithmeticOps = { field_add: "add", field_min: "min", field_max: "max" } as const;
 const flagCondition = 0x10;
 const flagReturned = 0x20;
@@ -124,76 +100,74 @@ export function isEdit<Given extends { readonly op: string }>(
   return opSet.has(mutation.op);
 }
 
-/** Returns whether a mutation is arithmetic on a field. */
-export function isFieldArithmetic({ op }: { readonly op: string }): boolean {
-  return op === "field_add" || op === "field_min" || op === "field_max";
-}
-
-/** Returns the size of the patch or the value in an edit. */
-export function editSizeOf(edit: Edit): number {
-  return "patch" in edit ? edit.patch.length : "value" in edit ? edit.value.bytes.length : 0;
-}
-
-/** Returns the result of an edit that no replica would accept; undefined for all others. */
-export function editRefusal(edit: Edit, valueSizeBytesMax: number): CommandResult | undefined {
-  if (edit.op === "overwrite") return valueRefusal(edit.key, edit.value, valueSizeBytesMax);
-  return "field" in edit ? ttlRefusal(edit.key, edit.ttlMicros ?? edit.windowMicros) : undefined;
+/** Returns the error for a mutation that a switch has no case for. The call compiles only if there is none. */
+export function unknownMutation(mutation: never): InvariantError {
+  return new InvariantError(`Every mutation has a case: ${(mutation as Mutation).op}`);
 }
 
 /** Appends an edit. */
 export function encodeEdit(out: ByteWriter, edit: Edit): void {
   out.u8(editCode);
   out.u8(
-    ops.indexOf(edit.op) | (edit.condition === undefined ? 0 : flagCondition) |
+    editForms[edit.op] | (edit.condition === undefined ? 0 : flagCondition) |
       ("patch" in edit && edit.isReturned ? flagReturned : 0),
   );
   encodeKeyed(out, edit);
-  if ("patch" in edit) return out.bytesPrefixed(edit.patch);
-  if (edit.op === "overwrite") {
-    const { bytes, contentType, lease } = edit.value;
-    return encodeSizedValue(out, bytes, { contentType, lease });
+  switch (edit.op) {
+    case "merge":
+    case "patch":
+      return out.bytesPrefixed(edit.patch);
+    case "overwrite": {
+      const { bytes, contentType, lease } = edit.value;
+      return encodeSizedValue(out, bytes, { contentType, lease });
+    }
+    case "field_add":
+    case "field_min":
+    case "field_max":
+      out.varint(edit.field.length);
+      for (const name of edit.field) out.latin1Prefixed(bytesOfText(name));
+      out.latin1Prefixed(edit.digits);
+      out.varint(edit.ttlMicros ?? 0);
+      return out.varint(edit.windowMicros ?? 0);
+    default:
+      throw unknownMutation(edit);
   }
-  out.varint(edit.field.length);
-  for (const name of edit.field) out.latin1Prefixed(bytesOfText(name));
-  out.latin1Prefixed(edit.digits);
-  out.varint(edit.ttlMicros ?? 0);
-  out.varint(edit.windowMicros ?? 0);
 }
 
 /** Reads an edit after its first byte. Its bytes are views. @throws {MalformedBytesError} */
 export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
   const form = reader.u8();
-  const op = ops.at(form & ~(flagCondition | flagReturned));
+  const op = opsByForm[form & ~(flagCondition | flagReturned)];
   if (op === undefined) {
     throw new UnknownFormatError(`An edit has form ${form}, which requires a newer release`);
   }
   const key = decodeUserKey(reader);
   const condition = (form & flagCondition) === 0 ? undefined : decodeCondition(reader);
-  if (op === "merge" || op === "patch") {
-    const isReturned = (form & flagReturned) !== 0;
-    return { op, key, condition, patch: reader.bytesPrefixed(), isReturned };
+  switch (op) {
+    case "merge":
+    case "patch": {
+      const isReturned = (form & flagReturned) !== 0;
+      return { op, key, condition, patch: reader.bytesPrefixed(), isReturned };
+    }
+    case "overwrite": {
+      const value = reader.bytesPrefixed();
+      // Throws unless it is an envelope.
+      valueBodyStart(value, 0, value.length);
+      return { op, key, condition, value };
+    }
+    case "field_add":
+    case "field_min":
+    case "field_max": {
+      const field: string[] = [];
+      for (let count = reader.varint(); count > 0; count--) {
+        field.push(utf8Text(reader.bytesPrefixed()) ?? "");
+      }
+      const digits = reader.latin1Prefixed();
+      const ttlMicros = reader.varint() || undefined;
+      const windowMicros = reader.varint() || undefined;
+      return { op, key, condition, field, digits, ttlMicros, windowMicros };
+    }
   }
-  if (op === "overwrite") {
-    const value = reader.bytesPrefixed();
-    // Throws unless it is an envelope.
-    valueBodyStart(value, 0, value.length);
-    return { op, key, condition, value };
-  }
-  const field: string[] = [];
-  for (let count = reader.varint(); count > 0; count--) {
-    field.push(utf8Text(reader.bytesPrefixed()) ?? "");
-  }
-  const digits = reader.latin1Prefixed();
-  const ttlMicros = reader.varint() || undefined;
-  return {
-    op,
-    key,
-    condition,
-    field,
-    digits,
-    ttlMicros,
-    windowMicros: reader.varint() || undefined,
-  };
 }
 
 /**
@@ -211,10 +185,18 @@ export function* evaluateEdit(
   if (condition !== undefined && !isMet(condition, version)) {
     return { kind: "failed", result: { outcome: "condition_failed", current: version } };
   }
-  if (edit.op === "overwrite") return overwritten(edit, current, context);
   try {
-    if ("field" in edit) return yield* calculated(edit, current, context);
-    return { kind: "value", envelope: yield* patchedEnvelope(edit, current, context) };
+    switch (edit.op) {
+      case "overwrite":
+        return overwritten(edit, current, context);
+      case "merge":
+      case "patch":
+        return { kind: "value", envelope: yield* patchedEnvelope(edit, current, context) };
+      case "field_add":
+      case "field_min":
+      case "field_max":
+        return yield* calculated(edit, current, context);
+    }
   } catch (error) {
     if (!(error instanceof PatchError)) throw error;
     const { reason, message, operation } = error;
@@ -233,18 +215,17 @@ export function scanPatch({ op, patch }: Pick<Patch, "op" | "patch">): Span {
 }
 
 function overwritten(
-  { key, value }: Overwrite<Uint8Array>,
+  { op, key, value }: Overwrite<Uint8Array>,
   current: Uint8Array | undefined,
-  { writer, valueSizeBytesMax }: EditContext,
+  { version, writer, valueSizeBytesMax }: EditContext,
 ): EditOutcome {
   const bytes = bodyOf(value);
   if (bytes.length > valueSizeBytesMax) {
     return { kind: "failed", result: { outcome: "value_too_large", key } };
   }
   const contentType = valueContentType(value, 0, value.length);
-  const kept = keptHead(current, writer);
-  const head = { ...kept, contentType, lease: leaseOf(value) ?? kept.lease };
-  const envelope = envelopeFor(head, bytes.length);
+  const { expiry, lease } = lifetimeAfter({ op, lease: leaseOf(value) }, current, version);
+  const envelope = envelopeFor({ contentType, expiry, writer, lease }, bytes.length);
   envelope.set(bytes, envelope.length - bytes.length);
   return { kind: "value", envelope };
 }
@@ -255,8 +236,8 @@ function* patchedEnvelope(
   context: EditContext,
 ): Steps<Uint8Array> {
   if (current === undefined) throw new PatchError("absent", "the key does not exist");
-  const { budget, writer, valueSizeBytesMax: sizeBytesMax } = context;
-  const head = keptHead(current, writer);
+  const { budget, valueSizeBytesMax: sizeBytesMax } = context;
+  const head = documentHead(edit, current, context);
   const root = rootOf(bodyOf(current), head, budget);
   budget.spend(edit.patch.length);
   const patch = scanPatch(edit);
@@ -271,12 +252,10 @@ function* calculated(
   current: Uint8Array | undefined,
   context: EditContext,
 ): Steps<EditOutcome> {
-  const { key, field, digits, ttlMicros, windowMicros } = edit;
-  const { version, writer, budget } = context;
+  const { key, field, digits } = edit;
+  const { budget } = context;
   const op = arithmeticOps[edit.op];
-  const lifeMicros = current === undefined ? ttlMicros ?? windowMicros : ttlMicros;
-  const kept = keptHead(current, writer);
-  const head = lifeMicros === undefined ? kept : { ...kept, expiry: expiryOf(version, lifeMicros) };
+  const head = documentHead(edit, current, context);
   const root = rootOf(current === undefined ? emptyObject : bodyOf(current), head, budget);
   const changed = yield* changedField(root, { op, field, digits }, budget);
   if (typeof changed === "string") {
@@ -287,15 +266,15 @@ function* calculated(
   return { kind: "value", envelope: spliced(changed, head, context), number };
 }
 
-/** Returns the head of a value that takes the place of `current`. */
-function keptHead(current: Uint8Array | undefined, writer: string): EnvelopeHead {
-  if (current === undefined) return { contentType: contentTypeJson, writer };
-  return {
-    contentType: valueContentType(current, 0, current.length),
-    expiry: expiresAtOf(current, 0, current.length),
-    writer,
-    lease: leaseOf(current),
-  };
+/** Returns the head of the document that replaces `current`. */
+function documentHead(
+  edit: Patch | FieldArithmetic,
+  current: Uint8Array | undefined,
+  { version, writer }: EditContext,
+): EnvelopeHead {
+  const contentType = current ? valueContentType(current, 0, current.length) : contentTypeJson;
+  const { expiry, lease } = lifetimeAfter(edit, current, version);
+  return { contentType, expiry, writer, lease };
 }
 
 /** Deno KV values are refused too: a round trip through JSON would change their dates, maps and bigints. */

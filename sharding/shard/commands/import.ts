@@ -92,6 +92,15 @@ const refused: AppliedResult = { outcome: "condition_failed", current: undefined
 
 export const importing: CommandKind<Import> = {
   code: 12,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
 
   encode(out, { worker, number, from, to, end, catalog, writes }) {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);

@@ -34,6 +34,32 @@ export interface CommandContext {
   readonly valueSizeBytesMax: number;
 }
 
+/** When a kind of command may run. Every member is required, so that a new kind must decide each. */
+export interface CommandPolicy {
+  /** Whether a shard applies it after ceding its keys. It must then change no key and no rule. */
+  readonly runsWhenCeded: boolean;
+  /** Whether a shard applies it behind the write fence of a switchover. It must then decide no client's write. */
+  readonly runsWhenFenced: boolean;
+  /** Whether it runs on a full disk, because VACUUM can drop more after it. `freesRoom()` adds cases by content. */
+  readonly freesRoom: boolean;
+  /** After a forced recovery, it waits for the reconciliation `always`, `never`, or depending on its `content`. */
+  readonly waitsForRecovery: "always" | "never" | "content";
+  /** Whether it examines the locks of cross-shard transactions itself. Otherwise a lock on its keys blocks it. */
+  readonly handlesLocks: boolean;
+  /** Its phase in a cross-shard commit. `decide` and `settle` release locks, so they overtake other commands. */
+  readonly commitPhase: "none" | "prepare" | "decide" | "settle";
+  /** Whether a leader that receives it from another node runs it in its own shard only, as an `Offer.isStep`. */
+  readonly isForwardedAsStep: boolean;
+}
+
+/** What a kind of command that clients send must decide in addition. */
+export interface ClientPolicy<Asked> {
+  /** `keys` requires the permissions for its footprint. `admin` also requires `admin` on all keys. */
+  readonly access: "keys" | "admin";
+  /** Returns the keys for which an exceeded quota rejects the command. */
+  quotaKeys(command: Asked): readonly string[];
+}
+
 /**
  * A kind of command.
  *
@@ -45,8 +71,7 @@ export interface CommandKind<Asked, Logged = Asked> {
   readonly code: number;
   /** Set if the body holds the writer, so that the head of the bytes does not. */
   readonly hasWriter?: true;
-  /** Set if VACUUM can drop more after it: a full disk lets it pass. */
-  readonly freesRoom?: true;
+  readonly policy: CommandPolicy;
   /** Returns the answer to a command that no replica would accept; undefined for all others. */
   refusal?(command: Asked, valueSizeBytesMax: number): CommandResult | undefined;
   /** Appends the command's body. Everything is copied. */
@@ -64,6 +89,11 @@ export interface CommandKind<Asked, Logged = Asked> {
    * user key has changed. A command that may take long returns steps.
    */
   apply(command: Logged, commit: Commit): AppliedResult | Steps<AppliedResult>;
+}
+
+/** A kind of command that clients send. */
+export interface ClientCommandKind<Asked, Logged = Asked> extends CommandKind<Asked, Logged> {
+  readonly client: ClientPolicy<Asked>;
 }
 
 export type { Effects };

@@ -19,7 +19,7 @@ import { noKeys } from "./footprint.ts";
 import { decodeUserKey, encodeUserKey } from "../model/key_codec.ts";
 import { encodeChange, type LinkChange } from "../conflicts/change.ts";
 import { decodeList } from "../conflicts/write.ts";
-import type { CommandKind, Effects, Evaluating } from "./kind.ts";
+import type { ClientCommandKind, Effects, Evaluating } from "./kind.ts";
 
 /** A change of a state of links. */
 export interface StateChange {
@@ -42,8 +42,18 @@ export interface Link<Change = LinkChange> {
 
 const noWrites: Effects["writes"] = new Map();
 
-export const link: CommandKind<Link, Link<Uint8Array>> & Evaluating<Link<Uint8Array>> = {
+export const link: ClientCommandKind<Link, Link<Uint8Array>> & Evaluating<Link<Uint8Array>> = {
   code: 0x81,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "admin", quotaKeys: () => [] },
 
   encode: (out, command) => encodeLink(out, command, encodeChange),
 

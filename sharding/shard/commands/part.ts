@@ -41,7 +41,8 @@ import { type Declare, declare } from "./declare.ts";
 import { type LoggedRangeDeletion, rangeDeletion } from "./delete.ts";
 import type { Effects } from "./kind.ts";
 import { cutLink, type Link, link } from "./link.ts";
-import { decodeMutation, hasNumber, type Mutation } from "./mutation.ts";
+import { decodeMutation } from "./mutation.ts";
+import { hasNumber, resultOf } from "./mutation_traits.ts";
 import { type Put, put } from "./put.ts";
 import type { RangeCheck } from "./range_check.ts";
 import { type Revert, revert } from "./revert.ts";
@@ -140,23 +141,6 @@ export function cutTransaction(
     reader.position = start;
     return reader.bytes(sizeBytes);
   };
-  const cutEach = (
-    decode: () => {
-      readonly key: string;
-      readonly op?: Mutation["op"];
-      readonly isReturned?: boolean;
-    },
-    list: "mutations" | "reads",
-  ) => {
-    for (let count = reader.varint(); count > 0; count--) {
-      const start = reader.position;
-      const { key, op, isReturned } = decode();
-      const cut = cutOf(shardOf(key));
-      cut[list].push(bytesFrom(start));
-      if (list === "reads" || isReturned) cut.places.reads.push(readCount++);
-      else if (op !== undefined && hasNumber({ op })) cut.places.numbers.push(numberCount++);
-    }
-  };
   for (let place = 0, count = reader.varint(); place < count; place++) {
     const start = reader.position;
     const check = decodeCheck(reader);
@@ -167,8 +151,20 @@ export function cutTransaction(
       cut.places.checks.push(place);
     }
   }
-  cutEach(() => decodeMutation(reader), "mutations");
-  cutEach(() => ({ key: decodeUserKey(reader) }), "reads");
+  for (let count = reader.varint(); count > 0; count--) {
+    const start = reader.position;
+    const mutation = decodeMutation(reader);
+    const { mutations, places } = cutOf(shardOf(mutation.key));
+    mutations.push(bytesFrom(start));
+    if (resultOf(mutation) === "document") places.reads.push(readCount++);
+    if (hasNumber(mutation)) places.numbers.push(numberCount++);
+  }
+  for (let count = reader.varint(); count > 0; count--) {
+    const start = reader.position;
+    const { reads, places } = cutOf(shardOf(decodeUserKey(reader)));
+    reads.push(bytesFrom(start));
+    places.reads.push(readCount++);
+  }
   reader.expectEnd();
   const parts = new Map<number, CommandPart>();
   for (const [shard, { places, ...lists }] of cuts) {

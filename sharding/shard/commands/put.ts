@@ -23,7 +23,7 @@ import {
 } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import {
-  type CommandKind,
+  type ClientCommandKind,
   decodeCondition,
   encodeKeyed,
   type Evaluating,
@@ -39,9 +39,19 @@ export interface Put<Value = NewValue> extends KeyedCommand {
   readonly value: Value;
 }
 
-export const put: CommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>> = {
+export const put: ClientCommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>> = {
   code: 1,
   hasWriter: true,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "keys", quotaKeys: ({ key }) => [key] },
 
   refusal: ({ key, value }, valueSizeBytesMax) => valueRefusal(key, value, valueSizeBytesMax),
 

@@ -7,9 +7,10 @@
  * @module
  */
 import type { Catalog } from "../../../storage/mod.ts";
-import { type DecodedCommand, footprint } from "./command.ts";
+import { commandPolicyOf, type DecodedCommand, footprint } from "./command.ts";
 import { reconciliationIdOf } from "./declare.ts";
 import { isBeingBuilt } from "../model/declarations.ts";
+import { traitsOf } from "./mutation_traits.ts";
 import { mayClaim } from "../indexes/claims.ts";
 
 /** The phase of a reconciliation, as it concerns one shard. */
@@ -39,7 +40,8 @@ export function whyFenced(
     if (isReconciling) return id === fence.id ? undefined : reconciling;
     return id === undefined ? undefined : superseded;
   }
-  if (fence === undefined || inner.kind === "reshard") return undefined;
+  const { waitsForRecovery } = commandPolicyOf(inner);
+  if (fence === undefined || waitsForRecovery === "never") return undefined;
   if (fence.phase === "validating") {
     const indexes = catalog.indexes.filter((index) =>
       isBeingBuilt(index) && fence.indexVersions.includes(index.version)
@@ -47,7 +49,7 @@ export function whyFenced(
     return mayClaim({ ...catalog, indexes }, assignedKeys(inner)) ? validating : undefined;
   }
   const { writes, range } = footprint(command);
-  const isFenced = inner.kind === "retention" || inner.kind === "build" || inner.kind === "claim" ||
+  const isFenced = waitsForRecovery === "always" ||
     (fence.isStale && (writes.length > 0 || range !== undefined)) ||
     mayClaim(catalog, assignedKeys(inner));
   return isFenced ? reconciling : undefined;
@@ -57,5 +59,7 @@ export function whyFenced(
 function assignedKeys(command: DecodedCommand["command"]): readonly string[] {
   if (command.kind === "delete" || command.kind === "claim") return [];
   if (command.kind !== "transaction") return footprint(command).writes;
-  return command.mutations.filter(({ op }) => op !== "delete").map(({ key }) => key);
+  return command.mutations.filter((one) => traitsOf(one).writes !== "tombstone").map(({ key }) =>
+    key
+  );
 }

@@ -92,6 +92,15 @@ const everything: Footprint = { ...nothing, range: { keyCountMax: 0 } };
 
 export const reshard: CommandKind<Reshard> = {
   code: 13,
+  policy: {
+    runsWhenCeded: true,
+    runsWhenFenced: true,
+    freesRoom: false,
+    waitsForRecovery: "never",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: true,
+  },
 
   encode(out, command) {
     const place = command.step === "copy" ? command.place : undefined;

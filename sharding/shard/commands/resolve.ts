@@ -21,7 +21,7 @@ import { byRank, viewOf } from "../conflicts/view.ts";
 import { nameText } from "../conflicts/write.ts";
 import { decodeValue, encodeHead } from "../model/value.ts";
 import {
-  type CommandKind,
+  type ClientCommandKind,
   decodeCondition,
   encodeKeyed,
   type KeyedCommand,
@@ -36,8 +36,18 @@ export interface Resolve extends KeyedCommand {
   readonly take: "lost" | "shown";
 }
 
-export const resolve: CommandKind<Resolve> = {
+export const resolve: ClientCommandKind<Resolve> = {
   code: 0x82,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "keys", quotaKeys: ({ key, take }) => take === "lost" ? [key] : [] },
 
   encode(out, command) {
     encodeKeyed(out, command);

@@ -20,7 +20,7 @@ import {
   withoutRule,
   withRule,
 } from "../model/retention_rules.ts";
-import { type CommandKind, durationMicrosMax, isAmount } from "./kind.ts";
+import { type ClientCommandKind, durationMicrosMax, isAmount } from "./kind.ts";
 
 /** Keeps the versions of the keys under a prefix by a rule of their own. */
 export interface Retention {
@@ -33,9 +33,18 @@ export interface Retention {
 /** Most versions that a rule may keep. */
 export const versionCountMax = 1_000_000;
 
-export const retention: CommandKind<Retention> = {
+export const retention: ClientCommandKind<Retention> = {
   code: 6,
-  freesRoom: true,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: true,
+    waitsForRecovery: "always",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "admin", quotaKeys: () => [] },
 
   refusal({ prefix, rule }) {
     if (rule === undefined) return undefined;

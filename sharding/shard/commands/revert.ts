@@ -15,7 +15,7 @@ import { decodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
 import { encodeHead, expiryOf, valueBodyStart, valueContentType } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import {
-  type CommandKind,
+  type ClientCommandKind,
   decodeCondition,
   encodeKeyed,
   type Evaluating,
@@ -31,8 +31,18 @@ export interface Revert extends KeyedCommand {
   readonly ttlMicros?: number;
 }
 
-export const revert: CommandKind<Revert> & Evaluating<Revert> = {
+export const revert: ClientCommandKind<Revert> & Evaluating<Revert> = {
   code: 5,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
+  client: { access: "keys", quotaKeys: ({ key }) => [key] },
 
   refusal: ({ key, ttlMicros }) => ttlRefusal(key, ttlMicros),
 

@@ -148,6 +148,15 @@ const noBytes = new Uint8Array(0);
 
 export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> = {
   code: 0x85,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: true,
+    commitPhase: "prepare",
+    isForwardedAsStep: true,
+  },
   encode(out, { round, anchor, isPatient, members }) {
     encodeName(out, { round, anchor });
     out.u8(isPatient ? 1 : 0);
@@ -220,6 +229,15 @@ export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> =
 
 export const decideMember: CommandKind<DecideMember, DecideMember<LoggedPart>> = {
   code: 0x86,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: false,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: true,
+    commitPhase: "decide",
+    isForwardedAsStep: false,
+  },
   encode(out, { round, anchor, index, request, others, places, part }) {
     encodeName(out, { round, anchor });
     out.u8(index);
@@ -263,8 +281,16 @@ export const decideMember: CommandKind<DecideMember, DecideMember<LoggedPart>> =
 
 export const settleRound: CommandKind<SettleRound> = {
   code: 0x87,
-  // Locks hold VACUUM up.
-  freesRoom: true,
+  policy: {
+    runsWhenCeded: true,
+    runsWhenFenced: true,
+    // Locks hold VACUUM up.
+    freesRoom: true,
+    waitsForRecovery: "content",
+    handlesLocks: true,
+    commitPhase: "settle",
+    isForwardedAsStep: true,
+  },
   encode(out, { round, decisions }) {
     out.latin1(round);
     for (const { index, version, isCommitted, result } of decisions) {

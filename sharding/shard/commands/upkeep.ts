@@ -20,6 +20,15 @@ export interface Advance {
 
 export const advance: CommandKind<Advance> = {
   code: 7,
+  policy: {
+    runsWhenCeded: true,
+    runsWhenFenced: true,
+    freesRoom: false,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: false,
+  },
 
   encode(out, { horizons }) {
     out.varint(horizons.length);

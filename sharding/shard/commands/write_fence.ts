@@ -17,8 +17,16 @@ export interface SetWriteFence extends WriteFence {
 
 export const writeFence: CommandKind<SetWriteFence> = {
   code: 0x88,
-  // A full disk is a reason to switch over.
-  freesRoom: true,
+  policy: {
+    runsWhenCeded: false,
+    runsWhenFenced: true,
+    // A full disk is a reason to switch over.
+    freesRoom: true,
+    waitsForRecovery: "content",
+    handlesLocks: false,
+    commitPhase: "none",
+    isForwardedAsStep: true,
+  },
 
   encode: encodeWriteFence,
 

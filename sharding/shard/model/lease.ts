@@ -140,7 +140,7 @@ export function closedLeaseRecord(bytes: Uint8Array): Uint8Array | undefined {
 }
 
 /** Returns the size of a value as leases count it. Rounding spares most rewrites a change of the record. */
-export function sizeKibOf({ length }: Uint8Array): number {
+export function sizeKibOf({ length }: { readonly length: number }): number {
   return Math.ceil(length / 1_024);
 }
 

@@ -22,7 +22,7 @@ import { ByteReader, ByteWriter, type Clock, writePooled } from "../../../storag
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { checkKept } from "../model/abandoned_span.ts";
 import { ShardError } from "../model/errors.ts";
-import { decodeCommand, footprint, freesRoom } from "../commands/command.ts";
+import { commandPolicyOf, decodeCommand, footprint, freesRoom } from "../commands/command.ts";
 import {
   type AppliedResult,
   type CommandResult,
@@ -319,9 +319,8 @@ export class Leader {
       throw met(error) ? repairing(error) : error;
     }
     const encode = (out: ByteWriter) => out.bytes(bytes);
-    const isUrgent = command.kind === "settle" || command.kind === "settle_round";
-    const isStep = "isPatient" in command || isUrgent || command.kind === "reshard" ||
-      command.kind === "write_fence";
+    const { commitPhase, isForwardedAsStep: isStep } = commandPolicyOf(command);
+    const isUrgent = commitPhase === "settle";
     const isImpatient = "isPatient" in command && !command.isPatient;
     const offer = {
       encode,

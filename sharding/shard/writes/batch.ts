@@ -29,7 +29,7 @@ import type {
   WriteOptions,
 } from "../api/database.ts";
 import { patchedSizesOf } from "./batch_weights.ts";
-import { editSizeOf, isEdit } from "../commands/edit.ts";
+import { payloadSizeOf, traitsOf } from "../commands/mutation_traits.ts";
 import { readsSizeBytesMax } from "../commands/transaction.ts";
 import { ShardError } from "../model/errors.ts";
 
@@ -228,19 +228,7 @@ async function runInOrder(
   const slices = new Slices(target.source.clock, startSlices);
   for (const index of indexes) {
     const operation = operations[index];
-    const sizeBytes = operation.op === "set"
-      ? operation.value.bytes.length
-      : isEdit(operation)
-      ? Math.max(
-        unknownSizeBytes,
-        editSizeOf(operation),
-        Math.min(patchedByteWeight * (patchedSizes?.[index] ?? 0), patchWeightBytesMax),
-      )
-      : operation.op === "transaction"
-      ? valueSizeOf(operation.command)
-      : operation.op === "touch" || operation.op === "get"
-      ? unknownSizeBytes
-      : 0;
+    const sizeBytes = weightOf(operation, patchedSizes?.[index] ?? 0);
     while (
       pending.length - oldest >= inFlightCountMax ||
       (pending.length > oldest && sizeBytesInFlight + sizeBytes > inFlightSizeBytesMax)
@@ -298,9 +286,18 @@ export function commandOfOperation(operation: BatchOperation): Command {
   }
 }
 
-function valueSizeOf(command: Command): number {
-  const mutations = command.kind === "transaction" ? command.mutations : [];
-  return mutations.reduce((sum, one) => sum + (one.op === "set" ? one.value.bytes.length : 0), 0);
+/** Returns the bytes that an operation counts as while it waits for the log. */
+function weightOf(operation: BatchOperation, patchedSizeBytes: number): number {
+  if (operation.op === "get") return unknownSizeBytes;
+  if (operation.op === "transaction") {
+    const mutations = operation.command.kind === "transaction" ? operation.command.mutations : [];
+    return mutations.reduce((sum, one) => sum + payloadSizeOf(one), 0);
+  }
+  const { reads, writes } = traitsOf(operation);
+  const sizeBytes = payloadSizeOf(operation);
+  if (reads !== "value" || writes === "number") return sizeBytes;
+  const patchWeightBytes = Math.min(patchedByteWeight * patchedSizeBytes, patchWeightBytesMax);
+  return Math.max(unknownSizeBytes, sizeBytes, patchWeightBytes);
 }
 
 function readResultOf(result: CommandResult): BatchOperationResult {

@@ -15,7 +15,8 @@ import {
   type Steps,
 } from "../../../storage/env/mod.ts";
 import type { BatchOperation, Database } from "../api/database.ts";
-import { isFieldArithmetic, type Patch, scanPatch } from "../commands/edit.ts";
+import { type Patch, scanPatch } from "../commands/edit.ts";
+import { payloadSizeOf, traitsOf } from "../commands/mutation_traits.ts";
 import { parseJsonPatch } from "../patches/json_patch.ts";
 import { PatchError } from "../patches/limits.ts";
 
@@ -44,7 +45,7 @@ export function patchedSizesOf(
 }
 
 function isPatching(operation: BatchOperation): boolean {
-  return "patch" in operation || isFieldArithmetic(operation);
+  return traitsOf(operation)?.writes === "document";
 }
 
 async function storedSizesOf(
@@ -86,19 +87,19 @@ function* estimates(
       const { copyCount, moveCount } = yield* transfersIn(operation);
       // A copy can double the document, and a move can scan it again.
       const after = Math.min(
-        (before + operation.patch.length) * 2 ** copyCount,
+        (before + payloadSizeOf(operation)) * 2 ** copyCount,
         Number.MAX_SAFE_INTEGER,
       );
       sizes.set(operation.key, after);
       found.push(after * (1 + moveCount));
     } else {
       // A conditional set may fail.
-      if ("value" in operation) {
-        sizes.set(operation.key, Math.max(before, operation.value.bytes.length));
+      if (traitsOf(operation)?.writes === "value") {
+        sizes.set(operation.key, Math.max(before, payloadSizeOf(operation)));
       }
       found.push(isPatching(operation) ? before : 0);
     }
-    if (meter.isDue("patch" in operation ? operation.patch.length : 0)) yield;
+    if (meter.isDue(isPatching(operation) ? payloadSizeOf(operation) : 0)) yield;
   }
   return found;
 }

@@ -7,8 +7,8 @@ import type { Feature } from "../../../consensus/mod.ts";
 import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
 import { featureOfChecks } from "../commands/check.ts";
-import { isEdit } from "../commands/edit.ts";
 import { featureFor } from "../commands/mutation.ts";
+import { traitsOf } from "../commands/mutation_traits.ts";
 import { declaresCompoundUnique, isExactDeclaration } from "../model/declarations.ts";
 import { bringsDerivedWrites } from "./derived_commands.ts";
 
@@ -27,7 +27,8 @@ export function featureOf(command: Command): Feature | undefined {
 /** Returns whether a command has an edit, a condition on a value or a range check. */
 export function isUpdate(command: Command): boolean {
   return command.kind === "transaction" &&
-    (featureOfChecks(command.checks) !== undefined || command.mutations.some(isEdit));
+    (featureOfChecks(command.checks) !== undefined ||
+      command.mutations.some((one) => traitsOf(one).feature === "patches"));
 }
 
 /** Records the first use of a command's features. Returns undefined if there is nothing to wait for. */

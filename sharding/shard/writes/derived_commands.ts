@@ -9,8 +9,8 @@
  */
 import type { Command } from "../api/database.ts";
 import type { Mutation } from "../commands/mutation.ts";
+import { traitsOf } from "../commands/mutation_traits.ts";
 import type { Transaction } from "../commands/transaction.ts";
-import { contentTypeU64 } from "../model/kv_number.ts";
 
 /** Returns whether a command has one of those older mutations. */
 export function hasDerivable(command: Command): command is Transaction {
@@ -34,6 +34,5 @@ export function bringsDerivedWrites(command: Command): boolean {
 }
 
 function isDerivable(mutation: Mutation): boolean {
-  return mutation.op === "append" ||
-    (mutation.op === "kv_sum" && mutation.value.contentType !== contentTypeU64);
+  return traitsOf(mutation).link.isDerivable?.(mutation) === true;
 }

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Command, Database, WriteOptions } from "../api/database.ts";
+import type { BatchOperation, Command, Database, WriteOptions } from "../api/database.ts";
 import { operandText } from "../commands/mutation.ts";
 import { calculate } from "../model/decimal.ts";
 import { ShardError } from "../model/errors.ts";
@@ -19,6 +19,11 @@ const concurrentAddCount = 1_024;
 /** Returns whether a command has `add`, `min` or `max`. */
 export function hasArithmetic(command: Command): boolean {
   return command.kind === "transaction" && command.mutations.some((one) => "operand" in one);
+}
+
+/** Returns whether a batch has `add`, `min` or `max`. */
+export function batchHasArithmetic(operations: readonly BatchOperation[]): boolean {
+  return operations.some((one) => "operand" in one);
 }
 
 /** Returns the command with exact semantics. An index that explicitly asks for the legacy rules keeps them. */

@@ -38,7 +38,12 @@ import type { ReplicaView } from "../replica/replica_view.ts";
 import { commandOfOperation, runBatch } from "./batch.ts";
 import { enableFeatures, featureOf, isUpdate } from "./command_features.ts";
 import { hasDerivable, withDerivedWrites } from "./derived_commands.ts";
-import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
+import {
+  batchHasArithmetic,
+  hasArithmetic,
+  refusingToRound,
+  withExactNumbers,
+} from "./exact_commands.ts";
 import { inOrderOfKeys, type KeyOrder } from "./key_order.ts";
 
 /** Longest wait for all shards to apply a retention rule that has committed. */
@@ -107,7 +112,7 @@ export class CommandWriter {
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
-    const inexact = operations.some((one) => "operand" in one)
+    const inexact = batchHasArithmetic(operations)
       ? this.#features.refusal("exactJson")
       : undefined;
     if (inexact === undefined) return this.#batch(operations, options);

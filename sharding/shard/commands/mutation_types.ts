@@ -1,0 +1,84 @@
+/**
+ * The mutations: the changes of a transaction, each of one key. `mutation_traits.ts` describes their properties.
+ *
+ * `Value` is a `NewValue` in a proposal, and an envelope in a mutation that was read from the log.
+ *
+ * @module
+ */
+import type { SumBounds } from "../model/kv_number.ts";
+import type { NewValue } from "../model/value.ts";
+import type { KeyedCommand } from "./kind.ts";
+import type { LeaseMutation } from "./lease_mutation.ts";
+
+/** One change of a transaction. */
+export type Mutation<Value = NewValue> =
+  | { readonly op: "set"; readonly key: string; readonly value: Value }
+  | Derivable & { readonly op: "append"; readonly key: string; readonly value: Value }
+  | { readonly op: "delete"; readonly key: string }
+  /** Gives the value a new TTL. It does not create the key. */
+  | { readonly op: "touch"; readonly key: string; readonly ttlMicros: number }
+  | Arithmetic
+  | KvArithmetic<Value>
+  | Edit<Value>
+  | LeaseMutation
+  /** Sets the key that ends in the versionstamp of this commit (`stampedKey`). */
+  | { readonly op: "set_stamped"; readonly key: string; readonly value: Value };
+
+/** The name of a kind of mutation. */
+export type MutationOp = Mutation["op"];
+
+interface Derivable {
+  /** Makes `append` or `kv_sum` a derived write of a linked key. The proposer sets it (`withDerivedWrites`). */
+  readonly isDerived?: true;
+}
+
+/** Changes a JSON number. */
+export interface Arithmetic {
+  readonly op: "add" | "min" | "max";
+  readonly key: string;
+  readonly operand: number;
+  /** The operand as it was written, if `operand` prints differently. */
+  readonly digits?: string;
+  /** Calculates in decimal instead of with doubles. The proposer sets it (`withExactNumbers`). */
+  readonly isExact?: boolean;
+  readonly ttlMicros?: number;
+  /** TTL of a new value only. It excludes `ttlMicros`. */
+  readonly windowMicros?: number;
+}
+
+/** Changes a number of Deno KV (`kv_number.ts`). */
+export interface KvArithmetic<Value> extends Derivable {
+  readonly op: "kv_sum" | "kv_min" | "kv_max";
+  readonly key: string;
+  readonly value: Value;
+  /** Of `kv_sum` only. */
+  readonly bounds?: SumBounds;
+}
+
+/** A mutation of `edit.ts`. Its `condition` applies to the state before the transaction. */
+export type Edit<Value = NewValue> = Patch | Overwrite<Value> | FieldArithmetic;
+
+/** A JSON Merge Patch or a JSON Patch of a document that exists. */
+export interface Patch extends KeyedCommand {
+  readonly op: "merge" | "patch";
+  readonly patch: Uint8Array;
+  /** Puts the new value among the `reads` of the result, before those of the transaction. */
+  readonly isReturned?: boolean;
+}
+
+/** A `set` that keeps the TTL, and the lease unless it names one. */
+export interface Overwrite<Value = NewValue> extends KeyedCommand {
+  readonly op: "overwrite";
+  readonly value: Value;
+}
+
+/** `add`, `min` or `max` on a field. It creates the document if the key has no value. */
+export interface FieldArithmetic extends KeyedCommand {
+  readonly op: "field_add" | "field_min" | "field_max";
+  readonly field: readonly string[];
+  /** The operand as JSON. */
+  readonly digits: string;
+  readonly ttlMicros?: number;
+  /** TTL of a new document only. */
+  readonly windowMicros?: number;
+}
