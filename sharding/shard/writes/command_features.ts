@@ -14,14 +14,25 @@ import { bringsDerivedWrites } from "./derived_commands.ts";
 
 /** Returns the protocol feature that all members need for a command, if any. */
 export function featureOf(command: Command): Feature | undefined {
-  if (command.kind === "link" || command.kind === "resolve") return "links";
-  if (command.kind === "declare") {
-    if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
-    if (isExactDeclaration(command.declaration)) return "exactJson";
-    return command.declaration.action === "set_links" ? "links" : "catalog";
+  switch (command.kind) {
+    case "put":
+    case "delete":
+    case "delete_range":
+    case "revert":
+    case "retention":
+      return undefined;
+    case "transaction":
+      return featureOfChecks(command.checks) ?? featureFor(command.mutations);
+    case "declare":
+      if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
+      if (isExactDeclaration(command.declaration)) return "exactJson";
+      return command.declaration.action === "set_links" ? "links" : "catalog";
+    case "link":
+    case "resolve":
+      return "links";
+    default:
+      return command satisfies never;
   }
-  if (command.kind !== "transaction") return undefined;
-  return featureOfChecks(command.checks) ?? featureFor(command.mutations);
 }
 
 /** Returns whether a command has an edit, a condition on a value or a range check. */
