@@ -17,6 +17,7 @@ export const warningCodes = [
   "linked_field_add",
   "former_primary",
   "lease_detached",
+  "expiry_dropped",
 ] as const;
 
 /** The code of a warning. */

@@ -186,6 +186,12 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
           `the key is now detached from that version's lease, ${old.lease}`,
         );
       }
+      if (old?.expiresAt !== undefined && ttlMicros === undefined) {
+        exchange.warn(
+          "expiry_dropped",
+          `that version had a TTL until ${timeText(old.expiresAt)}, but the key now has none`,
+        );
+      }
       return answerWritten(exchange, version);
     },
   }),
