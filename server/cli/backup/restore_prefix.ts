@@ -20,6 +20,7 @@ import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
+import { isLockEntry } from "../support/lock_entry.ts";
 import { counted, grouped, printJson, printTable, Progress, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { type KeyOptions, rangeClientOf, type ServerVerbOptions } from "../support/verb_options.ts";
@@ -59,12 +60,23 @@ interface Difference {
   readonly value?: { readonly valueBase64: string; readonly contentType: string };
   /** The version at which the value expires, or does again. */
   readonly expiresAt?: number;
-  /** Set if the key was or is attached to a lease. It then belongs to the holder: a restored copy would stay forever. */
-  readonly isLeased?: true;
+  /** Set if the key is left as it is. */
+  readonly skipped?: SkipReason;
+  /** Set if the value then was a held lock. */
+  readonly wasLock?: boolean;
 }
 
-/** The numbers of differences, and of the keys among them that are skipped because of a lease. */
-type Counts = Record<ChangeKind | "leased", number>;
+/**
+ * Why a key that differs is left as it is:
+ *
+ * - `leased`: it was or is attached to a lease. It belongs to the holder, and a restored copy would stay forever.
+ * - `locked`: it is a held lock. An earlier expiry would admit a second holder before the present one notices.
+ * - `extended`: it has the same value, and only expires later.
+ */
+type SkipReason = "leased" | "locked" | "extended";
+
+/** The numbers of differences, of skipped keys, and of the locks that the restore writes. */
+type Counts = Record<ChangeKind | SkipReason | "restoredLocks", number>;
 
 const shownCountMax = 50;
 /** A value that was brought back lives a moment longer than it did. */
@@ -87,9 +99,10 @@ export async function restorePrefix(
 ): Promise<void> {
   const client = rangeClientOf(io, options).retryOverload(io);
   const path = `${folder}/differences`;
-  const { leased, ...counts } = await writeDifferences(path, { past, client, options });
+  const found = await writeDifferences(path, { past, client, options });
+  const { leased, locked, extended, restoredLocks: _, ...counts } = found;
   await showDifferences(io, path, { counts, options, origin: past.origin });
-  if (leased > 0) io.writeError(`${leasedText(leased)}\n`);
+  for (const notice of noticesOf(found)) io.writeError(`${notice}\n`);
   const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
     "deleted",
     "changed",
@@ -111,7 +124,11 @@ export async function restorePrefix(
     label: `restore to ${timeText(past.version)}`,
   });
   if (options.output === "json") {
-    const skipped = leased > 0 && { leased };
+    const skipped = {
+      ...leased > 0 && { leased },
+      ...locked > 0 && { locked },
+      ...extended > 0 && { extended },
+    };
     return await printJson(io, { restored: writtenCount, left, versionstamp, ...skipped });
   }
   await io.write(`restored ${counted(writtenCount, "key")}\n`);
@@ -125,6 +142,19 @@ export function leasedText(count: number): string {
   return `skipped ${
     counted(count, "key")
   } attached to leases, which only a full restore brings back`;
+}
+
+/** Describes the keys that will not be as they were. */
+function noticesOf({ leased, locked, extended, restoredLocks }: Counts): string[] {
+  return [
+    leased > 0 && leasedText(leased),
+    locked > 0 && `skipped ${counted(locked, "lock")} held at present`,
+    extended > 0 && `kept the longer TTL of ${counted(extended, "key")} with an unchanged value`,
+    restoredLocks > 0 &&
+    `${
+      counted(restoredLocks, "lock")
+    } to restore will have no holder, and block others until expiry`,
+  ].filter((notice) => notice !== false);
 }
 
 /** Compares then and now, and writes each difference as a line. Returns their numbers. */
@@ -141,7 +171,16 @@ async function writeDifferences(
   const target = options.intoPrefix === undefined
     ? prefix
     : prefixText(options.intoPrefix, keyBase64);
-  const counts = { deleted: 0, changed: 0, new: 0, expired: 0, leased: 0 };
+  const counts = {
+    deleted: 0,
+    changed: 0,
+    new: 0,
+    expired: 0,
+    leased: 0,
+    locked: 0,
+    extended: 0,
+    restoredLocks: 0,
+  };
   const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
   const openNow = () => exactEntries(client.lines(`/v1/kv${query}`));
   const moved = { prefix, target, to: past.version, renews: options.renewTtl === true };
@@ -152,8 +191,11 @@ async function writeDifferences(
       if (options.keyFormat === "tuple" && atob(difference.keyBase64)[target.length] === "\xff") {
         continue;
       }
-      counts[difference.isLeased ? "leased" : difference.kind]++;
-      if (!difference.isLeased) yield JSON.stringify(difference);
+      const { kind, skipped, wasLock } = difference;
+      counts[skipped ?? kind]++;
+      if (skipped !== undefined) continue;
+      if (wasLock && (kind !== "expired" || moved.renews)) counts.restoredLocks++;
+      yield JSON.stringify(difference);
     }
   };
   try {
@@ -209,18 +251,31 @@ function compared(
   current: ExactEntry | undefined,
   nowVersion: number,
 ): Omit<Difference, "keyBase64"> | undefined {
-  const leased = old?.isLeased || current?.isLeased ? { isLeased: true } as const : {};
+  const isLeased = old?.isLeased || current?.isLeased;
+  const isLocked = current !== undefined && isLockEntry(current);
+  const skipped = isLeased ? "leased" : isLocked ? "locked" : undefined;
   const now = current?.versionstamp ?? null;
-  if (old === undefined) return { kind: "new", then: null, now, ...leased };
+  if (old === undefined) return { kind: "new", then: null, now, skipped };
   // Equal versions prove nothing: under another prefix it is another key, perhaps of the same commit.
   const { versionstamp: then, valueBase64, contentType, expiresAt } = old;
   const isSame = current?.valueBase64 === valueBase64 && current.contentType === contentType &&
     current.isLeased === old.isLeased &&
     (current.expiresAt ?? Infinity) + lifeMicrosMin >= (expiresAt ?? Infinity);
-  if (isSame) return undefined;
+  if (isSame) {
+    const isExtended = (current.expiresAt ?? Infinity) > (expiresAt ?? Infinity) + lifeMicrosMin;
+    return isExtended ? { kind: "changed", then, now, skipped: skipped ?? "extended" } : undefined;
+  }
   const isExpired = expiresAt !== undefined && expiresAt <= nowVersion;
   const kind = isExpired ? "expired" : current === undefined ? "deleted" : "changed";
-  return { kind, then, now, value: { valueBase64, contentType }, expiresAt, ...leased };
+  return {
+    kind,
+    then,
+    now,
+    value: { valueBase64, contentType },
+    expiresAt,
+    skipped,
+    wasLock: isLockEntry(old),
+  };
 }
 
 /** Prints the numbers of the differences, and the first of them; as JSON all of them. */

@@ -17,6 +17,7 @@ import {
   queryOf,
   tupleEnd,
 } from "../support/key_argument.ts";
+import { isLockLine } from "../support/lock_entry.ts";
 import { counted, Progress } from "../support/output.ts";
 import { countBriefly } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
@@ -98,6 +99,7 @@ async function runExport(
     format,
     // An import could not attach them, and they would stay for ever. Columns are not for importing.
     leased: { count: 0, isIncluded: columns !== undefined },
+    locks: { count: 0 },
   };
   let entryCount: number;
   try {
@@ -114,6 +116,12 @@ async function runExport(
       source.leased.isIncluded
         ? `included ${keys}, which an import would make permanent\n`
         : `left out ${keys}\n`,
+    );
+  }
+  if (source.locks.count > 0 && columns === undefined) {
+    io.writeError(
+      `included ${counted(source.locks.count, "lock", "locks")}; an imported lock has no holder, ` +
+        "replaces any lock of its name, and blocks others until it expires\n",
     );
   }
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
@@ -134,6 +142,8 @@ interface Source {
   readonly format: ExportFormat;
   /** Counts the keys that have a lease. */
   readonly leased: { count: number; readonly isIncluded: boolean };
+  /** Counts the held locks. */
+  readonly locks: { count: number };
 }
 
 async function writeFile(source: Source, path: string): Promise<number> {
@@ -167,6 +177,7 @@ async function copyEntries(
       source.leased.count++;
       if (!source.leased.isIncluded) continue;
     }
+    if (isLockLine(line)) source.locks.count++;
     piece += source.format.entry(line, entryCount++);
     if (piece.length < pieceLengthMax) continue;
     await write(encoder.encode(piece));

@@ -214,3 +214,12 @@ Deno.test("a restore of a key under a rule by count points to undelete", {
     deepEqual(await valuesOf(run, "user/"), ["user/1 Ada"]);
   }, { retention: "1s" });
 });
+
+Deno.test("a live restore neither replaces nor deletes a held lock", async () => {
+  await withNode(async (run) => {
+    const to = (await run(["put", "lock/a", "held by ada", "--ttl", "1h"])).stdout.trim();
+    for (const key of ["lock/a", "lock/b"]) await run(["put", key, "held by bob", "--ttl", "2h"]);
+    const { stderr } = await run(["restore", "--to", to, "--prefix", "lock/", "--delete-new"]);
+    match(stderr, /skipped 2 locks[^]*nothing to restore/);
+  });
+});
