@@ -1,0 +1,68 @@
+/**
+ * The kinds of stored things, and the state that a user can observe of each.
+ *
+ * @module
+ */
+
+/** A job in each of its states. A last attempt is stored differently from the earlier ones. */
+const jobKinds = [
+  "delayed",
+  "ready",
+  "running",
+  "lastAttempt",
+  "retrying",
+  "dead",
+] as const;
+
+/** Every kind. A new one does not compile without a cell in every row of the table. */
+export const kinds = ["plain", "expiring", "leased", "indexed", ...jobKinds, "lock"] as const;
+
+export type Kind = typeof kinds[number];
+export type JobKind = typeof jobKinds[number];
+export type JobState = Exclude<JobKind, "lastAttempt">;
+
+/** The type of the initial values, which an event chooses so that its operation applies to them. */
+export type ValueForm = "document" | "number" | "u64";
+
+/** What a user can observe of one stored thing. */
+export interface State {
+  /** The value, or a job's payload. Undefined if there is none. */
+  readonly value: unknown;
+  /** `original` is the expiry that it was created with, and `new` the one that an event sets. */
+  readonly ttl: "none" | "original" | "new";
+  /** The lease whose revocation deletes the key. */
+  readonly lease: "none" | "original" | "new";
+  /** The values under which an index finds the key, or `none` if no index covers it. */
+  readonly index: "none" | readonly number[];
+  /** The state of each copy of the job. */
+  readonly job: readonly JobState[];
+  /** `held`: its last holder can renew it. `orphaned`: nobody can renew or acquire it. */
+  readonly lock: "none" | "free" | "held" | "orphaned";
+}
+
+/** The value of the lock, as the client writes it. */
+export const lockValue = "held by ada";
+
+export function isJob(kind: Kind): kind is JobKind {
+  return jobKinds.some((job) => job === kind);
+}
+
+/** Returns the state of a kind before any event. */
+export function initialState(kind: Kind, form: ValueForm): State {
+  const value = { document: { n: 5 }, number: 5, u64: 5n }[form];
+  const plain: State = { value, ttl: "none", lease: "none", index: "none", job: [], lock: "none" };
+  const states: Record<Kind, State> = {
+    plain,
+    expiring: { ...plain, ttl: "original" },
+    leased: { ...plain, lease: "original" },
+    indexed: { ...plain, value: { n: 5 }, index: [5] },
+    delayed: { ...plain, job: ["delayed"] },
+    ready: { ...plain, job: ["ready"] },
+    running: { ...plain, job: ["running"] },
+    lastAttempt: { ...plain, job: ["running"] },
+    retrying: { ...plain, job: ["retrying"] },
+    dead: { ...plain, job: ["dead"] },
+    lock: { ...plain, value: lockValue, ttl: "original", lock: "held" },
+  };
+  return states[kind];
+}

@@ -1,0 +1,73 @@
+/**
+ * Single-node clusters in this process.
+ *
+ * @module
+ */
+import { createServer, readConfig, type Server } from "../../server/mod.ts";
+import { DenoDisk, silentLogger } from "../../storage/env/mod.ts";
+import { smallNode } from "../server/cli/harness.ts";
+import { Caller, rootToken, until } from "./caller.ts";
+
+type Flags = Readonly<Record<string, string>>;
+
+/** A disk that can report that it has no free space. */
+class FillableDisk extends DenoDisk {
+  isFull = false;
+
+  override freeSpaceBytes(directory: string): number | undefined {
+    return this.isFull ? 0 : super.freeSpaceBytes(directory);
+  }
+}
+
+/** A running node. */
+export interface TestNode {
+  /** Calls it with the root token. */
+  readonly root: Caller;
+  readonly disk: { isFull: boolean };
+  /** Its settings, with which another node can take its place. */
+  readonly flags: Flags;
+  stop(): Promise<void>;
+}
+
+/** Starts nodes in a temporary directory. Disposal stops them and removes it. */
+export class Nodes {
+  readonly #directory = Deno.makeTempDirSync({ prefix: "ankylo_conformance_" });
+  readonly #servers = new Set<Server>();
+  #pathCount = 0;
+
+  /** Returns an unused path. */
+  newPath(): string {
+    return `${this.#directory}/${++this.#pathCount}`;
+  }
+
+  /** Starts a node. If it has an archive, waits for the first backup. */
+  async start(given: Flags = {}): Promise<TestNode> {
+    const flags = {
+      ...smallNode,
+      dataDir: this.newPath(),
+      listen: "127.0.0.1:0",
+      accessToken: rootToken,
+      ...given,
+    };
+    const disk = new FillableDisk();
+    const config = readConfig({ flags });
+    const server = createServer({ config, parts: { disk, logger: silentLogger } });
+    this.#servers.add(server);
+    await server.start();
+    const root = new Caller(server.url);
+    if (given.archive !== undefined) {
+      await until(async () => (await root.http("GET /v1/admin/archive")).archives[0]?.protected);
+    }
+    return { root, disk, flags, stop: () => this.#stop(server) };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const server of [...this.#servers].reverse()) await this.#stop(server);
+    await Deno.remove(this.#directory, { recursive: true });
+  }
+
+  async #stop(server: Server): Promise<void> {
+    this.#servers.delete(server);
+    await server.stop();
+  }
+}

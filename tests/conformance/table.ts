@@ -1,0 +1,272 @@
+/**
+ * The expected result of every event for every kind of stored thing.
+ *
+ * The results come from the manual, and from what a user would expect where it is silent. Initially a
+ * value is `{"n":5}`, or 5 for arithmetic and `append`. The indexed key is always a document, and the
+ * lock is always text.
+ *
+ * @module
+ */
+import {
+  everyKind,
+  type Expectation,
+  gone,
+  jobs,
+  notApplicable,
+  refused,
+  type Row,
+  unchanged,
+} from "./cells.ts";
+import type { EventName } from "./events.ts";
+import type { JobKind } from "./kinds.ts";
+
+const seven = { n: 7 };
+const noKvKey = notApplicable("the key of a job is not a Deno KV key");
+/** Any write to a lock's key changes the version on which its holder renews it. */
+const orphaned: Expectation = { lock: "orphaned" };
+const leaseDetached: Expectation = { lease: "none", notice: /lease_detached/ };
+const skippedLease: Expectation = { ...gone, notice: /(skipped|left out) 1 key attached/ };
+
+/** A write that keeps the TTL and the lease, and finds no JSON in a job that has stored terms. */
+function edit(
+  value: unknown,
+  rest: { readonly indexed: Expectation; readonly error: string },
+): Row {
+  const hidden = { error: rest.error, intended: "a job's state does not change the result" };
+  return {
+    plain: { value },
+    expiring: { value },
+    leased: { value },
+    indexed: rest.indexed,
+    delayed: { value },
+    ready: { value },
+    running: { value },
+    lastAttempt: hidden,
+    retrying: hidden,
+    dead: hidden,
+    lock: refused(rest.error),
+  };
+}
+
+function documentEdit(n: number): Row {
+  return edit({ n }, { indexed: { value: { n }, index: [n] }, error: "patch_failed" });
+}
+
+function arithmetic(value: number): Row {
+  return edit(value, { indexed: refused("invalid_request"), error: "invalid_request" });
+}
+
+/** As in Deno KV, the result has no TTL. Like other arithmetic, it keeps the key attached. */
+function kvArithmetic(value: bigint): Row {
+  return {
+    plain: { value },
+    expiring: { value, ttl: "none" },
+    leased: { value },
+    indexed: refused("HTTP 400"),
+    ...jobs(noKvKey),
+    lock: refused("HTTP 400"),
+  };
+}
+
+/** A write that replaces the value, the TTL and the lease. */
+function replacement(given: Pick<Expectation, "ttl" | "lease">): Row {
+  const cell: Expectation = { value: seven, ttl: "none", lease: "none", ...given };
+  return {
+    plain: cell,
+    expiring: cell,
+    leased: cell,
+    indexed: { ...cell, index: [7] },
+    ...jobs(cell),
+    lock: { ...cell, ...orphaned },
+  };
+}
+
+const used: Row = {
+  plain: { value: seven },
+  expiring: { ttl: "new" },
+  leased: unchanged,
+  indexed: { value: seven, index: [7] },
+  delayed: unchanged,
+  ready: { job: ["running"] },
+  running: unchanged,
+  lastAttempt: { job: ["dead"] },
+  retrying: unchanged,
+  dead: { job: ["ready"] },
+  lock: { ttl: "new" },
+};
+
+const expiryDropped: Expectation = { ttl: "none", notice: /expiry_dropped/ };
+const reverted: Row = {
+  ...everyKind(unchanged),
+  expiring: expiryDropped,
+  leased: leaseDetached,
+  lock: { ...expiryDropped, ...orphaned },
+};
+
+const keepsWhatIsHeld = "a holder can renew what it already holds";
+const drainsQueue = "workers can drain a queue";
+const restoresOnce = "no second copy is added of a job that still exists";
+const staysLocal = "a job runs in one cluster only";
+const notLinked = notApplicable("a leased key cannot be linked");
+
+/** A job that has changed its state has another key, so its old key is written next to it. */
+const copiedJobs: Record<JobKind, Expectation> = {
+  delayed: unchanged,
+  ready: { job: ["ready", "running"], intended: restoresOnce },
+  running: { job: ["running", "running"], intended: restoresOnce },
+  lastAttempt: { job: ["running", "dead"], intended: restoresOnce },
+  retrying: unchanged,
+  dead: { job: ["ready", "dead"], intended: restoresOnce },
+};
+
+export const table: Readonly<Record<EventName, Row>> = {
+  set: replacement({}),
+  setWithTtl: replacement({ ttl: "new" }),
+  lease: replacement({ lease: "new" }),
+  overwrite: {
+    ...everyKind({ value: seven }),
+    indexed: { value: seven, index: [7] },
+    lock: { value: seven, ...orphaned },
+  },
+  touch: { ...everyKind({ ttl: "new" }), lock: { ttl: "new", ...orphaned } },
+  append: {
+    ...everyKind({ value: 50 }),
+    indexed: { value: '{"n":5}0', index: [] },
+    lock: { value: "held by ada0", ...orphaned },
+  },
+  add: arithmetic(7),
+  min: arithmetic(3),
+  max: arithmetic(7),
+  addWithWindow: arithmetic(7),
+  addWithTtl: {
+    ...arithmetic(7),
+    plain: { value: 7, ttl: "new" },
+    expiring: { value: 7, ttl: "new" },
+    leased: { value: 7, ttl: "new" },
+    delayed: { value: 7, ttl: "new" },
+    ready: { value: 7, ttl: "new" },
+    running: { value: 7, ttl: "new" },
+  },
+  field_add: documentEdit(7),
+  field_min: documentEdit(3),
+  field_max: documentEdit(7),
+  merge: documentEdit(7),
+  patch: documentEdit(7),
+  kv_sum: kvArithmetic(7n),
+  kv_min: kvArithmetic(3n),
+  kv_max: kvArithmetic(7n),
+  // It writes a longer key.
+  set_stamped: { ...everyKind(unchanged), ...jobs(noKvKey) },
+  delete: everyKind(gone),
+  prefixDelete: everyKind(gone),
+  partitionDrop: everyKind(gone),
+
+  revert: reverted,
+  revertKeepingLease: { ...reverted, leased: unchanged },
+  undelete: { ...everyKind(unchanged), leased: { notice: /attached to lease/ }, lock: orphaned },
+  undeleteWithTtl: {
+    ...everyKind({ ttl: "new" }),
+    leased: { ttl: "new", ...leaseDetached },
+    lock: { ttl: "new", ...orphaned },
+  },
+  undeleteWithoutTtl: reverted,
+  undeleteFinished: {
+    ...everyKind(unchanged),
+    leased: { ...gone, error: "lease_not_found" },
+    lock: orphaned,
+  },
+  exportAndImport: {
+    ...everyKind(unchanged),
+    leased: skippedLease,
+    lock: { ...orphaned, notice: /included 1 lock/ },
+  },
+  // An import is a `set` of each key.
+  importInUse: {
+    ...everyKind(unchanged),
+    leased: { notice: /left out 1 key attached/ },
+    ...copiedJobs,
+    lock: { ...orphaned, notice: /replaces any lock/ },
+  },
+  liveRestore: {
+    ...everyKind(unchanged),
+    leased: skippedLease,
+    lock: { ...orphaned, notice: /1 lock .* no holder/ },
+  },
+  liveRestoreInUse: {
+    plain: unchanged,
+    expiring: { ttl: "new", notice: /kept the longer TTL of 1 key/ },
+    leased: unchanged,
+    indexed: unchanged,
+    ...copiedJobs,
+    lock: { value: "held by bob", ttl: "new", notice: /skipped 1 lock/ },
+  },
+  liveRestoreBeforeCreation: {
+    ...everyKind(gone),
+    leased: { notice: /skipped 1 key attached/ },
+    lock: { notice: /skipped 1 lock/ },
+  },
+  directoryRestore: { ...everyKind(unchanged), leased: skippedLease },
+  fullRestore: everyKind(unchanged),
+  pointInTimeRestore: everyKind(unchanged),
+  snapshotRestore: everyKind(unchanged),
+  promotion: everyKind(unchanged),
+  switchover: everyKind(unchanged),
+  restart: everyKind(unchanged),
+  snapshotTransfer: everyKind(unchanged),
+  split: everyKind(unchanged),
+  link: {
+    plain: unchanged,
+    expiring: unchanged,
+    leased: { ...gone, error: "refused" },
+    indexed: { index: "none" },
+    ...jobs({ intended: staysLocal }),
+    // Versionstamps are local, so its holder can renew it only where it acquired it.
+    lock: orphaned,
+  },
+  linkedUse: {
+    ...used,
+    leased: notLinked,
+    indexed: { value: seven, index: "none" },
+    delayed: { intended: staysLocal },
+    ready: { job: ["running"], intended: staysLocal },
+    running: { intended: staysLocal },
+    lastAttempt: { job: ["dead"], intended: staysLocal },
+    retrying: { intended: staysLocal },
+    dead: { job: ["ready"], intended: staysLocal },
+    lock: { ttl: "new", ...orphaned },
+  },
+  linkedFinish: { ...everyKind(gone), leased: notLinked, indexed: { ...gone, index: "none" } },
+  linkedLease: { ...everyKind(refused("refused")), leased: notLinked },
+  conflictTake: { ...everyKind(unchanged), leased: notLinked, lock: orphaned },
+
+  use: used,
+  finish: everyKind(gone),
+  quotaWrite: everyKind(refused("quota_exceeded")),
+  quotaUse: {
+    ...used,
+    plain: refused("quota_exceeded"),
+    expiring: refused("quota_exceeded"),
+    indexed: refused("quota_exceeded"),
+    lock: { error: "quota_exceeded", intended: keepsWhatIsHeld },
+  },
+  quotaFinish: everyKind(gone),
+  diskWrite: everyKind(refused("disk_full")),
+  diskUse: {
+    plain: refused("disk_full"),
+    expiring: refused("disk_full"),
+    leased: unchanged,
+    indexed: refused("disk_full"),
+    delayed: unchanged,
+    ready: { error: "disk_full", intended: drainsQueue },
+    running: { error: "disk_full", intended: drainsQueue },
+    lastAttempt: { error: "disk_full", intended: drainsQueue },
+    retrying: unchanged,
+    dead: { error: "disk_full", intended: drainsQueue },
+    lock: { error: "disk_full", intended: keepsWhatIsHeld },
+  },
+  diskFinish: everyKind(gone),
+  // A lease belongs to the token that granted it. Jobs and locks belong to whoever can write them.
+  writeTokenUse: { ...used, leased: refused("forbidden") },
+  writeTokenFinish: { ...everyKind(gone), leased: refused("forbidden") },
+  forbiddenToken: everyKind(refused("forbidden")),
+};
