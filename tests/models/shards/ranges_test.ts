@@ -25,6 +25,19 @@ const scenarios = {
     operations: [booking(0), { home: 1, writes: [], checksRange: true }],
     due: 2,
   },
+  lostHome: {
+    about: "a put enters the range of a transaction whose home shard has no leader",
+    shardCount: 2,
+    operations: [
+      { ...booking(0), mayLoseHome: true, isSlow: true },
+      { home: 1, writes: [1], checksRange: false },
+    ],
+  },
+  slow: {
+    about: "the read locks of a slow transaction expire before it is settled",
+    shardCount: 2,
+    operations: [{ home: 0, writes: [1], checksRange: true, isSlow: true }, booking(1)],
+  },
 } satisfies Record<string, RangesScenario>;
 
 const shownBy: Record<RangeMistake, RangesScenario> = {
@@ -34,6 +47,9 @@ const shownBy: Record<RangeMistake, RangesScenario> = {
   gap_ignored: scenarios.skew,
   expiry_at_prepare: scenarios.expiry,
   locks_in_any_order: scenarios.skew,
+  lock_never_expires: scenarios.lostHome,
+  decided_after_expiry: scenarios.lostHome,
+  write_lock_expires: scenarios.slow,
 };
 
 for (const scenario of Object.values<RangesScenario>(scenarios)) {
