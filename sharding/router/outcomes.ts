@@ -11,6 +11,8 @@
  * | the leader of another shard           | a new attempt                                                   |
  * | a message to settle                   | the outcome                                                     |
  *
+ * While home does not answer, the attempt is **in doubt**. Its read locks expire, and its write locks remain.
+ *
  * @module
  */
 import { type Clock, latin1Decode, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
@@ -62,6 +64,8 @@ const roundOutcomeKind = jsonKind<
 const settleMsMax = 10_000;
 /** Time after which a lock is looked after. */
 const orphanMs = 200;
+/** Time without an answer from home after which an attempt is in doubt. */
+const inDoubtMs = 500;
 
 /** Answers for the attempts that this node coordinates, and settles the locks that others have left. */
 export class Outcomes {
@@ -76,6 +80,8 @@ export class Outcomes {
    * `Infinity` while their outcome is asked for.
    */
   readonly #seenAtMs = new Map<string, number>();
+  /** Since when some of them have had no answer from home. */
+  readonly #askedAtMs = new Map<string, number>();
   readonly #background = new Set<Promise<void>>();
   readonly #task: PeriodicTask;
 
@@ -202,21 +208,27 @@ export class Outcomes {
         const name = roundOf(attempt) ?? attempt.name;
         const id = `${group.groupId} ${name}`;
         held.add(id);
+        locks.setInDoubt(attempt.name, nowMs - (this.#askedAtMs.get(id) ?? nowMs) >= inDoubtMs);
         const sinceMs = this.#seenAtMs.get(id) ?? nowMs;
         this.#seenAtMs.set(id, sinceMs);
         if (nowMs - sinceMs < orphanMs) continue;
         this.#seenAtMs.set(id, Infinity);
-        const settling = this.#settleOrphan(shard, { name, firstKey, requestId });
+        if (!this.#askedAtMs.has(id)) this.#askedAtMs.set(id, nowMs);
+        const onAnswer = () => this.#askedAtMs.delete(id);
+        const settling = this.#settleOrphan(shard, { name, firstKey, requestId }, onAnswer);
         // Asked again only after as long.
         this.#inBackground(settling.finally(() => this.#seenAtMs.set(id, clock.monotonicMs())));
       }
     }
-    for (const id of this.#seenAtMs.keys()) if (!held.has(id)) this.#seenAtMs.delete(id);
+    for (const times of [this.#seenAtMs, this.#askedAtMs]) {
+      for (const id of times.keys()) if (!held.has(id)) times.delete(id);
+    }
   }
 
   async #settleOrphan(
     shard: TransactionShard,
     { name, firstKey, requestId }: Attempt,
+    onAnswer: () => void,
   ): Promise<void> {
     const { calls, clock } = this.#config;
     const question: OutcomeQuestion = {
@@ -234,11 +246,13 @@ export class Outcomes {
       }, options);
     if (name.length === roundLength) {
       const found = await ask(roundOutcomeKind);
+      onAnswer();
       if (found === null) return;
       const decisions = found.map((one) => ({ ...one, result: Uint8Array.fromBase64(one.result) }));
       await this.#settle(shard, { kind: "settle_round", round: name, decisions });
     } else {
       const version = await ask(outcomeKind);
+      onAnswer();
       if (version === runs) return;
       await this.#settle(shard, { kind: "settle", name, version });
     }

@@ -234,6 +234,7 @@ export class PlacedShard implements KnownGroup {
     const { calls, all } = this.#config;
     const options = { deadlineMs, effect: offer.isRemembered ? "idempotent" : "once" } as const;
     return calls.retry(() => {
+      if (offer.isAbandoned?.() === true) return Promise.resolve({ outcome: "blocked" });
       if (this.#isGone) {
         return offer.isStep === true
           ? Promise.resolve({ outcome: "blocked" })

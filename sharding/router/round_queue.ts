@@ -101,6 +101,7 @@ export class RoundQueue {
       uses,
       sizeBytes,
       number: this.#arrivedCount++,
+      startMs: clock.monotonicMs(),
       patientShards: new Set(),
       state: "waiting",
       resolve: (result) => (member.state = "answered", resolve(result)),

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import { buggify, type Clock, type Random } from "../../storage/env/mod.ts";
+import { buggify, type Random } from "../../storage/env/mod.ts";
 import { emptyPart, partFootprint, partOf } from "../shard/commands/part.ts";
 import {
   type DecideMember,
@@ -32,15 +32,17 @@ import type {
   Unclaimed,
 } from "../shard/model/command_result.ts";
 import { isUncertain } from "../shard/model/failures.ts";
+import { isLocked } from "../shard/replica/leadership.ts";
 import type { Outcomes } from "./outcomes.ts";
+import type { ShardProbes } from "./shard_probes.ts";
 import type { Plan, ShardLayout } from "./transaction_plan.ts";
-import { drawName, offerOf, runBefore } from "./transaction_steps.ts";
+import { drawName, offerOf, partToPrepare, type ReadLockConfig } from "./transaction_steps.ts";
 
 /** Dependencies of a {@linkcode Round}. */
-export interface RoundConfig {
-  readonly clock: Clock;
+export interface RoundConfig extends ReadLockConfig {
   readonly random: Random;
   readonly outcomes: Outcomes;
+  readonly probes: ShardProbes;
   layout(): ShardLayout;
 }
 
@@ -55,6 +57,7 @@ export interface Member {
   readonly plan: Plan;
   /** A key of the home shard. */
   readonly anchor: string;
+  readonly startMs: number;
   readonly deadlineMs: number;
   /** Shards in which it has met foreign locks. */
   readonly patientShards: Set<number>;
@@ -108,7 +111,7 @@ export class Round {
     this.#answers = members.map(() => new Map());
     const patient = this.#patientShards = new Set(members.flatMap((one) => [...one.patientShards]));
     const isBlocked = ({ plan: { parts } }: Member) =>
-      replica.locks.isBlocked(partFootprint(partOf((parts.get(home) ?? emptyPart).bytes)));
+      isLocked(replica, partFootprint(partOf((parts.get(home) ?? emptyPart).bytes)));
     if (replica.locks.size > 0 && members.some(isBlocked)) patient.add(home);
     this.lockedShards = [...new Set(members.flatMap(({ plan }) => [...plan.parts.keys()]))]
       .filter((shard) => shard !== home || patient.has(home))
@@ -117,9 +120,13 @@ export class Round {
 
   /** Runs the round. Its members get all failures. */
   async run(observer: RoundObserver): Promise<void> {
-    const { outcomes } = this.#config;
+    const { outcomes, probes } = this.#config;
     const { round } = this.#name;
-    for (const member of this.#members) member.state = "preparing";
+    for (const member of this.#members) {
+      member.state = "preparing";
+      // It waits for that shard without locks.
+      if (probes.suspectOf(member.plan) !== undefined) member.resolve("alone");
+    }
     outcomes.begin(round);
     const isPatient = (shard: number) => this.#patientShards.has(shard);
     for (const shard of this.lockedShards.filter(isPatient)) await this.#prepare(shard);
@@ -139,9 +146,12 @@ export class Round {
 
   /** Prepares the members that are still in the round and have a part in a shard. */
   async #prepare(shard: number): Promise<void> {
-    const members = this.#members.flatMap(({ plan, state }, index) => {
-      const part = state === "preparing" ? plan.parts.get(shard)?.bytes : undefined;
-      return part ? [{ index, request: requestIn(shard, plan), writer: plan.writer, part }] : [];
+    const members = this.#members.flatMap((member, index) => {
+      const { plan, state } = member;
+      const bytes = state === "preparing" ? plan.parts.get(shard)?.bytes : undefined;
+      if (bytes === undefined) return [];
+      const part = partToPrepare(bytes, member, this.#config);
+      return [{ index, request: requestIn(shard, plan), writer: plan.writer, part }];
     });
     if (members.length === 0) return;
     const isPatient = this.#patientShards.has(shard);
@@ -153,7 +163,9 @@ export class Round {
     this.#asked.add(shard);
     const offer = offerOf(command, {}, { isImpatient: !isPatient });
     // An attempt of its own meets the same failure, and reports it.
-    const result = await runBefore(this.#plan.shards[shard], offer, deadlineMs).catch(() => {});
+    const result = await this.#config.probes.prepare(this.#plan.shards[shard], offer, {
+      deadlineMs,
+    }).catch(() => {});
     for (const [at, { index }] of members.entries()) {
       const member = this.#members[index];
       if (member.state !== "preparing") continue;

@@ -42,7 +42,7 @@ export interface TransactionShard {
   readonly leader: Pick<Leader, "runStep" | "decide">;
   readonly replica: Pick<
     Replica,
-    "locks" | "store" | "newestVersion" | "catalog" | "tenure" | "readPolicy"
+    "locks" | "store" | "newestVersion" | "versionNow" | "catalog" | "tenure" | "readPolicy"
   >;
   readonly group: GroupView & {
     readonly term: number;

@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { type ByteWriter, latin1Decode, type Random } from "../../storage/env/mod.ts";
+import { type ByteWriter, type Clock, latin1Decode, type Random } from "../../storage/env/mod.ts";
+import type { Feature } from "../../consensus/mod.ts";
 import type { RequestIdentity } from "../shard/api/database.ts";
 import {
   commandPolicyOf,
@@ -14,12 +15,42 @@ import {
 } from "../shard/commands/command.ts";
 import type { Declare } from "../shard/commands/declare.ts";
 import { probeInSlices } from "../shard/commands/footprint.ts";
+import { expiringPart } from "../shard/commands/part.ts";
 import type { AppliedResult } from "../shard/model/command_result.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { isUncertain } from "../shard/model/failures.ts";
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { Offer } from "../shard/replica/leader.ts";
 import type { SpannedShard } from "./transaction_plan.ts";
+
+/** Lifetime of read locks, unless the deadline is sooner or the transaction has been slow. */
+const readLockMs = 10_000;
+/** A decision that was proposed just before its deadline may still commit. */
+const readLockMarginMs = 1_000;
+const readLockMsMax = 3_600_000;
+
+/** What a coordinator needs to give read locks their lifetime. */
+export interface ReadLockConfig {
+  readonly clock: Clock;
+  /** Says which member is not known to support a feature; undefined if all are. */
+  whyUnconfirmed?(feature: Feature): string | undefined;
+}
+
+/**
+ * Returns a part as it is prepared. An attempt that outlives its read locks is repeated, so they last at least twice
+ * as long as the transaction has taken so far.
+ */
+export function partToPrepare(
+  part: Uint8Array,
+  { startMs, deadlineMs }: { readonly startMs: number; readonly deadlineMs: number },
+  config: ReadLockConfig,
+): Uint8Array {
+  if (config.whyUnconfirmed?.("expiringReadLocks") !== undefined) return part;
+  const nowMs = config.clock.monotonicMs();
+  const wantedMs = Math.max(readLockMs, 2 * (nowMs - startMs));
+  const leftMs = Math.max(0, deadlineMs - nowMs) + readLockMarginMs;
+  return expiringPart(part, Math.ceil(Math.min(wantedMs, leftMs, readLockMsMax)));
+}
 
 /** Returns a name for an attempt that is never used twice. It begins with the id of its home's group. */
 export function drawName(random: Random, homeId: number): string {

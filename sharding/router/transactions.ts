@@ -17,7 +17,8 @@
  * A command that takes claims (`indexes/claims.ts`) has parts in their shards and in those of their owners. An
  * attempt that finds other claims or owners than planned is given up, and the next one knows better.
  *
- * `outcomes.ts` settles the locks that a failure leaves behind.
+ * No attempt keeps its locks for the length of an outage. It is aborted if a shard has no leader (`shard_probes.ts`), or
+ * if it meets a transaction in doubt. `outcomes.ts` settles the locks that a failure leaves behind.
  *
  * Invariants:
  *
@@ -29,7 +30,7 @@
  * @module
  */
 import { buggify, invariant, type Random } from "../../storage/env/mod.ts";
-import { ConsensusError, type Feature } from "../../consensus/mod.ts";
+import { ConsensusError } from "../../consensus/mod.ts";
 import type { RequestIdentity } from "../shard/api/database.ts";
 import type { Attempt } from "../shard/commands/across.ts";
 import type { StepCommand } from "../shard/commands/command.ts";
@@ -49,12 +50,14 @@ import {
 import { identitySizeBytes } from "../shard/model/request_memory.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import type { AcrossShards, Offer } from "../shard/replica/leader.ts";
+import { isLocked } from "../shard/replica/leadership.ts";
 import { KeyEvents } from "../shard/statistics/key_events.ts";
 import { type CheckReader, hasFailedCheck, readFailedChecks, recordOf } from "./failed_checks.ts";
 import { NearbyHome } from "./nearby_home.ts";
 import { never, Outcomes, type OutcomesConfig } from "./outcomes.ts";
 import { RoundCalls } from "./round_calls.ts";
 import { mayJoinRound } from "./round_queue.ts";
+import { ShardProbes, unresponsive } from "./shard_probes.ts";
 import {
   type Plan,
   planOf,
@@ -63,14 +66,19 @@ import {
   withClaims,
 } from "./transaction_plan.ts";
 import { isWriteFenced, readOnlyError } from "../shard/model/write_fence.ts";
-import { contention, drawName, offerOf, runBefore } from "./transaction_steps.ts";
+import {
+  contention,
+  drawName,
+  offerOf,
+  partToPrepare,
+  type ReadLockConfig,
+  runBefore,
+} from "./transaction_steps.ts";
 
 /** Dependencies of {@linkcode Transactions}. */
-export interface TransactionsConfig extends OutcomesConfig {
+export interface TransactionsConfig extends OutcomesConfig, ReadLockConfig {
   readonly map: ShardMap;
   readonly random: Random;
-  /** Says which member is not known to support a feature; undefined if all are. */
-  whyUnconfirmed?(feature: Feature): string | undefined;
   /** Returns whether the other nodes are so far away that a saved round trip is worth some work. */
   isDistant?(): boolean;
 }
@@ -98,6 +106,9 @@ interface Running {
 
 /** What the attempts of one transaction have found out. */
 interface Progress {
+  readonly startMs: number;
+  /** Attempts that a shard has not answered. */
+  unansweredCount: number;
   blockedShard?: number;
   /** Set once its checks were read, and held. */
   isChecked?: boolean;
@@ -107,7 +118,10 @@ interface Progress {
   isAlone?: boolean;
 }
 
-const pauseMsMax = 20;
+/** The pause between attempts grows with the age of the transaction, within these bounds. */
+const pauseLimits = { firstMs: 20, lastMs: 500, ageShare: 1 / 8 };
+/** A transaction that waits for a shard checks this often whether it still has its home. */
+const suspectWaitMs = 200;
 /** An ordered attempt takes a commit per shard in a row. Over more shards, only repeated conflicts justify that. */
 const narrowPartCountMax = 64;
 const wideConflictCountMax = 2;
@@ -126,6 +140,7 @@ export class Transactions implements AcrossShards {
   readonly #config: TransactionsConfig;
   #layout: ShardLayout;
   readonly #outcomes: Outcomes;
+  readonly #probes: ShardProbes;
   readonly #rounds: RoundCalls;
   readonly #nearby: NearbyHome;
   #reader: CheckReader | undefined;
@@ -136,7 +151,9 @@ export class Transactions implements AcrossShards {
     this.#layout = { map: config.map, shards: [] };
     const layout = () => this.#layout;
     this.#outcomes = new Outcomes(config, layout);
-    this.#rounds = new RoundCalls({ ...config, layout, outcomes: this.#outcomes }, this.lockWaits);
+    const probes = this.#probes = new ShardProbes(config);
+    const outcomes = this.#outcomes;
+    this.#rounds = new RoundCalls({ ...config, layout, outcomes, probes }, this.lockWaits);
     const onCommit = () => this.#counts.committedCount++;
     this.#nearby = new NearbyHome({ clock: config.clock, rounds: this.#rounds, onCommit });
   }
@@ -218,10 +235,10 @@ export class Transactions implements AcrossShards {
       return shard === plan.home || !plan.parts.has(shard);
     }));
     // An attempt that waits for nobody would only be in the way of others.
-    let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
+    let isOrdered = plan.shards.some(({ local }) => local && isLocked(local.replica, plan.touched));
     let contended: ShardError | undefined;
     let conflictCount = 0;
-    const progress: Progress = {};
+    const progress: Progress = { startMs: clock.monotonicMs(), unansweredCount: 0 };
     for (;; isOrdered = true) {
       const isWide = plan.parts.size > narrowPartCountMax || buggify("transaction_wide");
       if (isWide) isOrdered = conflictCount >= wideConflictCountMax;
@@ -258,7 +275,12 @@ export class Transactions implements AcrossShards {
       if (mayOutlast) {
         plan = { ...plan, parts: planOf(command, plan, { identify, outlastsExpiry: true }).parts };
       }
-      if (isOrdered || result !== contended) await clock.sleep(1 + random.below(pauseMsMax));
+      if (isOrdered || result !== contended) {
+        const nowMs = clock.monotonicMs();
+        await clock.sleep(
+          1 + random.below(pauseMsMaxOf(nowMs - progress.startMs, deadlineMs - nowMs)),
+        );
+      }
     }
   }
 
@@ -314,6 +336,28 @@ export class Transactions implements AcrossShards {
     }
   }
 
+  /**
+   * Waits, without locks, until no shard of a plan is suspect. Otherwise returns the end of its attempt.
+   *
+   * @throws {ConsensusError} `not_leader`.
+   */
+  async #waitForLeaders(
+    plan: Plan,
+    deadlineMs: number,
+  ): Promise<CommandResult | ShardError | undefined> {
+    const probes = this.#probes;
+    for (let shard = probes.suspectOf(plan); shard !== undefined; shard = probes.suspectOf(plan)) {
+      const remembered = recordOf(plan);
+      if (remembered !== undefined) return remembered;
+      // Half of it, so that the caller finds the time over.
+      const leftMs = deadlineMs - answerMsMax / 2 - this.#config.clock.monotonicMs();
+      if (leftMs < 1) return unresponsive();
+      await probes.responds(shard, Math.min(leftMs, suspectWaitMs));
+      this.#checkHome(plan);
+    }
+    return undefined;
+  }
+
   /** Commits a declaration, on the way to the commit of a command. */
   async #declare(declaration: Declare["declaration"], deadlineMs: number): Promise<void> {
     const options = { isStep: false, isRemembered: true };
@@ -343,6 +387,11 @@ export class Transactions implements AcrossShards {
   ): Promise<CommandResult | Unclaimed | ShardError> {
     const { group } = plan.here;
     this.#checkHome(plan);
+    if (this.#probes.suspectOf(plan) !== undefined) {
+      const ended = await this.#waitForLeaders(plan, deadlineMs);
+      if (ended !== undefined) return ended;
+      this.#checkHome(plan);
+    }
     const name = drawName(this.#config.random, group.groupId);
     const attempt = { name, requestId: plan.request.id, firstKey: plan.firstKey };
     const running = {
@@ -367,6 +416,7 @@ export class Transactions implements AcrossShards {
         throw error;
       }
       this.#end(running, never);
+      progress.unansweredCount++;
       const failure = toShardError(error);
       if (isRetryable(error) && group.isLeader && failure instanceof ShardError) return failure;
       throw error;
@@ -437,16 +487,18 @@ export class Transactions implements AcrossShards {
   }
 
   #prepareOne(
-    { plan, attempt, deadlineMs, asked }: Running,
+    { plan, attempt, deadlineMs, asked, progress }: Running,
     shard: number,
     isPatient: boolean,
   ): Promise<AppliedResult> {
-    const part = plan.parts.get(shard)?.bytes;
-    invariant(part !== undefined, "A shard that prepares has a part");
+    const bytes = plan.parts.get(shard)?.bytes;
+    invariant(bytes !== undefined, "A shard that prepares has a part");
+    const part = partToPrepare(bytes, { startMs: progress.startMs, deadlineMs }, this.#config);
     asked.add(shard);
     const command: StepCommand = { kind: "prepare", attempt, isPatient, part };
     const offer = offerOf(command, { ...plan, request: undefined }, { isImpatient: !isPatient });
-    return runBefore(plan.shards[shard], offer, deadlineMs);
+    const failureCount = progress.unansweredCount;
+    return this.#probes.prepare(plan.shards[shard], offer, { deadlineMs, failureCount });
   }
 
   /** Has the home shard decide. */
@@ -485,6 +537,12 @@ export class Transactions implements AcrossShards {
       this.#outcomes.settle(plan.shards[shard], { kind: "settle", name, version });
     }
   }
+}
+
+/** Returns the longest pause before the next attempt. Those that meet a transaction in doubt fail for a long time. */
+function pauseMsMaxOf(ageMs: number, leftMs: number): number {
+  const { firstMs, lastMs, ageShare } = pauseLimits;
+  return Math.max(firstMs, Math.floor(Math.min(ageMs * ageShare, lastMs, leftMs / 2)));
 }
 
 /** Returns true the first time that a part of a transaction with range checks fails a check. */

@@ -19,7 +19,7 @@ export const checkBugs: readonly PlantedBug[] = [
   {
     name: "checks: a write enters a locked range",
     file: `${commands}/locks.ts`,
-    find: "held.readRanges?.some((read) => isTouched(read, { writes, range }))",
+    find: "held.readRanges?.some((read) => isTouched(read, touched))",
     replace: "false",
     tests: inShard,
   },

@@ -179,7 +179,7 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   settled_by_guess: {
     file: outcomes,
-    find: "const settling = this.#settleOrphan(shard, { name, firstKey, requestId });",
+    find: "const settling = this.#settleOrphan(shard, { name, firstKey, requestId }, onAnswer);",
     replace:
       "const settling = this.#settle(shard, { kind: 'settle', name: attempt.name, version: never });",
     shownBy: "late steps",

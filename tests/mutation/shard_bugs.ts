@@ -153,8 +153,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...leader,
     name: "a newcomer gets a key for which others wait",
-    find: "queue.isFree(touched, place) && !locks.isBlocked(touched);",
-    replace: "!locks.isBlocked(touched);",
+    find: "queue.isFree(touched, place) && !isLocked(replica, touched);",
+    replace: "!isLocked(replica, touched);",
   },
   {
     ...transactions,

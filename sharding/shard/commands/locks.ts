@@ -5,10 +5,15 @@
  * these keys, or those that it has read. Later it **settles**: its values take their place at the version of the
  * commit, or go. A shard that has no such transaction has no locks, and pays one comparison a command.
  *
+ * Locks on ranges and on keys that were only read may **expire** at a version. The prepare reports that version, and
+ * the home shard commits only below it. Later writes are therefore ordered after the transaction, whatever its outcome,
+ * and need not wait for a home shard that has no leader.
+ *
  * ```
  * tree key: "l" | attempt, 16 bytes                    the attempt: who, where and when
  * value:    u64 version of the prepare | 16 bytes request id | varint length, first key
- *           | varint length, writer | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
+ *           | varint length, writer | [u8 4 | u64 version at which its read locks expire]
+ *           | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
  *           | [declaration, to the end]; or instead of the range u8 3 | ranges that it has read, to the end
  * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
  * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name,
@@ -78,6 +83,8 @@ export interface LockingAttempt {
   readonly readRanges?: readonly KeyRange[];
   /** The change of the catalog that it commits. It counts as a write of all keys of its range. */
   readonly declaration?: Declaration;
+  /** From this version on, only the keys that it writes are locked. Never beside `declaration`. */
+  readonly readsExpireAt?: number;
 }
 
 /** A key that an attempt holds. */
@@ -93,6 +100,8 @@ interface Held extends LockingAttempt {
   readonly keys: Map<string, LockKind>;
   /** It holds a key to write it. */
   hasWrites: boolean;
+  /** Its home shard does not tell its outcome. A hint of this replica, which applying never reads. */
+  isInDoubt?: boolean;
 }
 
 /** Most keys that all transactions together may hold in a shard. */
@@ -101,6 +110,7 @@ const lockCountMaxOfAll = 100_000;
 const attemptStart = lockSpace.length;
 const attemptSizeBytes = 16;
 const intentFlag = 0x80;
+const expiryForm = 4;
 const readRangesForm = 3;
 /** The other kinds are reads, or lock names that are no user keys. */
 const userWriteKinds: ReadonlySet<LockKind> = new Set([
@@ -246,23 +256,39 @@ export class Locks {
     this.tell();
   }
 
-  /** Returns whether a command has to wait for an attempt, other than the named one or those of the named round. */
-  isBlocked({ reads, writes, range, checkedRanges }: Footprint, name = ""): boolean {
+  /**
+   * Returns whether a command has to wait for an attempt, other than the named one or those of the named round.
+   *
+   * @param version That of the command. Without it, no lock counts as expired.
+   */
+  isBlocked(touched: Footprint, name = "", version = 0): boolean {
     if (this.#attempts.size === 0) return false;
-    const isOther = (held: Held) => isForeign(held, name);
-    for (const key of writes) {
-      if (this.#holders.get(key)?.some(isOther) || this.#isStamped(key, name)) return true;
+    for (const key of touched.writes) {
+      const holders = this.#holders.get(key);
+      if (holders?.some((held) => isForeign(held, name) && holds(held, key, version))) return true;
+      if (this.#isStamped(key, name)) return true;
     }
-    for (const key of reads) if (this.#isWritten(key, name)) return true;
+    for (const key of touched.reads) if (this.#isWritten(key, name)) return true;
     for (const held of this.#attempts.values()) {
-      if (!isOther(held)) continue;
-      if (held.range !== undefined && isTouched(held.range, { writes, range })) return true;
-      if (held.readRanges?.some((read) => isTouched(read, { writes, range }))) return true;
-      if (checkedRanges?.some((check) => writesInto(held, check.range))) return true;
-      if (range === undefined) continue;
-      for (const key of held.keys.keys()) if (isInside(key, range)) return true;
+      if (isForeign(held, name) && meetsInRange(held, touched, version)) return true;
     }
     return false;
+  }
+
+  /** Returns whether a command at a version has to wait for an attempt that is in doubt. */
+  isBlockedInDoubt(touched: Footprint, version: number): boolean {
+    for (const held of this.#attempts.values()) {
+      if (held.isInDoubt === true && blocks(held, touched, version)) return true;
+    }
+    return false;
+  }
+
+  /** Notes whether the home shard of an attempt fails to tell its outcome. */
+  setInDoubt(name: string, isInDoubt: boolean): void {
+    const held = this.#attempts.get(name);
+    if (held === undefined || (held.isInDoubt ?? false) === isInDoubt) return;
+    held.isInDoubt = isInDoubt;
+    this.tell();
   }
 
   /** Returns the keys of a command on which it conflicts with a lock. */
@@ -434,6 +460,41 @@ function isForeign(held: Held, name: string): boolean {
   return name === "" || !held.name.startsWith(name);
 }
 
+function hasReadLocks({ readsExpireAt = Infinity }: Held, version: number): boolean {
+  return version < readsExpireAt;
+}
+
+/** Returns whether an attempt locks a key at a version. */
+function holds(held: Held, key: string, version: number): boolean {
+  const kind = held.keys.get(key);
+  return kind !== undefined && (kind !== LockKind.read || hasReadLocks(held, version));
+}
+
+/** Returns whether an attempt and a command conflict in a range of either. */
+function meetsInRange(held: Held, touched: Footprint, version: number): boolean {
+  const { range, checkedRanges } = touched;
+  if (hasReadLocks(held, version)) {
+    if (held.range !== undefined && isTouched(held.range, touched)) return true;
+    if (held.readRanges?.some((read) => isTouched(read, touched))) return true;
+  }
+  if (checkedRanges?.some((check) => writesInto(held, check.range))) return true;
+  if (range === undefined) return false;
+  for (const key of held.keys.keys()) {
+    if (isInside(key, range) && holds(held, key, version)) return true;
+  }
+  return false;
+}
+
+/** Returns whether one attempt blocks a command. `Locks.isBlocked` answers that for all, by their keys. */
+function blocks(held: Held, touched: Footprint, version: number): boolean {
+  const isStamped = (key: string) => withoutStamp(key) !== key && held.keys.has(withoutStamp(key));
+  const isWritten = (key: string) =>
+    (held.keys.get(key) ?? LockKind.read) !== LockKind.read || isStamped(key) ||
+    (held.declaration !== undefined && isInside(key, held.range ?? {}));
+  return touched.writes.some((key) => holds(held, key, version) || isStamped(key)) ||
+    touched.reads.some(isWritten) || meetsInRange(held, touched, version);
+}
+
 function checkedKind(code: number): LockKind {
   const kind = Object.values(LockKind).find((known) => known === code);
   if (kind === undefined) {
@@ -476,6 +537,10 @@ function encodeAttempt(out: ByteWriter, attempt: LockingAttempt): void {
   out.bytes(requestId);
   out.latin1Prefixed(firstKey);
   out.latin1Prefixed(writer);
+  if (attempt.readsExpireAt !== undefined) {
+    out.u8(expiryForm);
+    out.u64(attempt.readsExpireAt);
+  }
   if (readRanges !== undefined) {
     out.u8(readRangesForm);
     for (const read of readRanges) encodeRange(out, read);
@@ -493,11 +558,13 @@ function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
   const requestId = reader.bytes(identitySizeBytes).slice();
   const firstKey = reader.latin1Prefixed();
   const writer = reader.latin1Prefixed();
-  const form = reader.u8();
+  let form = reader.u8();
+  const expiring = form === expiryForm && { readsExpireAt: reader.u64() };
+  if (expiring) form = reader.u8();
   if (form === readRangesForm) {
     const readRanges: KeyRange[] = [];
     while (reader.remaining > 0) readRanges.push(decodeRange(reader));
-    return { name, version, requestId, firstKey, writer, readRanges };
+    return { name, version, requestId, firstKey, writer, readRanges, ...expiring };
   }
   if (form > 2) {
     throw new UnknownFormatError(`A lock has range ${form}, which requires a newer release`);
@@ -508,5 +575,5 @@ function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
   };
   const declared = reader.remaining > 0 && { declaration: decodeDeclaration(reader) };
   reader.expectEnd();
-  return { name, version, requestId, firstKey, writer, range, ...declared };
+  return { ...expiring, name, version, requestId, firstKey, writer, range, ...declared };
 }

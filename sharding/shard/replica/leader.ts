@@ -50,7 +50,7 @@ import { entryShareOf } from "../commands/load.ts";
 import type { KeyRange } from "../model/key_codec.ts";
 import { LeaderReads } from "./leader_reads.ts";
 import type { KeyEvents } from "../statistics/key_events.ts";
-import { checkTerm, type DataGroup, hasCeded, whenUnlocked } from "./leadership.ts";
+import { checkTerm, type DataGroup, hasCeded, isLocked, whenUnlocked } from "./leadership.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
 import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
@@ -89,6 +89,8 @@ export interface Offer {
   readonly isStep?: boolean;
   /** Set if it is answered `blocked` at once where a transaction holds a key, and does not wait. */
   readonly isImpatient?: boolean;
+  /** Returns whether the coordinator of a step has stopped waiting for it. It is then not sent again. */
+  readonly isAbandoned?: () => boolean;
   /** Set if it releases locks: it overtakes commands that wait for the log. */
   readonly isUrgent?: boolean;
   /** This command, for the next one on its key. */
@@ -205,6 +207,7 @@ export class Leader {
     const effect = offer.isRemembered ? "idempotent" : "once";
     let attemptCount = 0;
     return calls.retry(() => {
+      if (offer.isAbandoned?.() === true) return Promise.resolve(blocked);
       const successor = this.#config.successor?.();
       if (successor !== undefined) {
         return offer.isStep === true
@@ -423,15 +426,18 @@ export class Leader {
     const { locks } = replica;
     const queue = this.#queue;
     let place: QueuePlace | undefined;
-    const isFree = () => queue.isFree(touched, place) && !locks.isBlocked(touched);
-    if (locks.isBlocked(touched)) {
+    const isFree = () => queue.isFree(touched, place) && !isLocked(replica, touched);
+    if (isLocked(replica, touched)) {
       across?.lockWaits?.record(locks.lockedAmong(touched), this.#config.clock.monotonicMs());
     }
     try {
       for (;;) {
         if (isImpatient === true && !isFree()) return blocked;
         while (!isFree()) {
-          place ??= queue.enter(touched);
+          // That wait may last as long as an outage. It must hold up nothing else: no locks, no place in the queue.
+          const isStalled = locks.isBlockedInDoubt(touched, replica.versionNow);
+          if (isStalled && isStep === true) return blocked;
+          place = isStalled ? this.#leave(place) : place ?? queue.enter(touched);
           await whenUnlocked(this.#config, deadlineMs);
         }
         const offered = this.#offer(offer, deadlineMs);
@@ -447,7 +453,9 @@ export class Leader {
           return isStep === true ? result : this.#unlessBlocked(result);
         }
         // Perhaps there is no room for more locks.
-        if (!locks.isBlocked(touched)) await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
+        if (!isLocked(replica, touched)) {
+          await whenUnlocked(this.#config, deadlineMs, blockedPauseMs);
+        }
       }
     } finally {
       this.#leave(place);

@@ -33,7 +33,7 @@ import type { Replica } from "./replica.ts";
 export interface IndexQuestion {
   /** It has to be closed; 0 for whatever is. */
   readonly version: number;
-  /** Keys that will be read; all keys if left out. */
+  /** Keys that will be read; all keys if left out. Older leaders ignore them beside a version. */
   readonly keys?: readonly string[];
   readonly endorsement?: Endorsement;
 }
@@ -58,7 +58,8 @@ export interface LeaderReadsConfig {
 const beginMsMax = 1_000;
 const beginPauseMs = 20;
 
-const readIndexKind: CallKind<IndexQuestion, ClosedMark> = {
+/** The call for a read index. */
+export const readIndexKind: CallKind<IndexQuestion, ClosedMark> = {
   name: "read_index",
   question: {
     encode({ version, keys, endorsement }) {
@@ -272,6 +273,10 @@ export class LeaderReads {
       await this.#catchUp(undefined, { deadlineMs });
       checkTerm(group, term);
       if (version > replica.newestVersion) replica.promise(version);
+      if (keys !== undefined && version <= replica.newestVersion) {
+        await this.clear(keys, { deadlineMs });
+        return this.#newestMark();
+      }
       // Transactions that may commit at or below it have to be settled first.
       while (version > replica.closedVersion && !hasCeded(replica)) {
         await whenUnlocked(this.#config, deadlineMs);

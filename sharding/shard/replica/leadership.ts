@@ -5,6 +5,7 @@
  */
 import type { ByteWriter, Clock } from "../../../storage/env/mod.ts";
 import { ConsensusError, type Endorsement } from "../../../consensus/mod.ts";
+import type { Footprint } from "../commands/footprint.ts";
 import type { AppliedResult } from "../model/command_result.ts";
 import { ShardError } from "../model/errors.ts";
 import { answerMsMax } from "../model/failures.ts";
@@ -55,6 +56,14 @@ export function hasCeded(replica: Replica): boolean {
 export function checkTerm(group: DataGroup, term: number): void {
   if (group.isLeader && group.term === term) return;
   throw new ConsensusError("not_leader", "Cannot read: this member has lost the leadership");
+}
+
+/** Returns whether a command that is proposed now would meet a lock. */
+export function isLocked(
+  replica: Pick<Replica, "locks" | "versionNow">,
+  touched: Footprint,
+): boolean {
+  return replica.locks.size > 0 && replica.locks.isBlocked(touched, "", replica.versionNow);
 }
 
 /** Waits until a transaction releases keys, or for a while. @throws {ShardError} `contended`. */

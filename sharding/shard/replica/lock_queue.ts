@@ -4,7 +4,8 @@
  * Otherwise all would try whenever a transaction lets keys go, and some would never get their turn.
  *
  * Nobody waits in a ring: who is in this queue waits for transactions that hold keys here, and these wait for
- * shards with larger numbers only (`router/transactions.ts`).
+ * shards with larger numbers only (`router/transactions.ts`). A command that waits for a transaction in doubt leaves
+ * the queue, where it would block its other keys.
  *
  * @module
  */

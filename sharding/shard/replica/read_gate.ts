@@ -191,14 +191,16 @@ export class ReadGate {
     });
   }
 
-  async #reachAlone(version: number, { deadlineMs }: GateOptions): Promise<void> {
+  /** @param key The only key that is read. The locks on others are then not waited for. */
+  async #reachAlone(version: number, { deadlineMs }: GateOptions, key?: string): Promise<void> {
     const { replica, calls, oracle, successor } = this.#config;
+    const question = key === undefined ? { version } : { version, keys: [key] };
     if (version > replica.closedVersion && oracle !== undefined) {
       await checkGiven(version, oracle, deadlineMs);
     }
-    while (version > replica.closedVersion) {
+    while (version > this.#confirmedVersion(key)) {
       const attempt = () =>
-        successor?.()?.reach(version, { deadlineMs }) ?? this.#ask({ version }, deadlineMs);
+        successor?.()?.reach(version, { deadlineMs }) ?? this.#ask(question, deadlineMs);
       await calls.retry(attempt, { deadlineMs, effect: "read" });
       const next = successor?.();
       if (next !== undefined) return await next.reach(version, { deadlineMs });
@@ -310,7 +312,7 @@ export class ReadGate {
     key: string | undefined,
   ): Promise<number> {
     const { deadlineMs } = options;
-    const { group, calls, successor, replay } = this.#config;
+    const { group, calls, successor, replay, replica } = this.#config;
     const sessionVersion = versionMinOf(options);
     // The replay may end while the read waits for a leader.
     const isReplayed = () =>
@@ -322,7 +324,10 @@ export class ReadGate {
     };
     await calls.retry(confirm, { deadlineMs, effect: "read" });
     if (this.#confirmedVersion(key) < sessionVersion) {
-      await this.reach(sessionVersion, { deadlineMs });
+      // Locks hold the closed version back, and those of a transaction in doubt do so for a whole outage.
+      const isHeldBack = key !== undefined && replica.closedVersion < replica.newestVersion;
+      if (isHeldBack) await this.#reachAlone(sessionVersion, { deadlineMs }, key);
+      else await this.reach(sessionVersion, { deadlineMs });
     }
     return successor?.()?.version(options, key) ?? this.#confirmedVersion(key);
   }

@@ -10,6 +10,7 @@ import { rangeDeletionPart } from "../../../sharding/shard/commands/part.ts";
 import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
 import type { AppliedResult } from "../../../sharding/shard/model/command_result.ts";
 import type { Offer } from "../../../sharding/shard/replica/leader.ts";
+import { readIndexKind } from "../../../sharding/shard/replica/leader_reads.ts";
 import { stampedKey, treeKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { decodeValue } from "../../../sharding/shard/model/value.ts";
@@ -68,6 +69,8 @@ class World {
             whenCaughtUp: () => undefined,
           });
           Object.defineProperty(group, "term", { get: () => this.term });
+          // Probes of its leader.
+          node.calls.handle(readIndexKind, group, () => Promise.resolve({ mark: 0, index: 0 }));
           const run = (offer: Offer) => this.#apply(shard, offer);
           const leader = {
             runStep: run,
