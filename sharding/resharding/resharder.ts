@@ -16,7 +16,8 @@
  * | the worker fails, or another node leads    | that one claims the job, and goes on where the targets are      |
  * | the same in the last round, or to no avail | it begins anew with new targets                                 |
  * | somebody cancels, or disks or time lack    | the job is given up                                             |
- * | either, and a source has ceded             | its leader sees the new epoch, and has it **reclaim** its keys  |
+ * | no worker for long after a source cedes    | the leader of that source gives the job up                      |
+ * | any of these, and a source has ceded       | its leader sees the new epoch, and has it **reclaim** its keys  |
  *
  * Invariants:
  *
@@ -74,6 +75,8 @@ const burstPieceCount = 8;
 /** Pause before each attempt for those that have failed. */
 const againMs = 500;
 const attemptCountMax = 8;
+/** Time for which a source that has ceded waits for the first source to have a leader. */
+const workerlessMsMax = 5_000;
 /** Failures that another attempt would meet too. */
 const lastingCodes: ReadonlySet<string> = new Set(["disk_full", "request_too_large", "overloaded"]);
 
@@ -86,6 +89,8 @@ export class Resharder {
   #working: Promise<void> | undefined;
   #reclaiming: Promise<void> | undefined;
   #looking: Promise<void> | undefined;
+  /** Since when a source that this node leads has been ceded without a worker. */
+  #workerlessSinceMs: number | undefined;
   #lastFailure = "the worker was replaced";
   /** The targets with which this node went on last, and how far they were then. It does not try there twice. */
   #resumedAt = "";
@@ -134,7 +139,9 @@ export class Resharder {
       // A recovered cluster first forgets the job of the one that it was.
       if (state === undefined || clusterId !== identity.clusterId) continue;
       this.#throttle(state);
-      this.#reclaiming ??= this.#reclaim(state).catch(onFatal)
+      this.#reclaiming ??= this.#reclaim(state).then(() => this.#cancelWithoutWorker(state)).catch(
+        onFatal,
+      )
         .finally(() => this.#reclaiming = undefined);
       this.#working ??= this.#work(state).catch(onFatal).finally(() => this.#working = undefined);
     }
@@ -183,6 +190,23 @@ export class Resharder {
       } catch (error) {
         this.#tellFailure(error);
       }
+    }
+  }
+
+  /** Cancels a merge whose first source has no leader. Nobody else would, and the other source serves nothing. */
+  async #cancelWithoutWorker({ epoch, job }: ShardsState): Promise<void> {
+    const { shards: { serving }, clock } = this.#config;
+    const [first, ...others] =
+      job?.sources.map((id) => serving.find((one) => one.groupId === id)) ?? [];
+    const isWorkerless = first?.group.leaderId === undefined &&
+      others.some((one) => one?.group.isLeader === true && one.replica.tenure.cededAt > 0);
+    const nowMs = clock.monotonicMs();
+    this.#workerlessSinceMs = isWorkerless ? this.#workerlessSinceMs ?? nowMs : undefined;
+    if (nowMs - (this.#workerlessSinceMs ?? nowMs) < workerlessMsMax) return;
+    try {
+      await this.#propose({ step: "cancel", epoch, reason: "one of the shards has no leader" });
+    } catch (error) {
+      this.#tellFailure(error);
     }
   }
 
