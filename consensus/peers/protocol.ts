@@ -112,6 +112,8 @@ export const protocolSince = {
   reserves: 16,
   /** A stopping node has the others pause their writes and complete the archives (`server/backup/clean_stop.ts`). */
   cleanStop: 16,
+  /** The read locks of a cross-shard transaction expire (`sharding/shard/commands/locks.ts`). */
+  expiringReadLocks: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -266,6 +266,9 @@ function openControl(
     mayHaveRounds: (): boolean =>
       (control.shardMap.count > 1 || machine.state.shards !== undefined) &&
       knownOlderMember({ ...given, machine }, "rounds") === undefined,
+    mayHaveExpiringReadLocks: (): boolean =>
+      (control.shardMap.count > 1 || machine.state.shards !== undefined) &&
+      knownOlderMember({ ...given, machine }, "expiringReadLocks") === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

@@ -222,6 +222,13 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
       joinRefusal: "which cannot apply the cross-shard transactions of this cluster",
     }],
   },
+  expiringReadLocks: {
+    policy: "all",
+    uses: [{
+      mayBeInUse: (parts) => parts.mayHaveExpiringReadLocks?.(),
+      joinRefusal: "which cannot apply the cross-shard transactions of this cluster",
+    }],
+  },
 };
 
 /** Returns the columns of a feature whose first use is committed to the meta group. */

@@ -107,6 +107,8 @@ export interface ClusterParts {
   mayHaveDeclaredRules?(): boolean;
   /** Returns whether the logs may hold rounds of transactions. They begin unasked once all members support them. */
   mayHaveRounds?(): boolean;
+  /** The same for prepares whose read locks expire. */
+  mayHaveExpiringReadLocks?(): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }

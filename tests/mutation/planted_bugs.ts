@@ -51,6 +51,7 @@ import { simBugs } from "./sim_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
 import { lookupBugs } from "./lookup_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
+import { leaderlessShardBugs, lockExpiryBugs } from "./combined_avl_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
@@ -678,6 +679,8 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...speedBugs,
   ...lookupBugs,
   ...staleReadBugs,
+  ...leaderlessShardBugs,
+  ...lockExpiryBugs,
   ...portBugs,
   ...frontBugs,
   ...threadBugs,

@@ -18,7 +18,7 @@
  *
  * A commit has to come before the first value expires that a part has read. A deletion of a range may **outlast**
  * that: its answer has the expiries of its keys as its numbers. Keys that are gone at the version of the commit
- * are neither counted by `decide` nor deleted by `settle`.
+ * are neither counted by `decide` nor deleted by `settle`. No commit outlasts the read locks of a part (`locks.ts`).
  *
  * @module
  */
@@ -33,7 +33,7 @@ import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import type { Commit } from "./commit.ts";
 import { type Footprint, noKeys } from "./footprint.ts";
 import { encodeVersion, treeKeyOf } from "../model/key_codec.ts";
-import { type LockedKey, LockKind } from "./locks.ts";
+import { type LockedKey, type LockingAttempt, LockKind } from "./locks.ts";
 import { identitySizeBytes } from "../model/request_memory.ts";
 import { valueExpiry } from "../model/value.ts";
 import { unclaimed } from "./claim.ts";
@@ -132,13 +132,15 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
   *apply({ attempt, part }, commit) {
     const { store, version, locks, writer } = commit;
     const touched = partFootprint(part);
-    if (locks.isBlocked(touched, attempt.name)) return blocked;
+    if (locks.isBlocked(touched, attempt.name, version)) return blocked;
     const effects = yield* evaluatePart(part, commit);
     if (effects.notes !== undefined) return unclaimed(effects.notes);
     const keys = yield* lockedKeys(touched, effects, commit);
     if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
     const declared = part.kind === "declare" && { declaration: part.declaration };
-    const locking = { ...attempt, version, writer, range: touched.range, ...declared };
+    const expiring = readLockExpiryOf(part, { keys, version });
+    const { readsExpireAt = Infinity } = expiring;
+    const locking = { ...attempt, version, writer, range: touched.range, ...declared, ...expiring };
     const checked = touched.checkedRanges ?? [];
     // A failed part never commits. Its ranges would only delay the transactions that still can.
     const hasFailed = effects.result.outcome === "check_failed";
@@ -160,10 +162,11 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
       commit,
     );
     if (outlastsExpiry(part) && result.outcome === "committed" && dues.length > 0) {
-      return { outcome: "prepared", result: { ...result, numbers: dues }, validUntil: Infinity };
+      const counted = { ...result, numbers: dues };
+      return { outcome: "prepared", result: counted, validUntil: readsExpireAt };
     }
     for (const { validUntil = 0 } of checked) if (validUntil > version) dues.push(validUntil);
-    const validUntil = dues.reduce((earliest, due) => Math.min(earliest, due), Infinity);
+    const validUntil = dues.reduce((earliest, due) => Math.min(earliest, due), readsExpireAt);
     return { outcome: "prepared", result, validUntil };
   },
 };
@@ -199,7 +202,7 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
   *apply({ attempt, validUntil, others, places, part }, commit) {
     const { version, locks } = commit;
     const touched = partFootprint(part);
-    if (locks.isBlocked(touched, attempt.name) || version >= validUntil) return blocked;
+    if (locks.isBlocked(touched, attempt.name, version) || version >= validUntil) return blocked;
     // An oracle that answers past its lease gives old versions. No shard could settle at one below its prepare.
     const isPreparedLater = ({ result }: PartAnswer) =>
       result.outcome === "committed" && result.version >= version;
@@ -311,6 +314,19 @@ export function* lockedKeys(
     keys.set(key, { key, kind: LockKind.claim, envelope: latin1Bytes(owner) });
   }
   return [...keys.values()];
+}
+
+/** Returns the expiry of the read locks of a part that is prepared at a version; nothing if it has none that expire. */
+export function readLockExpiryOf(
+  part: LoggedPart,
+  { keys, version }: { readonly keys: readonly LockedKey[]; readonly version: number },
+): Pick<LockingAttempt, "readsExpireAt"> {
+  // A later write in the range of a declaration depends on its outcome.
+  if (part.readLockMs === undefined || part.kind === "declare") return {};
+  const hasReadLocks = part.kind === "delete_range" ||
+    keys.some(({ kind }) => kind === LockKind.read) ||
+    (part.kind === "transaction" && part.checks.some((check) => "range" in check));
+  return hasReadLocks ? { readsExpireAt: version + part.readLockMs * 1_000 } : {};
 }
 
 /** Returns the versions at which some values expire. */

@@ -255,13 +255,13 @@ export class Applier {
   }
 
   #evaluate(command: DecodedCommand["command"]): AppliedResult | Steps<AppliedResult> {
-    const { locks, tenure } = this.#commit;
+    const { locks, tenure, version } = this.#commit;
     if (isWriteFenced(tenure) && !commandPolicyOf(command).runsWhenFenced) {
       return { outcome: "blocked" };
     }
     if (
       locks.size > 0 && !commandPolicyOf(command).handlesLocks &&
-      locks.isBlocked(footprint(command))
+      locks.isBlocked(footprint(command), "", version)
     ) {
       return { outcome: "blocked" };
     }

@@ -9,7 +9,8 @@
  * A put or a revert is a part if it takes claims. Any part with keys may have checks of claims (`model/claim_plan.ts`).
  *
  * ```
- * part:    [u8 0x84 | checks of claims] | u8 code of the kind, bit 6 if it has a condition | body of the kind, to the end
+ * part:    [u8 0x8f | varint milliseconds after which its read locks expire] | [u8 0x84 | checks of claims]
+ *          | u8 code of the kind, bit 6 if it has a condition | body of the kind, to the end
  * answer:  varint length, result (command_result.ts) | places
  * places:  of checks, reads and numbers: varint count, varint each
  * ```
@@ -71,7 +72,7 @@ export interface PartAnswer {
 
 /** A part read from the log. */
 export type LoggedPart =
-  & { readonly claimChecks?: readonly ClaimNote[] }
+  & { readonly claimChecks?: readonly ClaimNote[]; readonly readLockMs?: number }
   & (
     | LoggedTransaction
     | Put<Uint8Array>
@@ -92,6 +93,7 @@ export interface PartEffects extends Effects {
 // On disk: never renumber. No command has this code.
 const outlastingCode = 0x83;
 const claimingCode = 0x84;
+const expiringCode = 0x8f;
 const conditionFlag = 0x40;
 
 /** A coordinator inspects each part several times. */
@@ -224,6 +226,17 @@ export function claimingPart(part: CommandPart, checks: readonly ClaimNote[]): C
   return { ...part, bytes: out.view() };
 }
 
+/** Returns a part to prepare whose read locks expire after a time (`locks.ts`). */
+export function expiringPart(part: Uint8Array, readLockMs: number): Uint8Array {
+  const out = new ByteWriter(part.length + 16);
+  out.u8(expiringCode);
+  out.varint(readLockMs);
+  out.bytes(part);
+  const bytes = out.view();
+  decodedParts.set(bytes, { readLockMs, ...partOf(part) });
+  return bytes;
+}
+
 /** Reads a part, which ends where `reader` does. @throws {MalformedBytesError} */
 export function decodePart(reader: ByteReader): LoggedPart {
   const code = reader.u8();
@@ -234,6 +247,7 @@ export function decodePart(reader: ByteReader): LoggedPart {
   if (code === claimingCode) {
     return { claimChecks: decodeClaimNotes(reader), ...decodePart(reader) };
   }
+  if (code === expiringCode) return { readLockMs: reader.varint(), ...decodePart(reader) };
   const keyed = [put, revert].find((kind) => kind.code === (code & ~conditionFlag));
   if (keyed !== undefined) return keyed.decode(reader, code !== keyed.code);
   if (code === outlastingCode) {

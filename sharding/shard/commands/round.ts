@@ -57,7 +57,7 @@ import {
   requestMemoryMicros,
   requestTreeKey,
 } from "../model/request_memory.ts";
-import { expiriesOf, lockedKeys, writeDecided } from "./across.ts";
+import { expiriesOf, lockedKeys, readLockExpiryOf, writeDecided } from "./across.ts";
 import { unclaimed } from "./claim.ts";
 import { Commit } from "./commit.ts";
 import { type Footprint, noKeys } from "./footprint.ts";
@@ -187,7 +187,7 @@ export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> =
     const { store, version, locks } = commit;
     // A second copy of this command finds the locks of the first.
     if (locks.membersOf(round).length > 0) return blocked;
-    if (locks.isBlocked(prepareRound.footprint(command))) return blocked;
+    if (locks.isBlocked(prepareRound.footprint(command), "", version)) return blocked;
     const overlay = new RoundOverlay(store, commit.links);
     const trial = new Commit(overlay, new ChangeRecordBuilder(() => {}), locks);
     trial.horizons = commit.horizons;
@@ -218,10 +218,11 @@ export const prepareRound: CommandKind<PrepareRound, PrepareRound<LoggedPart>> =
     commit.hasExactArithmetic ||= trial.hasExactArithmetic;
     if (!locks.hasRoom(held.reduce((count, keys) => count + keys.length, 0))) return blocked;
     const requestId = roundIdOf(round);
-    for (const [at, { index, writer }] of members.entries()) {
+    for (const [at, { index, writer, part }] of members.entries()) {
       const name = memberNameOf(round, index);
       const attempt = { name, version: version + index, firstKey: anchor, requestId, writer };
-      yield* locks.add(attempt, held[at], { store, version });
+      const expiring = readLockExpiryOf(part, { keys: held[at], version: attempt.version });
+      yield* locks.add({ ...attempt, ...expiring }, held[at], { store, version });
     }
     return { outcome: "prepared_round", answers };
   },
@@ -425,7 +426,8 @@ function* evaluateMember(
     result = { ...result, reads };
   }
   const dues = yield* expiriesOf(touched.reads, trial);
-  const validUntil = dues.reduce((earliest, due) => Math.min(earliest, due), Infinity);
+  const { readsExpireAt = Infinity } = readLockExpiryOf(part, { keys, version: trial.version });
+  const validUntil = dues.reduce((earliest, due) => Math.min(earliest, due), readsExpireAt);
   return { result: { outcome: "prepared", result, validUntil }, keys };
 }
 
@@ -436,7 +438,7 @@ function* runMember(
 ): Steps<AppliedResult> {
   const { round, index, others, places, part } = command;
   const { version, locks } = commit;
-  if (locks.isBlocked(partFootprint(part), round)) return blocked;
+  if (locks.isBlocked(partFootprint(part), round, version)) return blocked;
   // Older decisions may be compacted on some replicas. Those of this round are younger than its prepares.
   const isTimely = (answer: MemberAnswer) =>
     answer.version < version && version - answer.version < requestMemoryMicros;

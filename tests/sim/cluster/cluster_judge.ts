@@ -40,6 +40,8 @@ export interface ClusterCounts {
   readonly rangeCheckCount: number;
   /** Transactions on contended keys whose outcome was checked. */
   readonly contendedCount: number;
+  /** Single-key requests that were served beside a leaderless shard. */
+  readonly leaderlessCount: number;
   /** Additions that watchers had to be told of. */
   readonly watchedCount: number;
   /** Watches that went on at another node, or behind a gap that they were told of. */
@@ -82,6 +84,7 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     wholeReadCount: 0,
     rangeCheckCount: 0,
     contendedCount: 0,
+    leaderlessCount: 0,
     watchedCount: 0,
     resumeCount: 0,
     resetCount: 0,

@@ -24,6 +24,7 @@ const clusterFeatures = [
   "clock drift",
   "earlier data",
   "overload",
+  "leaderless shard",
   "forced recovery",
 ] as const;
 
@@ -45,9 +46,12 @@ const impossiblePairs: ReadonlySet<string> = new Set([
     "several shards",
     "splits and merges",
     "placed shards",
+    "leaderless shard",
     "forced recovery",
     ...workloadNames.filter((name) => workloads[name].needsShards === true),
   ].map((name) => pairOf("one shard", name)),
+  // An overloaded cluster may reject any request.
+  pairOf("leaderless shard", "overload"),
   // These are different kinds of run.
   pairOf("earlier data", "overload"),
   // A witness replaces the third of three founders.

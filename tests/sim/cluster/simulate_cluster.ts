@@ -5,7 +5,7 @@
  * 1. **Safety**: faults strike while clients ask. `cluster_observer.ts` looks on.
  * 2. **Liveness**: everything is mended. Within a bounded time every node answers and takes writes, and
  *    has what the others have. In some runs it must then do so during a lasting partial fault as well,
- *    or without one of its zones (`zone_loss.ts`).
+ *    or without one of its zones (`zone_loss.ts`), or beside a shard that has no leader (`leaderless_shard.ts`).
  * 3. **Judgement**: what clients were told fits one order of real time, nothing acknowledged is lost, and
  *    replicas and logs are the same. With a witness, and in some other runs, logs must also stay near their
  *    bound while only one key is written.
@@ -54,6 +54,7 @@ import type { ClusterNemesis } from "./faults/fault.ts";
 import { rotUnread } from "./faults/rot_faults.ts";
 import { ForcedRecovery } from "./forced_recovery.ts";
 import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
+import { outlastLeaderlessShard } from "./leaderless_shard.ts";
 import { judgeLogSizes } from "./log_bound.ts";
 import { withRarities } from "./rarities.ts";
 import { administer, isWhole } from "./faults/fault.ts";
@@ -77,7 +78,7 @@ import { drawPreviousProtocol, type MemberWorld, SimMember } from "./sim_member.
 import { SimNetwork } from "./sim_network.ts";
 import { type TellLine, Trace } from "./trace.ts";
 import { completeSwarm, drawSwarm, type Swarm } from "./swarm.ts";
-import { type RunningWorkload, workloads } from "./workloads.ts";
+import { type RunningWorkload, workloadNames, workloads } from "./workloads.ts";
 import { type ClusterFeatures, featuresOf } from "./feature_pairs.ts";
 import { drawZones, outlastZoneLoss, removeZones } from "./zone_loss.ts";
 
@@ -97,7 +98,7 @@ interface ClusterRun {
   readonly archive: SimArchive | undefined;
   readonly swarm: Swarm;
   /** The features that are known from the start. */
-  readonly features: Omit<ClusterFeatures, "forced recovery">;
+  readonly features: Omit<ClusterFeatures, "leaderless shard" | "forced recovery">;
 }
 
 const memberCountMax = 6;
@@ -228,6 +229,16 @@ async function simulateBusy(
     await scheduler.until(serving(run), mendedMsMax);
     if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
   }
+  let leaderlessCount = 0;
+  const hasEveryWorkload = swarm.workloads.length === workloadNames.length;
+  const losesShard = hasEveryWorkload || random.fork("leaderless").below(4) === 0;
+  if (losesShard && kind.quietMsMax < Infinity && !hasOneShard(kind)) {
+    await upgrade(run, rareWays);
+    rareWays[Symbol.dispose]();
+    leaderlessCount = await outlastLeaderlessShard(nemesis, stage.notes);
+    await scheduler.until(serving(run), mendedMsMax);
+    if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
+  }
   stage.isOver = true;
   await scheduler.until(Promise.all(clients), mendedMsMax);
   const ends = await scheduler.until(Promise.all(started.map(({ done }) => done)), mendedMsMax);
@@ -285,10 +296,10 @@ async function simulateBusy(
   return {
     seed,
     kind: kind.name,
-    features: featuresOf({ ...run.features, "forced recovery": isRecovered }, {
-      workloads: swarm.workloads,
-      faults: nemesis.table,
-    }),
+    features: featuresOf(
+      { ...run.features, "leaderless shard": leaderlessCount > 0, "forced recovery": isRecovered },
+      { workloads: swarm.workloads, faults: nemesis.table },
+    ),
     simulatedMs: scheduler.nowMs,
     faults: nemesis.table,
     rarities,
@@ -296,6 +307,7 @@ async function simulateBusy(
     termCount: observer.termCount,
     ...noClusterCounts(),
     ...counts,
+    leaderlessCount,
     restoredCount,
     reshardedCount,
     movedCount,
