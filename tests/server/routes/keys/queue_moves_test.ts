@@ -172,6 +172,23 @@ Deno.test("a redrive restores the attempts and the order, and stops at items tha
   match(metrics, /^ankylo_queue_releases_total 9$/m);
 });
 
+// Guarantee: REQ-5
+Deno.test("no redrive takes an item during its last attempt", async () => {
+  const h = harness();
+  await add(h, "a", "?attempts=1");
+  const id = (await take(h, "?for=10s"))?.id ?? "";
+  const redrive = "/v1/queues/jobs/redrive";
+  h.clock.advance(9_000);
+  for (const form of [id, id.replace("dead/", "")]) {
+    await problem(await h.send("POST", `${redrive}?id=${form}`), 404, "not_found");
+  }
+  equal((await json(h, `POST ${redrive}?before=2100-01-01T00:00:00Z`)).redriven, 0);
+  deepEqual([await take(h), await depth(h)], [undefined, [0, 0, 1, 0]]);
+  h.clock.advance(1_001);
+  equal((await json(h, `POST ${redrive}?id=${id}`)).redriven, 1);
+  deepEqual([(await take(h))?.tries, await end(h, id)], [1, false]);
+});
+
 Deno.test("a reason that does not fit beside the value is dropped, and the item goes on", async () => {
   const h = harness({ valueSizeBytesMax: 200 });
   await add(h, "x".repeat(200));

@@ -6,6 +6,7 @@ import {
   type StepCommand,
 } from "../../../../sharding/shard/commands/command.ts";
 import { Locks } from "../../../../sharding/shard/commands/locks.ts";
+import type { Mutation } from "../../../../sharding/shard/commands/mutation.ts";
 import { cutTransaction } from "../../../../sharding/shard/commands/part.ts";
 import type { RangeCheck } from "../../../../sharding/shard/commands/range_check.ts";
 import { prefixRange, stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
@@ -120,6 +121,25 @@ Deno.test("A range check waits for a prepared write in its range, and then sees 
   // A part that has failed does not lock the range.
   equal(shard.outcomeOf(42, prepare("5", checking())), "prepared");
   equal(shard.outcomeOf(43, putText("r/c", "")), "committed");
+});
+
+Deno.test("A range check waits for a prepared delete, edit or expiring value, and then sees it", () => {
+  const key = "r/a";
+  const mutations: Mutation[] = [
+    { op: "delete", key },
+    { op: "append", key, value },
+    { op: "touch", key, ttlMicros: 500 },
+    { op: "set", key, value: { ...value, ttlMicros: 500 } },
+  ];
+  for (const mutation of mutations) {
+    const shard = new Shard();
+    shard.step(5, putText(key, "listed"));
+    equal(shard.outcomeOf(20, prepare("1", transaction({ mutations: [mutation] }))), "prepared");
+    equal(shard.outcomeOf(21, checking()), "blocked", mutation.op);
+    equal(shard.outcomeOf(22, prepare("2", checking())), "blocked", mutation.op);
+    shard.step(40, settle("1", 30));
+    equal(shard.outcomeOf(41, checking()), "check_failed", mutation.op);
+  }
 });
 
 Deno.test("A range check waits for a prepared drop, and for a key that its stamp may move into the range", () => {

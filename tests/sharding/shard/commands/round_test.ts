@@ -31,6 +31,8 @@ class Shards {
     new DrivenReplica(this.clock, undefined, { retentionMs: 60_000 })
   );
   name = { round: "", anchor: "a" };
+  /** Cleared if later rounds are not retries of the first. */
+  hasRequests = true;
   #members: Transaction[] = [];
   #answers: readonly MemberAnswer[] = [];
   #decisions: MemberDecision[] = [];
@@ -102,7 +104,7 @@ class Shards {
     return {
       part: bytes,
       places,
-      request: shardOf(firstKey) === shard ? { ...id, firstKey } : undefined,
+      request: this.hasRequests && shardOf(firstKey) === shard ? { ...id, firstKey } : undefined,
     };
   }
 }
@@ -146,6 +148,54 @@ Deno.test("A member that has read the write of one that fails is deferred, unles
   );
   shards.settle();
   deepEqual(["a", "b", "c"].map((key) => shards.read(key)?.text), ["1", undefined, "1"]);
+});
+
+Deno.test("A member that has read a pending delete commits only if that delete does", () => {
+  const readers: Partial<Transaction>[] = [
+    { mutations: [add("a")], checks: [{ key: "b", version: null }] },
+    { mutations: [add("a")], reads: ["b"] },
+    { mutations: [add("a"), add("b")] },
+    { mutations: [add("a"), { op: "delete", key: "b" }] },
+    { mutations: [add("a"), { op: "merge", key: "b", patch: text("{}").bytes }] },
+  ];
+  const shards = new Shards();
+  const outcomesAfterDelete = (checks: Transaction["checks"]) =>
+    readers.map((reader) => {
+      shards.prepare({ mutations: [add("b")] });
+      shards.commit(0);
+      shards.settle();
+      shards.prepare({ mutations: [add("a"), { op: "delete", key: "b" }], checks }, reader);
+      shards.decide(0);
+      const { outcome } = shards.decide(1);
+      shards.settle();
+      return outcome;
+    });
+  shards.hasRequests = false;
+  deepEqual(outcomesAfterDelete(failing), readers.map(() => "deferred"));
+  deepEqual(outcomesAfterDelete([]), [...Array(4).fill("committed"), "patch_failed"]);
+});
+
+Deno.test("A member whose edit fails in one shard writes nothing in the other", () => {
+  const value = text("word");
+  const failuresOf = (key: string): Record<string, Transaction["mutations"]> => ({
+    invalid: [{ op: "set", key, value }, add(key)],
+    patch_failed: [{ op: "merge", key, patch: text("{}").bytes }],
+    condition_failed: [{
+      op: "overwrite",
+      key,
+      value,
+      condition: { kind: "version", versions: [1] },
+    }],
+    value_too_large: [0, 1].map(() => ({ op: "append", key, value: text("x".repeat(60_000)) })),
+  });
+  for (const [outcome, mutations] of ["a0", "b0"].map(failuresOf).flatMap(Object.entries)) {
+    const shards = new Shards();
+    shards.prepare({ mutations: [add("a"), add("b"), ...mutations] }, { mutations: [add("c")] });
+    equal(shards.decide(0).outcome, outcome);
+    shards.commit(1);
+    shards.settle();
+    deepEqual(["a", "b", "c"].map((key) => shards.read(key)?.text), [undefined, undefined, "1"]);
+  }
 });
 
 Deno.test("No check matches the write of an earlier member", () => {
