@@ -42,6 +42,8 @@ export interface ClusterCounts {
   readonly contendedCount: number;
   /** Single-key requests that were served beside a leaderless shard. */
   readonly leaderlessCount: number;
+  /** Deliveries of jobs that fit the history of their queue. */
+  readonly queueCount: number;
   /** Additions that watchers had to be told of. */
   readonly watchedCount: number;
   /** Watches that went on at another node, or behind a gap that they were told of. */
@@ -84,6 +86,7 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     wholeReadCount: 0,
     rangeCheckCount: 0,
     contendedCount: 0,
+    queueCount: 0,
     leaderlessCount: 0,
     watchedCount: 0,
     resumeCount: 0,

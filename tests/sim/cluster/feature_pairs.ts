@@ -21,6 +21,7 @@ const clusterFeatures = [
   "zones",
   "archive",
   "older protocol",
+  "oldest protocol",
   "clock drift",
   "earlier data",
   "overload",
@@ -50,6 +51,9 @@ const impossiblePairs: ReadonlySet<string> = new Set([
     "forced recovery",
     ...workloadNames.filter((name) => workloads[name].needsShards === true),
   ].map((name) => pairOf("one shard", name)),
+  // The oldest protocol has neither.
+  pairOf("oldest protocol", "archive"),
+  pairOf("oldest protocol", "indexes and drops"),
   // An overloaded cluster may reject any request.
   pairOf("leaderless shard", "overload"),
   // These are different kinds of run.

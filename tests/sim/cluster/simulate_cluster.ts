@@ -349,6 +349,9 @@ function begin(
   const members: SimMember[] = [];
   const archive = drawArchive(scheduler, random);
   if (archive !== undefined) trace.note("run", "has an archive");
+  // A member of the oldest protocol turns most features off, and allows neither declarations nor an archive.
+  const hasOldest = kind.isDeclaring !== true && archive === undefined &&
+    random.fork("oldest protocol").below(3) === 0;
   const world: MemberWorld = {
     over,
     scheduler,
@@ -364,8 +367,7 @@ function begin(
     },
     latencyMs: kind.latencyMs,
     shardCount: kind.shardCount,
-    // Nothing is declared beside an older program.
-    isUpgraded: kind.isDeclaring,
+    isUpgraded: !hasOldest,
     previousProtocol: drawPreviousProtocol(random.fork("protocols")),
     note: trace.note,
     onFatal: (member, error, hasOpened) => {
@@ -445,6 +447,7 @@ function begin(
     "zones": zoneOf(0) !== "",
     "archive": archive !== undefined,
     "older protocol": world.previousProtocol !== undefined,
+    "oldest protocol": hasOldest,
     "clock drift": !notes.isTimeKept,
     "earlier data": kind.earlierSizeBytes > 0,
     "overload": kind.isNarrow,

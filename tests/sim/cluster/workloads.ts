@@ -17,6 +17,7 @@ import { runHeapClient } from "./heap_clients.ts";
 import { runHeldVersions } from "./held_versions.ts";
 import { judgeHttp, runHttpClient } from "./http_clients.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
+import { QueueClients } from "./queue_clients.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
 import { hasOneShard } from "./run_kind.ts";
 import { runWaitingRequests } from "./waiting_requests.ts";
@@ -40,9 +41,9 @@ export interface Workload {
 
 /** Clients with a checker of their own. */
 interface JudgedClients {
-  readonly checkedCount?: number;
+  readonly checkedCount: number;
   run(): Promise<void>;
-  judge?(): Promise<void>;
+  judge(): Promise<void>;
 }
 
 /** Client IDs of the workloads, above those of the clients that every run has. */
@@ -74,6 +75,7 @@ const table = {
     start: (stage) => judged(new ContendedClients(stage), "contendedCount"),
   },
   "range checks": { start: (stage) => judged(new CheckingClients(stage), "rangeCheckCount") },
+  "queues": { start: (stage) => judged(new QueueClients(stage), "queueCount") },
 } satisfies Record<string, Workload>;
 
 /** Name of a workload, as reports print it. */
@@ -92,10 +94,7 @@ function together(clients: readonly Promise<void>[]): RunningWorkload {
 function judged(clients: JudgedClients, count: keyof ClusterCounts): RunningWorkload {
   return {
     done: clients.run(),
-    judge: async () => {
-      await clients.judge?.();
-      return { [count]: clients.checkedCount ?? 0 };
-    },
+    judge: () => clients.judge().then(() => ({ [count]: clients.checkedCount })),
   };
 }
 
