@@ -54,6 +54,7 @@ import type { SnapshotRequest } from "./snapshot_wire.ts";
 import { GroupSnapshots, type GroupSnapshotSource } from "./snapshots.ts";
 import type { GroupHostConfig, GroupState } from "./state.ts";
 import type { GroupTicker, Ticked } from "./ticker.ts";
+import type { HandoverSource } from "./succession.ts";
 import { GroupTruncation } from "./truncation.ts";
 import { WitnessMachine } from "./witness_machine.ts";
 
@@ -158,7 +159,10 @@ export class RaftGroup<Result> implements Ticked {
       run: () => this.#run(),
       sendDeferred: () => this.#input((nowMs) => node.sendDeferred(nowMs)),
       watchDeadlines: () => this.#watchDeadlines(),
-      send: (message) => shared.peers?.channel.sendRaft(groupId, withNote(group, message)),
+      send: (message) => {
+        const noted = this.#role.succession.withNote(withNote(group, message));
+        shared.peers?.channel.sendRaft(groupId, noted);
+      },
       stop: (cause) => this.#stop(cause),
       crash: (error) => this.#crash(error),
     };
@@ -274,6 +278,11 @@ export class RaftGroup<Result> implements Ticked {
   /** Sync latency that a commit of this leader waits for: see `GroupChanges.commitSyncMs`. */
   get commitSyncMs(): number {
     return this.#changes.commitSyncMs();
+  }
+
+  /** The handover note of the previous leader, once it has arrived: see `succession.ts`. */
+  get inheritedNote(): number | undefined {
+    return this.#role.succession.inheritedNote;
   }
 
   get nextTickMs(): number {
@@ -412,6 +421,11 @@ export class RaftGroup<Result> implements Ticked {
     return this.#changes.transfer(target, options.deadlineMs);
   }
 
+  /** Takes handover notes from another source than the machine. */
+  useHandoverSource(source: HandoverSource): void {
+    this.#role.succession.source = source;
+  }
+
   /** Returns the voters to which this leader can hand over, the best one first. */
   successors(): readonly NodeId[] {
     return this.#changes.successors();
@@ -502,7 +516,7 @@ export class RaftGroup<Result> implements Ticked {
   async close(options: { readonly handOverMs?: number } = {}): Promise<void> {
     const { log, options: { electionTimeoutMs } } = this.#group;
     const { handOverMs = electionTimeoutMs } = options;
-    if (this.isLeader) await this.#changes.handOver(handOverMs);
+    if (this.isLeader || this.#role.succession.isWaiting) await this.#changes.handOver(handOverMs);
     const error = new ConsensusError("stopped", "Cannot continue: the group is closed");
     this.#proposals.stop(error);
     await this.#proposals.whenDecided(handOverMs);
@@ -523,6 +537,7 @@ export class RaftGroup<Result> implements Ticked {
       if (message.kind === "timeoutNow" && this.#group.log.findsLostFiles()) return;
       this.#group.node.step(message, nowMs);
       takeNote(this.#group, message);
+      this.#role.succession.takeNote(message);
       // It may raise the safe index, and be the last input before the group sleeps.
       if (message.kind === "heartbeat" && message.isQuiet) this.#truncation.review();
       this.catchUp.heard(message);
@@ -687,6 +702,9 @@ export class RaftGroup<Result> implements Ticked {
       this.#persistence.applied();
       this.#role.applied();
       this.#changes.review();
+    } else if (this.#role.succession.isWaiting) {
+      this.#role.applied();
+      this.catchUp.review();
     }
     if (machine.durableIndex !== this.#durableIndex) {
       this.#durableIndex = machine.durableIndex;
@@ -732,6 +750,7 @@ export class RaftGroup<Result> implements Ticked {
     this.#shared.ticker.remove(this);
     this.#shared.deadlines.remove(this.#checkDeadlines);
     this.#shared.scheduler.remove(this.#group);
+    this.#role.succession.stop();
     this.#apply.stop();
     this.#persistence.stop();
     this.#proposals.stop(error);

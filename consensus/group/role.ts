@@ -2,7 +2,7 @@
  * Role of this member in its group: passed on to its machine and to observers.
  *
  * A new leader is not used before the first entry of its term is applied: until then its machine lacks what
- * earlier leaders have committed.
+ * earlier leaders have committed. The machine may delay it further (`succession.ts`).
  *
  * Invariant: `machine.lead(true)` and `machine.lead(false)` alternate, beginning with `true`.
  *
@@ -11,6 +11,7 @@
 import type { RoleState, StoredMembership } from "../raft/ready.ts";
 import { takeFollowersNotes } from "./notes.ts";
 import type { GroupState } from "./state.ts";
+import { GroupSuccession } from "./succession.ts";
 
 /** A new role, leader or term. */
 export interface RoleChange extends RoleState {
@@ -31,6 +32,7 @@ export interface GroupObserver {
 }
 
 export class GroupRole<Result> {
+  readonly succession: GroupSuccession;
   readonly #group: GroupState<Result>;
   readonly #proposals: { lost(why: string): void };
   readonly #observers = new Set<GroupObserver>();
@@ -44,6 +46,7 @@ export class GroupRole<Result> {
   constructor(group: GroupState<Result>, proposals: { lost(why: string): void }) {
     this.#group = group;
     this.#proposals = proposals;
+    this.succession = new GroupSuccession(group);
     const { role, leaderId, term, why, membership, membershipIndex: index } = group.node;
     this.#role = { role, leaderId, term, why };
     this.#membership = { index, membership, isCommitted: group.machine.appliedIndex >= index };
@@ -69,6 +72,7 @@ export class GroupRole<Result> {
     const group = this.#group;
     if (group.isLeading && (role.role !== "leader" || role.term !== this.#role.term)) {
       group.isLeading = false;
+      this.succession.steppedDown(this.#role.term);
       group.machine.lead?.(false);
       const { leaderId, why } = role;
       this.#proposals.lost(leaderId === undefined ? why : `node ${leaderId} leads`);
@@ -91,10 +95,10 @@ export class GroupRole<Result> {
     const { role, term } = this.#role;
     const isReady = role === "leader" && !group.isLeading && !group.isWitness &&
       node.isReadyToLead && machine.appliedTerm === term;
-    if (isReady) {
+    if (isReady && this.succession.mayLead()) {
       group.isLeading = true;
       this.leadCount++;
-      machine.lead?.(true);
+      machine.lead?.(true, this.succession.inheritedNote);
       // Before it seals anything.
       takeFollowersNotes(group, group.clock.monotonicMs());
       this.#tellRole();

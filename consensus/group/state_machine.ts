@@ -103,8 +103,20 @@ export interface StateMachine<Result> {
   /**
    * Takes note that this member leads, or leads no longer. Before `true`, everything up to the first entry of
    * its term is applied. After `false`, an entry that it has sealed may still come, like one of another leader.
+   *
+   * @param inheritedNote With `true`, the previous leader's `handoverNote` if it has arrived.
    */
-  lead?(isLeading: boolean): void;
+  lead?(isLeading: boolean, inheritedNote?: number): void;
+
+  /**
+   * Returns how long `lead(true)` must still wait; 0 if it need not. Called repeatedly, until it returns 0.
+   *
+   * @param elapsedMs Time since the first call in this term.
+   */
+  leadDelayMs?(elapsedMs: number, inheritedNote: number | undefined): number;
+
+  /** Returns a number for the next leader's machine (`succession.ts`). Called right before `lead(false)`. */
+  handoverNote?(): number | undefined;
 
   /** Takes note that the entry sealed last will never be applied: the log did not take it. */
   abandon?(): void;

@@ -100,6 +100,8 @@ export class ClusterTime {
   #ahead: number | undefined;
   /** The time was set by the clocks once. */
   #isSet = false;
+  /** The clocks of a majority were compared once. */
+  #hasAgreed = false;
   /** The time was first taken from a response, and may be behind by as much as that took to arrive. */
   #startErrorMicros = 0;
   #changed: (view: ClockView) => void = () => {};
@@ -151,6 +153,14 @@ export class ClusterTime {
       ? wallMicros - this.#jumpedMicros
       : this.#steadyMicros();
     return steady + (this.#ahead ?? this.#jumpedMicros);
+  }
+
+  /** Returns the time; undefined while it may still leap over the time for which this node was stopped. */
+  synchronizedMicros(): number | undefined {
+    if (this.#hasAgreed) return this.wallMicros();
+    if (this.#timer !== undefined) return undefined;
+    // Only a lone voter leads before `start`, which will leap to its clock.
+    return Math.max(this.wallMicros(), this.#config.clock.wallMicros());
   }
 
   /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
@@ -279,10 +289,13 @@ export class ClusterTime {
     this.#steeredAtMs = nowMs;
     const agreed = this.#agreed;
     if (agreed === undefined) return;
+    this.#hasAgreed = true;
     const gap = agreed - (this.#ahead ?? agreed);
     if (gap <= this.#boundMicros || this.#isDisputed) this.#leftBehindSinceMs = Infinity;
     else if (this.#leftBehindSinceMs === Infinity) this.#leftBehindSinceMs = nowMs;
-    const isBelieved = !this.#isSet || nowMs - this.#leftBehindSinceMs >= believedAfterMs;
+    // A time that was taken from a slow response is behind, and keys that are written by it would expire early.
+    const isBelieved = !this.#isSet || gap <= this.#boundMicros + this.#startErrorMicros ||
+      nowMs - this.#leftBehindSinceMs >= believedAfterMs;
     // A clock that is far behind may be the first one heard after a stop of all nodes.
     if (!this.#isDisputed) this.#isSet = true;
     if (Math.abs(gap) <= this.#boundMicros || (gap > 0 && isBelieved)) {

@@ -5,7 +5,7 @@
  * u8 kind | varint from | varint to | varint term | fields of the kind, in the order of message.ts
  * ```
  *
- * Numbers are varints, booleans one byte. Some fields of heartbeats and their responses depend on the
+ * Numbers are varints, booleans one byte. Some fields of heartbeats and of responses depend on the
  * protocol version (`protocol.ts`).
  *
  * @module
@@ -53,7 +53,9 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
       return out.u8(message.isForced ? 1 : 0);
     case "preVoteResponse":
     case "voteResponse":
-      return out.u8(message.isGranted ? 1 : 0);
+      out.u8(message.isGranted ? 1 : 0);
+      if (version < protocolSince.handoverNotes || message.handoverNote === undefined) return;
+      return out.varint(message.handoverNote);
     case "append":
       out.varint(message.previousIndex);
       out.varint(message.previousTerm);
@@ -131,8 +133,13 @@ function readBody(
       return { kind, from, to, term, lastIndex, lastTerm, isForced: readFlag(reader) };
     }
     case "preVoteResponse":
-    case "voteResponse":
-      return { kind, from, to, term, isGranted: readFlag(reader) };
+    case "voteResponse": {
+      const isGranted = readFlag(reader);
+      if (version < protocolSince.handoverNotes || reader.remaining === 0) {
+        return { kind, from, to, term, isGranted };
+      }
+      return { kind, from, to, term, isGranted, handoverNote: reader.varint() };
+    }
     case "append":
       return readAppend(reader, head);
     case "appendResponse": {

@@ -27,6 +27,8 @@ export interface VoteRequest extends MessageHead {
 export interface VoteResponse extends MessageHead {
   readonly kind: "preVoteResponse" | "voteResponse";
   readonly isGranted: boolean;
+  /** A number from the leader of the previous term, for its successor. Sent since protocol 16. */
+  readonly handoverNote?: number;
 }
 
 /** Brings entries, or none to find out where the logs match (AppendEntries, Raft §3.5). */

@@ -11,8 +11,10 @@
  * A version is a time in microseconds, strictly rising. The next leader must begin above all that this one has
  * given. So this one gives only versions of a **window**, whose end is committed in the log of the meta group.
  * While versions are asked for, a timer renews the window in time.
- * On slow disks and distant voters the window is extended, or it would end before it is committed. The next leader waits for the
- * extension to pass, so that versions run no further ahead of the time than usual.
+ * On slow disks and distant voters the window is extended, or it would end before it is committed.
+ *
+ * Keys expire by versions, so the next leader waits until the time has passed the window. A leader that steps down
+ * gives up the unused part: its handover note (`consensus/group/succession.ts`) names its last version.
  *
  * Versions must be drawn after their command has arrived, so only callers of the same turn share a request. Requests are
  * pipelined. Each carries the node's endorsement, which among three voters replaces the lease at any distance.
@@ -21,6 +23,7 @@
  *
  *  1. No version is given twice, and each is above all that were given before, under any leader.
  *  2. A version is given under a lease, or after a quorum has confirmed the leader since the request was sent.
+ *  3. A change of the leader does not move versions ahead of the time.
  *
  * Source: the timestamp oracles of Percolator (Peng and Dabek, 2010) and of TiKV's placement driver.
  *
@@ -36,6 +39,7 @@ import {
   PeriodicTask,
   type RunResult,
 } from "../../storage/env/mod.ts";
+import { takeoverDelayMs, type VersionTime } from "../../storage/mod.ts";
 import { untilDeadline } from "../shard/model/deadline_timers.ts";
 import { checkDeadline, noLeader, unanswered } from "../shard/model/failures.ts";
 import { givenWindowMicros, type VersionGiver } from "../shard/replica/given_versions.ts";
@@ -46,7 +50,7 @@ import type { CallKind, GroupCalls, GroupView } from "../shard/rpc/group_calls.t
 export interface OracleConfig {
   readonly clock: Clock;
   /** The time of the cluster. */
-  readonly time: Pick<Clock, "wallMicros">;
+  readonly time: VersionTime;
   /** Returns the newest version in the trees of this node; 0 without one. */
   newestVersion(): number;
 }
@@ -58,6 +62,9 @@ export interface OracleGroup {
     readonly term: number;
     /** Sync latency that a commit waits for; 0 by default. */
     readonly commitSyncMs?: number;
+    /** The previous leader's handover note, once it has arrived. */
+    readonly inheritedNote?: number;
+    useHandoverSource(source: (term: number) => number | undefined): void;
     holdsLease(): boolean;
     confirmRead(
       options: { readonly deadlineMs: number; readonly endorsement?: Endorsement },
@@ -75,6 +82,16 @@ interface VersionQuestion {
   readonly count: number;
   readonly above: number;
   readonly endorsement?: Endorsement;
+}
+
+/** The state in which a leader found the oracle. */
+interface Inheritance {
+  readonly term: number;
+  /** On the monotonic clock. */
+  readonly atMs: number;
+  readonly windowMsMax: number;
+  /** Largest version that earlier leaders may have given. A handover note lowers it. */
+  reserved: number;
 }
 
 /** Askers that share a question. */
@@ -128,8 +145,10 @@ const askMsMax = 1_000;
 /** A window must outlast its own commit and that of the next one, each of which may take two syncs. */
 const syncsPerWindow = 4;
 const extensionMsMax = 10_000;
-/** Bound of the extension for distance. An election takes longer, so the next leader does not wait for it. */
+/** Bound of the extension for distance. */
 const distanceExtensionMsMax = givenWindowMicros / 1_000;
+/** A new leader that waits looks for a handover note this often. */
+const takeoverCheckMs = 5;
 const inFlightCountMax = 64;
 /** Each so many requests in flight delay the next by a millisecond, so that a burst does not reach the bound. */
 const inFlightCountPerMs = 8;
@@ -143,8 +162,9 @@ export class Oracle implements VersionGiver {
   /** The last version given here, and the term in which it was. */
   #last = 0;
   #term = 0;
-  /** End of the previous leader's extension, on the monotonic clock. */
-  #resumeAtMs = -Infinity;
+  #inheritance: Inheritance | undefined;
+  /** Shared by the requests that wait for a takeover, so that they keep their order. */
+  #pausing: Promise<void> | undefined;
   #committing: Promise<unknown> | undefined;
   #next: Gathering | undefined;
   #isSendScheduled = false;
@@ -168,6 +188,7 @@ export class Oracle implements VersionGiver {
   start(meta: OracleGroup): void {
     this.#meta = meta;
     const { calls, group } = meta;
+    group.useHandoverSource((term) => this.#handoverNote(term));
     calls.handle(
       versionsKind,
       group,
@@ -233,35 +254,62 @@ export class Oracle implements VersionGiver {
         return base;
       }
       const { clock } = this.#config;
-      const waitMs = this.#resumeAtMs - clock.monotonicMs();
-      if (waitMs > 0) await clock.sleep(Math.min(Math.ceil(waitMs), renewMs));
-      else await this.#commitWindow(meta, question);
-      checkDeadline(this.#config.clock.monotonicMs(), deadlineMs);
+      if (this.#term === group.term) await this.#commitWindow(meta, question);
+      else {
+        this.#pausing ??= clock.sleep(takeoverCheckMs).finally(() => this.#pausing = undefined);
+        await this.#pausing;
+      }
+      checkDeadline(clock.monotonicMs(), deadlineMs);
     }
   }
 
-  /** Takes versions from the window; undefined if it has no room for them. This node leads. */
+  /** Takes versions from the window; undefined if it has no room for them, or is not usable yet. This node leads. */
   #take(meta: OracleGroup, { count, above }: VersionQuestion): number | undefined {
-    const { clock, newestVersion } = this.#config;
-    const { term } = meta.group;
-    if (this.#term !== term) {
-      this.#term = term;
-      // Whoever led before has given nothing above its windows.
-      this.#last = Math.max(this.#last, meta.windowEnd(), newestVersion());
-      const reached = Math.max(this.#config.time.wallMicros(), newestVersion());
-      const aheadMs = Math.floor((meta.windowEnd() - givenWindowMicros - reached) / 1_000);
-      // A larger lead comes from a wrong clock, which waiting does not correct.
-      this.#resumeAtMs = clock.monotonicMs() + (aheadMs <= extensionMsMax ? aheadMs : 0);
-    }
-    this.#wantedAtMs = clock.monotonicMs();
+    this.#wantedAtMs = this.#config.clock.monotonicMs();
     this.#task.start();
-    if (this.#wantedAtMs < this.#resumeAtMs) return undefined;
+    if (this.#term !== meta.group.term && !this.#takeOver(meta)) return undefined;
     const base = this.#nextAbove(above);
     if (base + count - 1 > meta.windowEnd()) return undefined;
     this.#last = base + count - 1;
     invariant(Number.isSafeInteger(this.#last), () => `Versions end: ${this.#last}`);
     this.#counts.givenCount++;
     return base;
+  }
+
+  /** Begins to give versions in this term, unless the time has yet to pass those of earlier leaders. */
+  #takeOver(meta: OracleGroup): boolean {
+    const { clock, time, newestVersion } = this.#config;
+    const { term, atMs, windowMsMax, reserved } = this.#inherit(meta);
+    const elapsedMs = clock.monotonicMs() - atMs;
+    if (takeoverDelayMs(time, { reserved, windowMsMax, elapsedMs }) > 0) return false;
+    this.#term = term;
+    this.#last = Math.max(this.#last, reserved, newestVersion());
+    return true;
+  }
+
+  /** Returns what earlier leaders have left. A leader calls it before it commits a window of its own. */
+  #inherit(meta: OracleGroup): Inheritance {
+    const { clock, time, newestVersion } = this.#config;
+    const { term, inheritedNote = Infinity } = meta.group;
+    if (this.#inheritance?.term !== term) {
+      // Whoever led before has given nothing above its windows.
+      const reserved = meta.windowEnd();
+      const reached = Math.max(time.wallMicros(), newestVersion() - givenWindowMicros);
+      const usualMs = givenWindowMicros / 1_000;
+      const aheadMs = (reserved - reached) / 1_000;
+      const windowMsMax = aheadMs <= usualMs + extensionMsMax
+        ? Math.max(usualMs, aheadMs)
+        : usualMs;
+      this.#inheritance = { term, atMs: clock.monotonicMs(), windowMsMax, reserved };
+    }
+    this.#inheritance.reserved = Math.min(this.#inheritance.reserved, inheritedNote);
+    return this.#inheritance;
+  }
+
+  /** Returns the largest version that may have been given up to the end of a term; undefined if none was asked for. */
+  #handoverNote(term: number): number | undefined {
+    if (this.#term === term) return this.#last;
+    return this.#inheritance?.term === term ? this.#inheritance.reserved : undefined;
   }
 
   #nextAbove(above: number): number {
@@ -295,6 +343,7 @@ export class Oracle implements VersionGiver {
     const extension = this.#extensionMicros(meta);
     const isWanted = clock.monotonicMs() - this.#wantedAtMs <= wantedMs + extension / 1_000;
     if (!meta.group.isLeader || !isWanted) return "idle";
+    this.#inherit(meta);
     if (meta.windowEnd() - this.#nextAbove(0) > givenWindowMicros / 2 + extension) return;
     // If that fails, the next question waits for another window.
     this.#commitWindow(meta, { count: 1, above: 0 }).catch(() => {});

@@ -6,6 +6,9 @@
  * The window goes into the log with the batch. The next leader, or the same node after a restart,
  * starts above it. So no commit ever gets a version at which somebody has already read.
  *
+ * Keys expire by versions, so versions must not run ahead of the time. The next leader therefore waits
+ * until the time has passed the window, or the part of it that its predecessor reports as used.
+ *
  * While the time is behind the last version, versions rise by one. That is short: the time of a cluster
  * runs on from the versions that it has reached, and no jump of a wall clock moves it
  * (`consensus/peers/cluster_time.ts`).
@@ -26,6 +29,9 @@ import { buggify, type Clock, invariant } from "../env/mod.ts";
 
 /** The length of a window beyond the time: 200 ms. */
 export const windowMicros = 200_000;
+
+/** Longest wait of a new leader for its time to be synchronized: two rounds of pings. */
+const synchronizationMsMax = 2_000;
 
 /** The versions of one batch. */
 export interface VersionRun {
@@ -50,12 +56,41 @@ export interface VersionSource {
    * @param limit The end of a window in the log, so that a restart keeps the promise.
    */
   close(limit: number): number;
+  /** See {@linkcode takeoverDelayMs}. Absent if a new leader never waits. */
+  takeoverDelayMs?(reserved: number, elapsedMs: number): number;
 }
 
 /** The time that versions are made of. Any clock will do. */
 export interface VersionTime extends Pick<Clock, "wallMicros"> {
   /** Is told what the time has reached at least, going by the versions of others. It runs on from there. */
   reached?(micros: number): void;
+  /** Returns the time; undefined while it may be far behind, after a start. `wallMicros` by default. */
+  synchronizedMicros?(): number | undefined;
+}
+
+/** The start of a leadership. */
+export interface Takeover {
+  /** Largest version that earlier leaders may have used. */
+  readonly reserved: number;
+  /** Longest window of an earlier leader. A larger lead comes from a wrong clock, which waiting does not correct. */
+  readonly windowMsMax: number;
+  /** Time for which the new leader has waited. */
+  readonly elapsedMs: number;
+}
+
+/**
+ * Returns how long a new leader must still wait before it uses versions. Versions ahead of the time would end
+ * existing TTLs early, and versions behind it would shorten new ones.
+ */
+export function takeoverDelayMs(
+  time: VersionTime,
+  { reserved, windowMsMax, elapsedMs }: Takeover,
+): number {
+  const nowMicros = time.synchronizedMicros ? time.synchronizedMicros() : time.wallMicros();
+  const delayMs = nowMicros === undefined
+    ? Math.max(synchronizationMsMax, windowMsMax) - elapsedMs
+    : Math.min((reserved - nowMicros) / 1_000, windowMsMax - elapsedMs);
+  return Math.max(0, delayMs);
 }
 
 /** A {@linkcode VersionSource} over a time. */
@@ -98,6 +133,10 @@ export class VersionClock implements VersionSource {
     checkVersion(limit);
     this.#last = Math.max(this.#last, Math.min(this.now(), limit));
     return this.#last;
+  }
+
+  takeoverDelayMs(reserved: number, elapsedMs: number): number {
+    return takeoverDelayMs(this.#time, { reserved, windowMsMax: windowMicros / 1_000, elapsedMs });
   }
 }
 

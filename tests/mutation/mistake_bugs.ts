@@ -42,8 +42,8 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
     // As a shard alone does, it stays above what it has closed as a follower.
     more: [{
       file: "sharding/shard/replica/replica_versions.ts",
-      find: "startAbove(Math.max(this.#windowEnd,",
-      replace: "startAbove(Math.max(this.#closed, this.#windowEnd,",
+      find: "startAbove(Math.max(reserved,",
+      replace: "startAbove(Math.max(this.#closed, reserved,",
     }],
     shownBy: "changing oracles",
   },

@@ -35,8 +35,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...oracle,
     name: "a new oracle begins below the window of the one before",
-    find: "Math.max(this.#last, meta.windowEnd(), newestVersion());",
-    replace: "Math.max(this.#last, newestVersion());",
+    find: "const reserved = meta.windowEnd();",
+    replace: "const reserved = 0;",
   },
   {
     ...oracle,

@@ -18,8 +18,8 @@ import type { VersionRun, VersionTime } from "../../../storage/mod.ts";
 import type { ReplicaVersionSource } from "./replica_versions.ts";
 
 /**
- * Length of the oracle's window: versions may run ahead of the time by as much. No election is over sooner, so that
- * the next leader need not wait until the time has passed the window.
+ * Length of the oracle's window, and so the longest wait of a new oracle on healthy disks. The versions of an oracle
+ * before protocol 16 may run ahead of the time by as much.
  */
 export const givenWindowMicros = 400_000;
 

@@ -17,7 +17,7 @@
  *  1. No horizon ever falls, passes a held snapshot that it concerns, or passes the version that was
  *     newest when it was drawn: so the newest state can always be held.
  *  2. A hold is granted only at or above the largest horizons ever drawn, applied or not.
- *  3. Versions are drawn by a leader only, and above every window that any entry before its term carried.
+ *  3. Versions are drawn by a leader only, and above every version that was closed before its term.
  *  4. Entries are applied in log order, each once on top of what the manifest holds.
  *  5. The closed version never falls, over restarts and leaders too, and lies below the versions of all
  *     that is sealed and not applied.
@@ -384,8 +384,16 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#versions.abandon();
   }
 
-  lead(isLeading: boolean): void {
-    this.#versions.lead(isLeading);
+  handoverNote(): number | undefined {
+    return this.#versions.handoverNote();
+  }
+
+  leadDelayMs(elapsedMs: number, inheritedNote: number | undefined): number {
+    return this.#versions.leadDelayMs(elapsedMs, inheritedNote);
+  }
+
+  lead(isLeading: boolean, inheritedNote?: number): void {
+    this.#versions.lead(isLeading, inheritedNote);
     // Versions that this leader drew for entries not yet applied may never be used.
     this.#drawing.reset();
   }

@@ -10,7 +10,9 @@
  * ```
  *
  * A leader closes only versions within a window that a committed entry carries. Every later leader has
- * this entry and draws above the window. So a closed version stays closed under any leader.
+ * this entry and draws above the window, or above the part that its predecessor's handover note reports
+ * as used. So a closed version stays closed under any leader. The new leader first waits until the time
+ * has passed that version, so that no key expires early.
  *
  * With several shards the oracle gives the versions (`given_versions.ts`). Then a leader closes what the
  * oracle has given to a reader, once all that was on its way by then is decided: later entries get more,
@@ -18,7 +20,7 @@
  *
  * Invariants:
  *
- *  1. Only a leader draws versions, above every window of the terms before.
+ *  1. Only a leader draws versions, above every version that was closed in the terms before.
  *  2. The closed version never falls, and lies within the window of an applied entry, or was given by the
  *     oracle.
  *  3. No entry is applied at or below a closed version.
@@ -123,17 +125,28 @@ export class ReplicaVersions {
     return !this.#isLeading && this.#told.index > this.#engine.applied.index;
   }
 
-  /** Starts or stops drawing versions. */
-  lead(isLeading: boolean): void {
+  /** Returns the largest version that this or any earlier leader has used; undefined if the oracle gives them. */
+  handoverNote(): number | undefined {
+    return this.#source.isShared === true ? undefined : Math.max(this.now, this.closed);
+  }
+
+  /** Returns how long an elected replica must still wait before it leads. */
+  leadDelayMs(elapsedMs: number, inheritedNote?: number): number {
+    return this.#source.takeoverDelayMs?.(this.#reserved(inheritedNote), elapsedMs) ?? 0;
+  }
+
+  /** Starts or stops drawing versions. @param inheritedNote The `handoverNote` of the previous leader. */
+  lead(isLeading: boolean, inheritedNote?: number): void {
     invariant(isLeading !== this.#isLeading, "A replica begins to lead, or stops");
     this.#isLeading = isLeading;
     this.#hasOwn = false;
     this.#sealedCount = 0;
     if (!isLeading) return;
     // Everything before this term has been applied by now, so the last window is known.
-    this.#source.startAbove(Math.max(this.#windowEnd, this.#engine.applied.lastVersion));
+    const reserved = this.#reserved(inheritedNote);
+    this.#source.startAbove(Math.max(reserved, this.#engine.applied.lastVersion));
     // Earlier leaders may have closed versions up to here, and this one draws above it.
-    this.#close(this.#windowEnd);
+    this.#close(reserved);
     this.#told = { mark: 0, index: 0 };
   }
 
@@ -218,6 +231,11 @@ export class ReplicaVersions {
     if (this.#closed > 0) this.#told = { mark: this.#closed, index: indexBefore };
     this.#closed = 0;
     this.#known = 0;
+  }
+
+  /** Returns the largest version that earlier leaders may have closed. */
+  #reserved(inheritedNote = Infinity): number {
+    return Math.min(this.#windowEnd, inheritedNote);
   }
 
   #close(version: number): void {

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { ClockExchange } from "../../../consensus/peers/channel.ts";
 import { ClusterTime, type ClusterTimeConfig } from "../../../consensus/peers/cluster_time.ts";
+import { takeoverDelayMs } from "../../../storage/mod.ts";
 import { ManualClock } from "../log_fixture.ts";
 
 const hourMs = 3_600_000;
@@ -259,4 +260,28 @@ Deno.test("ClusterTime blames no clock when a restarted node reads its first res
     setting.pass(3_000);
     deepEqual(states, wanted);
   }
+});
+
+Deno.test("a new leader waits until ClusterTime has leapt over the time of a stop", () => {
+  const setting = new Setting();
+  const { time, clock } = setting;
+  const reserved = clock.wallMicros() - 60_000_000;
+  const delayMs = (elapsedMs: number) =>
+    takeoverDelayMs(time, { reserved, windowMsMax: 200, elapsedMs });
+  time.reached(reserved - 200_000);
+  equal(delayMs(0), 0, "a lone voter goes by its own clock");
+  setting.start([1, 2, 3]);
+  ok(delayMs(1_000) > 0);
+  equal(delayMs(2_000), 0, "the wait is bounded");
+  setting.others.set(2, { wallMs: 0 });
+  setting.answer(2);
+  deepEqual([delayMs(0), setting.aheadMs], [0, 0]);
+});
+
+Deno.test("ClusterTime does not stay behind by the delay of the response that set it", () => {
+  const setting = new Setting();
+  setting.answerMs = 700;
+  setting.others.set(2, { wallMs: -700, timeMs: -700 });
+  setting.start([1, 2, 3]);
+  equal(setting.aheadMs, 0);
 });

@@ -103,6 +103,14 @@ for (const [kind, arbitrary] of Object.entries(messages)) {
   });
 }
 
+Deno.test("a vote carries its handover note from protocol 16 on", () => {
+  const vote = { kind: "voteResponse", from: 1, to: 2, term: 3, isGranted: true } as const;
+  const noted = { ...vote, handoverNote: 1_790_000_000_000_000 };
+  deepEqual(decodeMessage(encoded(noted, 16), 16), noted);
+  deepEqual(decodeMessage(encoded(vote, 16), 16), vote);
+  deepEqual(encoded(noted, 15), encoded(vote, 15));
+});
+
 Deno.test("readMessage() of any other bytes throws, and nothing worse", () => {
   let refusedCount = 0;
   fc.assert(

@@ -10,8 +10,8 @@
  * - It exceeds every version that was in use when its last command arrived.
  * - It exceeds the closed version.
  *
- * The model assumes Raft, and that a new oracle starts above its predecessor's window. `../shards/` covers changes
- * of the shard's leader.
+ * The model assumes Raft, and that a new oracle starts above every version of its predecessor. `../shards/` covers
+ * changes of the shard's leader.
  *
  * @module
  */

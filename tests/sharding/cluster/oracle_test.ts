@@ -17,6 +17,9 @@ class Members {
   readonly fixture: CallFixture;
   readonly oracles: Oracle[];
   newestVersion = 0;
+  /** The handover note of the previous term. */
+  inheritedNote: number | undefined;
+  readonly #noteSources = new Map<number, (term: number) => number | undefined>();
 
   constructor(fixture: CallFixture) {
     this.fixture = fixture;
@@ -29,8 +32,11 @@ class Members {
     const group = Object.assign(node.group(2), {
       holdsLease: () => this.leased.has(node.nodeId),
       confirmRead: () => this.confirming,
-      endorse: () => undefined,
+      endorse: () => ({ nodeId: node.nodeId, term: this.term }),
+      useHandoverSource: (source: (term: number) => number | undefined) =>
+        void this.#noteSources.set(node.nodeId, source),
     });
+    Object.defineProperty(group, "inheritedNote", { get: () => this.inheritedNote });
     Object.defineProperty(group, "term", { get: () => this.term });
     oracle.start({
       group: group as typeof group & { readonly term: number },
@@ -47,7 +53,15 @@ class Members {
 
   lead(nodeId: number): void {
     this.term++;
+    this.inheritedNote = undefined;
     this.fixture.lead(nodeId, 2);
+  }
+
+  /** Changes the leader, and returns the handover note, which is not delivered yet. */
+  transfer(from: number, to: number): number | undefined {
+    const note = this.#noteSources.get(from)?.(this.term);
+    this.lead(to);
+    return note;
   }
 
   async [Symbol.asyncDispose]() {
@@ -72,15 +86,46 @@ Deno.test("Oracle gives versions that rise over all nodes and leaders", async ()
   }
 });
 
-Deno.test("Oracle stays within a window of the time, though its leader changes sooner than that", async () => {
+// Guarantee: CON-8
+Deno.test("Oracle gives no version ahead of the time, though its leader changes within a window", async () => {
   await using members = await open();
   const { clock } = members.fixture;
   for (let turn = 0; turn < 20; turn++) {
     members.lead(1 + turn % 3);
     const aheadMicros = await members.oracles[turn % 3].draw(1) - clock.wallMicros();
-    ok(aheadMicros <= givenWindowMicros, `${aheadMicros} µs after ${turn} changes`);
+    ok(aheadMicros <= 1, `${aheadMicros} µs after ${turn} changes`);
+    ok(members.windowEnd - clock.wallMicros() <= givenWindowMicros + 1);
     await clock.sleep(20);
   }
+});
+
+Deno.test("Oracle stops waiting for the window when the handover note arrives", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  const last = await members.oracles[0].draw(5) + 4;
+  const note = members.transfer(1, 2);
+  equal(note, last);
+  let base: number | undefined;
+  const drawing = Promise.resolve(members.oracles[1].draw(1)).then((given) => base = given);
+  await clock.sleep(50);
+  equal(base, undefined);
+  members.inheritedNote = note;
+  const next = await drawing;
+  ok(last < next && next < last + 100_000, `${next - last} µs later`);
+});
+
+Deno.test("Oracle that still waits passes on the window of its predecessor, and not its own", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  await members.oracles[0].draw(1);
+  const { windowEnd } = members;
+  members.lead(2);
+  const drawing = members.oracles[1].draw(1);
+  await clock.sleep(350);
+  ok(members.windowEnd > windowEnd);
+  members.inheritedNote = members.transfer(2, 3);
+  equal(members.inheritedNote, windowEnd);
+  ok(await drawing > windowEnd);
 });
 
 Deno.test("Oracle gives no version above the window that is committed", async () => {
@@ -119,6 +164,20 @@ Deno.test("Oracle without a lease gives nothing before a quorum has confirmed it
   const failed = rejects(drawing, { code: "no_leader" });
   refused.reject(new ConsensusError("not_leader", "Cannot read: another leads"));
   await failed;
+});
+
+Deno.test("Oracle leaves it to the group whether an endorsement of its term is a quorum", async () => {
+  await using members = await open();
+  await members.oracles[0].draw(1);
+  members.leased.clear();
+  const confirmed = Promise.withResolvers<void>();
+  members.confirming = confirmed.promise;
+  let base: number | undefined;
+  const drawing = Promise.resolve(members.oracles[1].draw(1)).then((given) => base = given);
+  await members.fixture.clock.sleep(50);
+  equal(base, undefined);
+  confirmed.resolve();
+  ok(await drawing > 0);
 });
 
 Deno.test("Oracle asks once for all who come in one turn, and once for those who come meanwhile", async () => {

@@ -29,6 +29,32 @@ Deno.test("ReplicaVersions closes nothing by the clock on a follower", () => {
   equal(versions.closed, 1_000);
 });
 
+// Guarantee: CON-8
+Deno.test("ReplicaVersions has a new leader wait for the window, or for the part that was used", () => {
+  const { clock, versions, apply } = fixture();
+  const start = clock.micros;
+  apply(start, start + 200_000);
+  clock.micros += 50_000;
+  equal(versions.leadDelayMs(0), 150);
+  equal(versions.leadDelayMs(0, start + 60_000), 10);
+  equal(versions.leadDelayMs(0, start + 40_000), 0);
+  versions.lead(true, start + 40_000);
+  equal(versions.closed, clock.micros);
+  clock.micros += 1_000;
+  const { closed } = versions;
+  clock.micros -= 30_000;
+  equal(versions.handoverNote(), closed);
+});
+
+Deno.test("ReplicaVersions draws above a handover note, and waits one window at most for a slow clock", () => {
+  const { clock, versions, apply } = fixture();
+  const ahead = clock.micros + 60_000_000;
+  apply(ahead, ahead + 200_000);
+  deepEqual([0, 150, 200].map((ms) => versions.leadDelayMs(ms, ahead + 5_000)), [200, 50, 0]);
+  versions.lead(true, ahead + 5_000);
+  equal(versions.seal(1).base, ahead + 5_001);
+});
+
 Deno.test("ReplicaVersions takes a leader's mark once its entry is applied, and keeps it", () => {
   const { versions, apply } = fixture();
   apply(1_000, 201_000);

@@ -1,0 +1,58 @@
+/**
+ * Mutants of the oracle and of the time at a leader change.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./mutant_runner.ts";
+
+const oracle = {
+  file: "sharding/cluster/oracle.ts",
+  tests: ["tests/sharding/cluster/oracle_test.ts"],
+};
+const succession = {
+  file: "consensus/group/succession.ts",
+  tests: ["tests/consensus/group/succession_test.ts"],
+};
+const replicaVersionsTests = ["tests/sharding/shard/replica/replica_versions_test.ts"];
+
+export const combinedTimeBugs: readonly PlantedBug[] = [
+  {
+    ...oracle,
+    name: "combined: the oracle trusts one endorsement without a quorum",
+    find: "if (!group.holdsLease()) await group.confirmRead(",
+    replace:
+      "if (!group.holdsLease() && endorsement?.term !== group.term) await group.confirmRead(",
+  },
+  {
+    name: "combined: a new leader starts above the window without waiting",
+    file: "storage/mvcc/version_clock.ts",
+    find: "return Math.max(0, delayMs);",
+    replace: "return 0;",
+    more: [{
+      file: succession.file,
+      find: "return note === undefined ? message : { ...message, handoverNote: note };",
+      replace: "return message;",
+    }],
+    tests: [...replicaVersionsTests, ...oracle.tests],
+  },
+  {
+    ...succession,
+    name: "combined: a handover note counts in later terms",
+    find: "this.#incoming?.term === term ? this.#incoming.note : undefined;",
+    replace: "this.#incoming?.note;",
+  },
+  {
+    name: "combined: a handover note omits the versions that were read",
+    file: "sharding/shard/replica/replica_versions.ts",
+    find: "Math.max(this.now, this.closed);",
+    replace: "this.#engine.applied.lastVersion;",
+    tests: replicaVersionsTests,
+  },
+  {
+    name: "combined: a leader uses its time before it is synchronized",
+    file: "consensus/peers/cluster_time.ts",
+    find: "if (this.#timer !== undefined) return undefined;",
+    replace: "",
+    tests: ["tests/consensus/peers/cluster_time_test.ts"],
+  },
+];
