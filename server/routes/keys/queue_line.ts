@@ -18,7 +18,7 @@ import type { QueueCounts } from "../../telemetry/queue_counts.ts";
 import { parseItemName } from "../../wire/queue_item.ts";
 import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
 import { type Item, leaseItem, type TakenItem } from "./queue_moves.ts";
-import { ageMicrosMax, itemsOf, moveOn } from "./queue_time.ts";
+import { ageMicrosMax, itemsOf, leaseEnd, moveOn } from "./queue_time.ts";
 
 /** A worker that waits. */
 export interface Taker {
@@ -247,7 +247,7 @@ export class QueueLine {
     { taker, version }: { readonly taker: Taker; readonly version: number },
   ): Promise<boolean> {
     const { exchange, heldMicros } = taker;
-    const until = version + heldMicros;
+    const until = leaseEnd(this.#context.database, { version, heldMicros });
     const canFile = this.#context.cluster.features.isAvailable("lastAttempts");
     const lease = { prefix: this.#prefix, now: version, until, canFile, counts: this.#counts };
     const results = await Promise.allSettled(items.map((item) => leaseItem(exchange, item, lease)));

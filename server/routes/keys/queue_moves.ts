@@ -42,7 +42,7 @@ import {
 } from "../../wire/queue_item.ts";
 import { versionNever } from "../../wire/times.ts";
 import { refusalOf } from "./commands.ts";
-import { itemsOf, keyAfter, presentVersion } from "./queue_time.ts";
+import { itemsOf, keyAfter, leaseEnd, presentVersion } from "./queue_time.ts";
 
 /** An item as it was read. */
 export interface Item extends ItemName {
@@ -127,7 +127,7 @@ export async function extendItem(
   heldMicros: number,
 ): Promise<Pick<TakenItem, "id" | "version" | "until"> | undefined> {
   const moved = await moveHeld(exchange, held, ({ entry, tryCount }, now) => {
-    const until = now + heldMicros;
+    const until = leaseEnd(exchange.context.database, { version: now, heldMicros });
     const due = until + (pausesOf(openItem(entry).terms)[tryCount - 1] ?? 0) * 1_000;
     const isDead = held.id.startsWith(deadFolder);
     return { due: leaseDue(due), isDead, value: bare(entry), told: until };

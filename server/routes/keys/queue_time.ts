@@ -31,6 +31,17 @@ export async function presentVersion(
   return await database.fresh(options);
 }
 
+/**
+ * Returns the version at which a lease ends that begins now. The version of the preceding read may lie behind the
+ * time, by much if the read waited for a leader, and a lease that counted from it would end early.
+ */
+export function leaseEnd(
+  { versionNow }: Pick<AppDatabase, "versionNow">,
+  { version, heldMicros }: { readonly version: number; readonly heldMicros: number },
+): number {
+  return Math.max(version, versionNow) + heldMicros;
+}
+
 /** Has reads follow the leader's time again, if they stand still at a version. */
 export async function moveOn(
   database: AppDatabase,

@@ -27,6 +27,19 @@ Deno.test("an item that nobody ends goes to another worker, and no more to the f
   equal(await end(h, second?.id), true);
 });
 
+Deno.test("a lease counts from its grant, though the read before it waited for a leader", async () => {
+  const h = harness();
+  await add(h, "a");
+  const scan = h.database.scan.bind(h.database);
+  h.database.scan = async (range, options) => {
+    const page = await scan(range, options);
+    h.clock.advance(300);
+    return page;
+  };
+  const item = await take(h, "?for=1s");
+  ok(Date.parse(item?.until ?? "") >= Math.floor(h.clock.wallMicros() / 1_000) + 1_000);
+});
+
 Deno.test("after the last try an item is in the queue of dead ones", async () => {
   const h = harness();
   await add(h, "bad");
