@@ -79,8 +79,8 @@ export const setPrefix = "set/";
 /** Two accounts between which units move: their sum stays. */
 export const accountKeys = ["account/a", "account/b"] as const;
 /**
- * Versions may be so far ahead of the true time: the clock of a leader may be wrong by half a second, and each of
- * several leaders within a moment begins above the versions that the last one had reserved.
+ * Bound of the distance between versions and the true time under clock faults: cluster time follows errors of up to
+ * half a second, in either direction and more than once.
  */
 export const versionsAheadMsMax = 2_500;
 const requestMs = 3_000;

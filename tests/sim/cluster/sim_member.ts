@@ -105,6 +105,7 @@ export class SimMember {
   /** Set if its disk has lost something, and it has not opened since. */
   #isWiped = false;
   #jumpMicros = 0;
+  #suspendedAtMs: number | undefined;
   #process: Process | undefined;
   latencyMs: number;
   /** Port for its peers from its next start on. */
@@ -115,6 +116,8 @@ export class SimMember {
   options: Partial<NodeOptions> = {};
   /** The largest log segment size of any start. */
   segmentSizeBytesMax = 0;
+  /** Largest error that its clocks have had: an offset of the wall clock, or time lost in suspensions. */
+  clockErrorMsMax = 0;
   /** Number of starts. */
   startCount = 0;
   /** Raft snapshots that it has installed. The count of its node falls when a shard goes. */
@@ -284,6 +287,7 @@ export class SimMember {
   jump(byMs: number): void {
     this.#jumpMicros += byMs * 1_000;
     this.clock?.jump(byMs);
+    this.clockErrorMsMax = Math.max(this.clockErrorMsMax, Math.abs(this.#jumpMicros) / 1_000);
   }
 
   /** Returns the contents of its disk. Only while it is down. */
@@ -375,11 +379,15 @@ export class SimMember {
   /** Suspends its machine: its monotonic clock stands still too. */
   suspend(): void {
     this.world.note(this.name, "suspended");
+    this.#suspendedAtMs ??= this.world.scheduler.nowMs;
     this.#process?.clock.suspend();
   }
 
   resume(): void {
     if (this.isPaused) this.world.note(this.name, "resumed");
+    const { nowMs } = this.world.scheduler;
+    this.clockErrorMsMax += nowMs - (this.#suspendedAtMs ?? nowMs);
+    this.#suspendedAtMs = undefined;
     this.#process?.clock.resume();
   }
 }

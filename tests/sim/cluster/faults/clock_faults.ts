@@ -5,6 +5,7 @@
  */
 import type { SimMember } from "../sim_member.ts";
 import { anyOf, cut, type Faults, leaderOf, sleep, sleepExactly } from "./fault.ts";
+import { strandOracle } from "./stranded_oracle.ts";
 
 const dayMs = 86_400_000;
 /** Time in which nodes that start together find each other, and take their time from the clocks. */
@@ -59,4 +60,5 @@ export const clockFaults: Faults = {
     await sleepExactly(nemesis, 150);
     nemesis.network.cuts.clear();
   },
+  "strand the oracle with a follower": strandOracle,
 };

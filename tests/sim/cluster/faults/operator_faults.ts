@@ -3,12 +3,24 @@
  *
  * @module
  */
+import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { quiet } from "../../script.ts";
-import { administer, anyOf, type Faults, isIntact, sleep } from "./fault.ts";
+import { administer, anyOf, type Faults, isIntact, sleep, sleepExactly } from "./fault.ts";
+import { drawShardGroup, transferGroup } from "./transfers.ts";
 
 export const operatorFaults: Faults = {
   "transfer": async (nemesis) => {
     await administer(nemesis, { kind: "transfer" });
+  },
+  "transfer a shard": (nemesis) => transferGroup(nemesis, drawShardGroup(nemesis)),
+  "transfer the oracle": (nemesis) => transferGroup(nemesis, metaGroupId),
+  "transfer back to back": async (nemesis) => {
+    const { random } = nemesis;
+    const groupIds = [metaGroupId, drawShardGroup(nemesis)];
+    for (let leftCount = 3 + random.below(6); leftCount > 0; leftCount--) {
+      await transferGroup(nemesis, groupIds[random.below(groupIds.length)]);
+      await sleepExactly(nemesis, random.below(2) === 0 ? 5 : random.below(150));
+    }
   },
   "failover": async (nemesis) => {
     await administer(nemesis, { kind: "failover", to: anyOf(nemesis).name });

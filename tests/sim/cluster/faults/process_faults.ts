@@ -23,6 +23,12 @@ export const processFaults: Faults = {
     await sleep(nemesis, 500);
     for (const member of nemesis.members) member.start();
   },
+  "restart the leader or all at once": async (nemesis) => {
+    const members = nemesis.random.below(2) === 0 ? [leaderOf(nemesis)] : nemesis.members;
+    for (const member of members) member.kill();
+    for (const member of members) member.start();
+    await sleep(nemesis, 500);
+  },
   "pause the leader": async (nemesis) => {
     const member = leaderOf(nemesis);
     member.pause();
