@@ -27,7 +27,7 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "a new leader draws versions that an old one has promised",
     file: source("replica/replica_versions"),
-    find: "startAbove(Math.max(this.#windowEnd, this.#engine.applied.lastVersion));",
+    find: "startAbove(Math.max(reserved, this.#engine.applied.lastVersion));",
     replace: "startAbove(this.#engine.applied.lastVersion);",
     tests: twin("replica/replica_versions"),
   },

@@ -108,7 +108,11 @@ export const denseKinds = {
   "oracles that miss their end": {
     ...usual,
     requests: ["put", "put", "list"],
-    lanes: [{ faults: ["hide the next oracle from the last"], quietMsMax: 50 }],
+    lanes: [
+      { faults: ["hide the next oracle from the last"], quietMsMax: 50 },
+      // With steady clocks, the last oracle's window has ended before the next one begins.
+      { faults: ["set all clocks back"], quietMsMax: 20 },
+    ],
   },
   "values that expire": {
     ...usual,

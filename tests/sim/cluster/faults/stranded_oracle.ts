@@ -7,9 +7,12 @@
  *
  * @module
  */
+import { protocolSince } from "../../../../consensus/mod.ts";
+import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.ts";
 import { text } from "../cluster_clients.ts";
 import type { SimMember } from "../sim_member.ts";
 import { type ClusterNemesis, cut, isWhole, sleepExactly } from "./fault.ts";
+import { transferGroup } from "./transfers.ts";
 
 /** Enough keys to span several shards. */
 const keyCount = 6;
@@ -23,12 +26,21 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   const shardCount = members.find(({ node }) => node?.cluster.holdsData)?.node?.cluster.shardMap
     .count;
   if ((shardCount ?? 1) === 1 || !await isWhole(stage)) return;
+  for (let count = 0; count < attemptCountMax && !canEndorse(oracleOf(stage)); count++) {
+    await transferGroup(stage, metaGroupId);
+  }
   const minority = await drawMinority(stage);
   const writers = members.filter((one) => !minority.includes(one) && one.node?.cluster.holdsData);
   const reader = minority.at(-1);
   if (reader === undefined || writers.length === 0) return;
   const prefix = `stranded/${Math.floor(scheduler.nowMs)}/`;
   const keys = Array.from({ length: keyCount }, (_, index) => prefix + index);
+  const readKeys = () => {
+    const reading = reader.node?.database.getMany(keys, reader.deadline(readMs)).catch(() => {});
+    return Promise.race([reading, sleepExactly(stage, readMs)]);
+  };
+  // An idle oracle has no window.
+  await readKeys();
 
   cut(stage, minority);
   for (const member of minority) member.suspend();
@@ -48,11 +60,11 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   await sleepExactly(stage, 1 + random.below(20));
 
   const expected = new Set(written);
-  const reading = reader.node?.database.getMany(keys, reader.deadline(readMs)).catch(() => {});
+  const reading = readKeys();
   // The read has its version by then, and needs the shards' leaders to finish.
   await sleepExactly(stage, 150);
   network.cuts.clear();
-  const read = await Promise.race([reading, sleepExactly(stage, readMs)]);
+  const read = await reading;
   const missed = read && keys.find((key, at) => expected.has(key) && read.values[at] === undefined);
   if (missed) stage.wrong(`${reader.name} misses ${missed} after its oracle was deposed`);
 }
@@ -60,14 +72,22 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
 /** Returns the oracle and, if the other voters are still a majority, one follower. Empty if the oracle is unknown. */
 async function drawMinority(stage: ClusterNemesis): Promise<SimMember[]> {
   const { members, random } = stage;
-  const oracle = members.find(({ node }) => node?.cluster.isMetaLeader);
+  const oracle = oracleOf(stage);
   const asking = oracle?.node?.cluster.view(oracle.deadline(requestMs)).catch(() => {});
   const view = await Promise.race([asking, sleepExactly(stage, requestMs)]);
   if (oracle === undefined || !view) return [];
   const voters = view.members.filter(({ state }) => state === "voter" || state === "witness");
   const followers = members.filter((member) =>
-    member !== oracle && member.node?.cluster.holdsData &&
+    member !== oracle && member.node?.cluster.holdsData && canEndorse(member) &&
     (voters.length >= 5 || voters.every(({ name }) => name !== member.name))
   );
   return followers.length === 0 ? [oracle] : [oracle, followers[random.below(followers.length)]];
+}
+
+function oracleOf({ members }: ClusterNemesis): SimMember | undefined {
+  return members.find(({ node }) => node?.cluster.isMetaLeader);
+}
+
+function canEndorse(member: SimMember | undefined): boolean {
+  return member !== undefined && member.protocolVersion >= protocolSince.endorsements;
 }
