@@ -64,9 +64,11 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   // The read has its version by then, and needs the shards' leaders to finish.
   await sleepExactly(stage, 150);
   network.cuts.clear();
-  const read = await reading;
-  const missed = read && keys.find((key, at) => expected.has(key) && read.values[at] === undefined);
-  if (missed) stage.wrong(`${reader.name} misses ${missed} after its oracle was deposed`);
+  // The first read fails if its calls were lost. The second races with the news of the next oracle.
+  for (const read of await Promise.all([reading, readKeys()])) {
+    const missed = read && keys.find((key, at) => expected.has(key) && !read.values[at]);
+    if (missed) stage.wrong(`${reader.name} misses ${missed} after its oracle was deposed`);
+  }
 }
 
 /** Returns the oracle and, if the other voters are still a majority, one follower. Empty if the oracle is unknown. */
