@@ -114,6 +114,8 @@ export const protocolSince = {
   cleanStop: 16,
   /** The read locks of a cross-shard transaction expire (`sharding/shard/commands/locks.ts`). */
   expiringReadLocks: 16,
+  /** A former leader's vote tells its successor which versions it has used (`group/succession.ts`). */
+  handoverNotes: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -84,6 +84,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   endorsements: betweenPeers,
   abandonedInAnswers: betweenPeers,
   cleanStop: betweenPeers,
+  handoverNotes: betweenPeers,
 
   archives: { policy: "reachable", uses: [] },
   extendedMutations: { policy: "reachable", uses: [] },

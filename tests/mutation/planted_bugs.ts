@@ -52,6 +52,7 @@ import { simulatedBugs } from "./simulated_bugs.ts";
 import { lookupBugs } from "./lookup_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
 import { leaderlessShardBugs, lockExpiryBugs } from "./combined_avl_bugs.ts";
+import { combinedTimeBugs } from "./combined_time_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
@@ -681,6 +682,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...staleReadBugs,
   ...leaderlessShardBugs,
   ...lockExpiryBugs,
+  ...combinedTimeBugs,
   ...portBugs,
   ...frontBugs,
   ...threadBugs,

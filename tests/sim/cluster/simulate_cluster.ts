@@ -52,6 +52,7 @@ import { answersHttp } from "./http_clients.ts";
 import { liveEarlier } from "./earlier_life.ts";
 import type { ClusterNemesis } from "./faults/fault.ts";
 import { rotUnread } from "./faults/rot_faults.ts";
+import { strandOracle } from "./faults/stranded_oracle.ts";
 import { ForcedRecovery } from "./forced_recovery.ts";
 import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
 import { outlastLeaderlessShard } from "./leaderless_shard.ts";
@@ -222,6 +223,7 @@ async function simulateBusy(
   }
   easing.cancel();
   await outlastPartialFault(run, rareWays);
+  await outlastStrandedOracle(run, rareWays);
   if (kind.quietMsMax < Infinity && nemesis.members.some(({ zone }) => zone !== "")) {
     await upgrade(run, rareWays);
     rareWays[Symbol.dispose]();
@@ -500,6 +502,19 @@ async function outlastPartialFault(run: ClusterRun, rareWays: Disposable): Promi
   // The keeper may have begun to replace the replicas of a dead member.
   if (kind.replicaCount !== undefined) await scheduler.until(resharded(run), mendedMsMax);
   easing.cancel();
+}
+
+/** With five members and several shards, cuts off the oracle with one follower. The drawn fault is too rare. */
+async function outlastStrandedOracle(run: ClusterRun, rareWays: Disposable): Promise<void> {
+  const { scheduler, nemesis, kind } = run;
+  if (kind.quietMsMax === Infinity || nemesis.members.length < 5 || hasOneShard(kind)) return;
+  // Short windows and lapsed leaderships would leave the old oracle no versions to issue.
+  rareWays[Symbol.dispose]();
+  for (let count = 0; count < 2; count++) {
+    await scheduler.until(strandOracle(nemesis), strikeMsMax);
+    await scheduler.run(1_000);
+    await scheduler.until(serving(run), mendedMsMax);
+  }
 }
 
 /** Ends nodes that were removed though nobody was told so, and has others join through those left. */
