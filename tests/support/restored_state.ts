@@ -10,7 +10,7 @@ import type { ObjectStore } from "../../storage/archive/object_store.ts";
 import { PieceMerge } from "../../storage/archive/piece_merge.ts";
 import { openScratch } from "../../storage/archive/scratch.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { EntryKind } from "../../storage/mod.ts";
+import { EntryKind, linkSpaces } from "../../storage/mod.ts";
 import { MemoryDisk } from "./storage/memory_disk.ts";
 
 /** A value that came back. */
@@ -46,6 +46,8 @@ export async function restoredState(
   for (; merge.cursor !== undefined; merge.next()) {
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     if (merge.isDropped) continue;
+    // The records of leases are no user keys.
+    if (key.startsWith(linkSpaces.lease) || key.startsWith(linkSpaces.leaseMember)) continue;
     if (kind !== EntryKind.value || valueExpiry(source, valueStart, valueEnd) <= to) continue;
     const bytes = source.slice(valueBodyStart(source, valueStart, valueEnd), valueEnd);
     values.set(userKeyOf(key), { version, bytes });
