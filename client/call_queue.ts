@@ -5,6 +5,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { host, type Timer } from "./host.ts";
 import type { Routes } from "./routing.ts";
 import { now } from "./time.ts";
 import { jsonOf, nameOf, type Operation, type Shown, uncheckedJsonOf } from "./wire.ts";
@@ -71,7 +72,7 @@ export class CallQueue {
   /** Requests on the way, with a place or without. */
   #openCount = 0;
   #isPlanned = false;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #timer: Timer | undefined;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -132,9 +133,9 @@ export class CallQueue {
     this.#isPlanned = false;
     while (this.#waiting.length > 0 && this.#sendNext());
     if (this.#waiting.length > 0) {
-      this.#timer ??= setTimeout(() => this.#sweep(), 100);
+      this.#timer ??= host.setTimeout(() => this.#sweep(), 100);
     } else {
-      clearTimeout(this.#timer);
+      host.clearTimeout(this.#timer);
       this.#timer = undefined;
     }
   }

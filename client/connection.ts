@@ -6,6 +6,7 @@
  * @module
  */
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { host } from "./host.ts";
 import { Liveness, type SilenceWatch } from "./liveness.ts";
 import {
   alarm,
@@ -92,7 +93,7 @@ export class Connection {
   /** Number of failures: each moves on to the next URL. */
   #failureCount = 0;
   /** Beginning of the idempotency keys. */
-  readonly #name = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  readonly #name = host.randomWords(4).join("-");
   #writeCount = 0;
   /** Codes of the warnings that were reported. */
   readonly #warned = new Set<string>();

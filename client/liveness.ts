@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { host } from "./host.ts";
 
 /** When a wait ends. */
 export interface SilenceLimits {
@@ -68,12 +69,12 @@ export class Liveness {
     const clear = () => {
       if (isCleared) return;
       isCleared = true;
-      clearInterval(timer);
+      host.clearInterval(timer);
       if (--node.watchCount > 0) return;
       this.#nodes.delete(url);
       node.probe?.abort();
     };
-    const timer = setInterval(() => {
+    const timer = host.setInterval(() => {
       waitedMs += tickMs;
       silentMs = answeredCount === node.answeredCount ? silentMs + tickMs : 0;
       answeredCount = node.answeredCount;

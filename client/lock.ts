@@ -7,6 +7,7 @@
 import { batchPath } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isConflict, isFinal } from "./errors.ts";
+import { host, type Timer } from "./host.ts";
 import { type Arrival, beginArrival } from "./lock_arrivals.ts";
 import { LockQueue } from "./lock_queue.ts";
 import { elapsedMs, graceMsOf, type Instant, instant, Renewal } from "./renewal.ts";
@@ -178,13 +179,13 @@ async function take(db: Client, lock: LockKey, { signal, timeout }: LockOptions)
 /** Returns a signal that aborts `lingerMs` after another. */
 function lingering(signal?: AbortSignal): { readonly signal: AbortSignal; clear(): void } {
   const controller = new AbortController();
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  const start = () => timer = setTimeout(() => controller.abort(), lingerMs);
+  let timer: Timer | undefined;
+  const start = () => timer = host.setTimeout(() => controller.abort(), lingerMs);
   signal?.addEventListener("abort", start);
   return {
     signal: controller.signal,
     clear() {
-      clearTimeout(timer);
+      host.clearTimeout(timer);
       signal?.removeEventListener("abort", start);
     },
   };

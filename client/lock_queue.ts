@@ -7,14 +7,13 @@
  * @module
  */
 import { isFinal } from "./errors.ts";
+import { host, type Timer } from "./host.ts";
 import type { Call, Client, Duration, Entry } from "./types.ts";
 
 /** Bounds of a waiter's TTL, which is how long a crashed one keeps its place. */
 const ttlMsMin = 2_000;
 const ttlMsMax = 5_000;
 const ticketLength = 10;
-
-let joinCount = 0;
 
 /** Returns the key of the lock that a waiter's key belongs to, or undefined for any other key. */
 export function awaitedLockOf(key: string): string | undefined {
@@ -29,7 +28,7 @@ export class LockQueue {
   readonly #ttlMs: number;
   /** Set while it has a place. */
   #key: string | undefined;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #timer: Timer | undefined;
   /** Set once the server has refused a request, for a long name or a full quota. It then waits without a place. */
   #isRefused = false;
 
@@ -65,15 +64,15 @@ export class LockQueue {
   /** Takes the place behind `last`. Those who arrive together are ordered by their clocks. */
   async join(last: Entry | undefined, call: Call): Promise<void> {
     const ticket = last ? parseInt(last.key.slice(this.#prefix.length), 10) + 1 : 1;
-    const [random] = crypto.getRandomValues(new Uint32Array(1));
+    const [random] = host.randomWords(1);
     const key = this.#key = this.#prefix + `${ticket}`.padStart(ticketLength, "0") + "-" +
-      Date.now().toString(36) + (joinCount++ % 36 ** 4).toString(36).padStart(4, "0") +
+      host.wallMs().toString(36) + (host.nextSequence() % 36 ** 4).toString(36).padStart(4, "0") +
       random.toString(36);
     const ttl: Duration = `${this.#ttlMs}ms`;
     const renewLater = () => {
       if (this.#key !== key) return;
       // A place that has expired during an outage comes back with the next write.
-      this.#timer = setTimeout(() => {
+      this.#timer = host.setTimeout(() => {
         this.#db.set(key, this.#value, { ttl, timeout: ttl })
           .then(renewLater, (error) => isFinal(error) || renewLater());
       }, this.#ttlMs / 3);
@@ -86,7 +85,7 @@ export class LockQueue {
   async leave(): Promise<void> {
     const key = this.#key;
     this.#key = undefined;
-    clearTimeout(this.#timer);
+    host.clearTimeout(this.#timer);
     if (key) await this.#db.delete(key, { timeout: `${this.#ttlMs}ms` }).catch(() => {});
   }
 

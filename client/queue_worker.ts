@@ -7,6 +7,7 @@
  * @module
  */
 import { AnkyloError } from "./errors.ts";
+import { host } from "./host.ts";
 import { itemCountMax, type QueueCalls } from "./queue_calls.ts";
 import { elapsedMs, type Instant, instant, Renewal } from "./renewal.ts";
 import { alarm, millisecondsOf, now, sleep } from "./time.ts";
@@ -153,7 +154,7 @@ class WorkLoop {
         const isFatal = !(error instanceof AnkyloError) || /^(invalid|denied)$/.test(error.code);
         if (isFatal || failureCount++ === 0) this.#report(error);
         if (isFatal) throw error;
-        await sleep(retryMsMax * (1 + Math.random()) / 2, stopping).catch(() => {});
+        await sleep(retryMsMax * (1 + host.random()) / 2, stopping).catch(() => {});
       }
     }
   }

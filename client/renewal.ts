@@ -7,6 +7,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, isFinal } from "./errors.ts";
+import { host, type Timer } from "./host.ts";
 import type { RenewalSlots } from "./renewal_slots.ts";
 import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
 import type { Duration, Holding } from "./types.ts";
@@ -42,11 +43,11 @@ const attemptMsMin = 250;
 const running = new WeakMap<Connection, Set<Renewal>>();
 
 export function instant(): Instant {
-  return { monotonicMs: now(), wallMs: Date.now() };
+  return { monotonicMs: now(), wallMs: host.wallMs() };
 }
 
 export function elapsedMs({ monotonicMs, wallMs }: Instant): number {
-  return Math.max(now() - monotonicMs, Date.now() - wallMs);
+  return Math.max(now() - monotonicMs, host.wallMs() - wallMs);
 }
 
 /** Reads the `grace` option. @throws {AnkyloError} if it leaves no time for renewals. */
@@ -71,7 +72,7 @@ export class Renewal implements Holding {
   #since: Instant;
   /** How long the last acknowledged request took. */
   #latencyMs: number;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  #timer: Timer | undefined;
   #renewing: Promise<void> | undefined;
   #lastFailure: unknown;
   #isStopped = false;
@@ -113,7 +114,7 @@ export class Renewal implements Holding {
   /** Stops renewing. The result resolves once no renewal is in flight. */
   stop(): Promise<void> | undefined {
     this.#isStopped = true;
-    clearTimeout(this.#timer);
+    host.clearTimeout(this.#timer);
     this.#lost.clear();
     this.#siblings.delete(this);
     return this.#renewing;
@@ -141,7 +142,7 @@ export class Renewal implements Holding {
   }
 
   #tick(): void {
-    clearTimeout(this.#timer);
+    host.clearTimeout(this.#timer);
     this.#checkDeadline();
     if (this.#isStopped) return;
     const dueMs = this.#options.ttlMs / 3 - elapsedMs(this.#since);
@@ -154,7 +155,7 @@ export class Renewal implements Holding {
       );
     }
     const delayMs = Math.min(checkMsMax, this.#renewing ? this.#leftMs : dueMs);
-    this.#timer = setTimeout(() => this.#tick(), Math.max(1, delayMs));
+    this.#timer = host.setTimeout(() => this.#tick(), Math.max(1, delayMs));
   }
 
   async #renew(): Promise<void> {

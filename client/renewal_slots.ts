@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { host } from "./host.ts";
 
 const slotCount = 128;
 /** A slower renewal gives up its slot, so that one unavailable shard cannot hold up the leases of others for long. */
@@ -24,12 +25,12 @@ export class RenewalSlots {
     const release = () => {
       if (!isHeld) return;
       isHeld = false;
-      clearTimeout(timer);
+      host.clearTimeout(timer);
       const [next] = this.#waiting;
       if (this.#waiting.delete(next)) next();
       else this.#freeCount++;
     };
-    const timer = setTimeout(release, holdMsMax);
+    const timer = host.setTimeout(release, holdMsMax);
     await renew().finally(release);
   }
 }

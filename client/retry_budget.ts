@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { host } from "./host.ts";
 import { now } from "./time.ts";
 
 /** The longest backoff, in attempts. Beyond it, the last contenders would wait for an idle key. */
@@ -52,7 +53,7 @@ export class RetryBudget {
     // Attempts conflict when they overlap, so the delay scales with their duration, which load lengthens.
     const attemptMs = Math.max(1, now() - this.#attemptStartedAt);
     this.#backoffFactor = Math.min(backoffFactorMax, 2 * this.#backoffFactor);
-    const delayMs = Math.random() * Math.min(attemptMs * this.#backoffFactor, spareMs / 2);
+    const delayMs = host.random() * Math.min(attemptMs * this.#backoffFactor, spareMs / 2);
     this.#attemptStartedAt = now() + delayMs;
     return delayMs;
   }

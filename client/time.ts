@@ -4,10 +4,11 @@
  * @module
  */
 import { AnkyloError } from "./errors.ts";
+import { host } from "./host.ts";
 import type { Duration } from "./types.ts";
 
 /** Milliseconds that only grow. */
-export const now = () => performance.now();
+export const now = () => host.monotonicMs();
 
 const unitsMs = [6048e5, 864e5, 36e5, 6e4, 1e3, 1];
 const durationPattern =
@@ -34,8 +35,8 @@ export function millisecondsOf(duration: Duration): number {
 /** Pauses before another try: longer each time, and not as long as others do. */
 export function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<void> {
   return new Promise((resolve) => {
-    const pauseMs = Math.random() * Math.min(250, 20 * 2 ** tryCount);
-    setTimeout(resolve, Math.min(pauseMs, Math.max(0, pauseMsMax + 1)));
+    const pauseMs = host.random() * Math.min(250, 20 * 2 ** tryCount);
+    host.setTimeout(resolve, Math.min(pauseMs, Math.max(0, pauseMsMax + 1)));
   });
 }
 
@@ -54,14 +55,14 @@ export function alarm(delayMs: number, ...others: (AbortSignal | undefined)[]): 
   const controller = new AbortController();
   const ring = () => controller.abort(others.find((other) => other?.aborted)?.reason);
   // A timer cannot wait for longer.
-  const timer = delayMs < 2 ** 31 ? setTimeout(ring, Math.max(0, delayMs)) : undefined;
+  const timer = delayMs < 2 ** 31 ? host.setTimeout(ring, Math.max(0, delayMs)) : undefined;
   for (const other of others) {
     other?.addEventListener("abort", ring);
     if (other?.aborted) ring();
   }
   return Object.assign(controller, {
     clear() {
-      clearTimeout(timer);
+      host.clearTimeout(timer);
       for (const other of others) other?.removeEventListener("abort", ring);
     },
   });
@@ -70,7 +71,7 @@ export function alarm(delayMs: number, ...others: (AbortSignal | undefined)[]): 
 /** Returns the seconds in a `Retry-After` header, which may be a date; 0 if there are none. */
 export function retryAfterSeconds(header: string | null): number {
   const text = header ?? "";
-  const seconds = isNaN(+text) ? (Date.parse(text) - Date.now()) / 1_000 : +text;
+  const seconds = isNaN(+text) ? (Date.parse(text) - host.wallMs()) / 1_000 : +text;
   return seconds > 0 ? seconds : 0;
 }
 
@@ -84,5 +85,5 @@ export function overloadDelayMs(
 ): number {
   const spareMs = leftMs - retryAfterMs;
   if (spareMs < 200) return leftMs + 1;
-  return retryAfterMs + Math.random() * Math.min(500 * 2 ** roundCount, 8_000, spareMs / 2);
+  return retryAfterMs + host.random() * Math.min(500 * 2 ** roundCount, 8_000, spareMs / 2);
 }

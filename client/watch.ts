@@ -5,6 +5,7 @@
  */
 import type { Connection } from "./connection.ts";
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { host } from "./host.ts";
 import type { SilenceWatch } from "./liveness.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "./types.ts";
@@ -152,10 +153,10 @@ export async function* commitsOf(
   try {
     for (let text = ""; !signal.aborted;) {
       // There is news every 5 s, if only that there is none.
-      const timer = setTimeout(end, 15_000);
+      const timer = host.setTimeout(end, 15_000);
       const silence = watchSender?.(end);
       const { done, value } = await reader.read().finally(() => {
-        clearTimeout(timer);
+        host.clearTimeout(timer);
         silence?.clear();
       });
       if (done) return;
