@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { onLease } from "../../../../sharding/shard/commands/lease_mutation.ts";
 import { fewOf } from "../../../support/share.ts";
 import { isResharded } from "../resharding_operator.ts";
@@ -51,6 +52,24 @@ Deno.test("a transfer of leadership neither prolongs nor shortens a lease", asyn
   ok(lateMs > -100 && lateMs < 1_000, `${lateMs} ms`);
   await cluster.scheduler.run(2_000);
   await cluster.ok(`PUT leases/${renewed}`);
+});
+
+// Guarantee: LEA-2
+Deno.test("a late handover does not shorten a lease that the new leader has renewed", async () => {
+  using cluster = await LeaseCluster.open({ shardCount: 1 });
+  const { scheduler, network, members } = cluster;
+  const [renewed] = [await cluster.grant("4s", ["renewed"]), await cluster.grant("4s", ["left"])];
+  await scheduler.run(2_500);
+  network.tap = (frame) => [
+    { frame, lateMs: Buffer.from(frame).includes("client_lease_handover") ? 300 : 0 },
+  ];
+  const to = members.find((member) => member !== cluster.keeper);
+  const moved = to?.node?.cluster.run({ kind: "transfer", to: to.name }, to.deadline(1_000));
+  await scheduler.until(Promise.resolve(moved));
+  await cluster.ok(`PUT leases/${renewed}`, undefined, { via: to });
+  await scheduler.run(3_500);
+  // The other lease has ended by its old deadline, so the handover took place.
+  deepEqual(await cluster.keys(), ["renewed"]);
 });
 
 Deno.test("renewals and expiry go on when the disk is full", async () => {
