@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { shardIdOf } from "../../../sharding/cluster/state/shards_state.ts";
 import { type ClusterStage, memberOf, sleep } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";
 
@@ -68,11 +69,11 @@ export class AimedTransfers {
     const asked = this.isAvailable ? memberOf(stage) : undefined;
     const viewing = asked?.node?.cluster.view(asked.deadline(viewMsMax)).catch(() => undefined);
     const view = await Promise.race([viewing, sleep(stage, 4 * viewMsMax)]);
-    const voters = stage.members().filter((member) =>
-      view?.members.some(({ name, state }) => name === member.name && state === "voter") &&
-      leadsShardOf(member, key) === false
+    const voters = view?.members.filter(({ state, isReserve }) => state === "voter" && !isReserve);
+    const targets = stage.members().filter((member) =>
+      voters?.some(({ name }) => name === member.name) && leadsShardOf(member, key) === false
     );
-    return drawItem(stage, voters);
+    return drawItem(stage, targets);
   }
 
   /** Starts a transfer to a member. */
@@ -89,5 +90,5 @@ export function leadsShardOf({ node }: SimMember, key: string): boolean | undefi
   if (node?.cluster.holdsData !== true) return undefined;
   const { shardMap } = node.cluster;
   const id = shardMap.idOf(shardMap.shardOf(key));
-  return node.shardProgress().find(({ groupId }) => groupId === id)?.isLeader;
+  return node.shardProgress().find(({ groupId }) => shardIdOf(groupId) === id)?.isLeader;
 }
