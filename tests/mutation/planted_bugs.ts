@@ -51,8 +51,10 @@ import { simBugs } from "./sim_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
 import { lookupBugs } from "./lookup_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
-import { leaderlessShardBugs, lockExpiryBugs } from "./combined_avl_bugs.ts";
-import { combinedTimeBugs } from "./combined_time_bugs.ts";
+import { leaderlessShardBugs, lockExpiryBugs } from "./leaderless_shard_bugs.ts";
+import { combinedBugs, simulatedCombinedBugs } from "./combined_bugs.ts";
+import { handoverBugs } from "./handover_bugs.ts";
+import { lockClientBugs } from "./lock_client_bugs.ts";
 import { staleReadBugs } from "./stale_read_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
@@ -682,7 +684,10 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...staleReadBugs,
   ...leaderlessShardBugs,
   ...lockExpiryBugs,
-  ...combinedTimeBugs,
+  ...handoverBugs,
+  ...lockClientBugs,
+  ...combinedBugs,
+  ...simulatedCombinedBugs,
   ...portBugs,
   ...frontBugs,
   ...threadBugs,

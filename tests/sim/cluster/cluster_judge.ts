@@ -44,6 +44,10 @@ export interface ClusterCounts {
   readonly leaderlessCount: number;
   /** Deliveries of jobs that fit the history of their queue. */
   readonly queueCount: number;
+  /** Checks of the clients of leases, locks and elections. */
+  readonly leaseCount: number;
+  readonly lockCount: number;
+  readonly electionCount: number;
   /** Additions that watchers had to be told of. */
   readonly watchedCount: number;
   /** Watches that went on at another node, or behind a gap that they were told of. */
@@ -87,6 +91,9 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     rangeCheckCount: 0,
     contendedCount: 0,
     queueCount: 0,
+    leaseCount: 0,
+    lockCount: 0,
+    electionCount: 0,
     leaderlessCount: 0,
     watchedCount: 0,
     resumeCount: 0,

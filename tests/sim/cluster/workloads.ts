@@ -16,7 +16,10 @@ import { runExpiringKeys } from "./expiring_keys.ts";
 import { runHeapClient } from "./heap_clients.ts";
 import { runHeldVersions } from "./held_versions.ts";
 import { judgeHttp, runHttpClient } from "./http_clients.ts";
+import { LeaseClients } from "./leases/lease_clients.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
+import { ElectionClients } from "./locks/election_clients.ts";
+import { LockClients } from "./locks/lock_clients.ts";
 import { QueueClients } from "./queue_clients.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
 import { hasOneShard } from "./run_kind.ts";
@@ -76,6 +79,9 @@ const table = {
   },
   "range checks": { start: (stage) => judged(new CheckingClients(stage), "rangeCheckCount") },
   "queues": { start: (stage) => judged(new QueueClients(stage), "queueCount") },
+  "leases": { start: (stage) => judged(new LeaseClients(stage), "leaseCount") },
+  "locks": { start: (stage) => judged(new LockClients(stage), "lockCount") },
+  "elections": { start: (stage) => judged(new ElectionClients(stage), "electionCount") },
 } satisfies Record<string, Workload>;
 
 /** Name of a workload, as reports print it. */

@@ -12,7 +12,7 @@ const expiry = "tests/sharding/shard/commands/read_lock_expiry_test.ts";
 /** Bugs that the simulator's leaderless shard reveals. */
 export const leaderlessShardBugs: readonly PlantedBug[] = [
   {
-    name: "combined: locks wait for a leaderless shard",
+    name: "leaderless: locks wait for a leaderless shard",
     file: "sharding/router/shard_probes.ts",
     find: "else reject(unresponsive());",
     replace: "",
@@ -24,28 +24,28 @@ export const leaderlessShardBugs: readonly PlantedBug[] = [
     tests: [outage],
   },
   {
-    name: "combined: a range lock outlives its home shard",
+    name: "leaderless: a range lock outlives its home shard",
     file: "sharding/shard/commands/locks.ts",
     find: "if (hasReadLocks(held, version)) {",
     replace: "{",
     tests: [outage],
   },
   {
-    name: "combined: a read lock outlives its home shard",
+    name: "leaderless: a read lock outlives its home shard",
     file: "sharding/shard/commands/locks.ts",
     find: "(kind !== LockKind.read || hasReadLocks(held, version))",
     replace: "true",
     tests: [outage],
   },
   {
-    name: "combined: locks wait for a transaction in doubt",
+    name: "leaderless: locks wait for a transaction in doubt",
     file: "sharding/shard/replica/leader.ts",
     find: "locks.isBlockedInDoubt(touched, replica.versionNow)",
     replace: "false",
     tests: [outage],
   },
   {
-    name: "combined: a session waits for a key in doubt",
+    name: "leaderless: a session waits for a key in doubt",
     file: "sharding/shard/replica/read_gate.ts",
     find: "if (isHeldBack) await",
     replace: "if (false) await",
@@ -56,35 +56,35 @@ export const leaderlessShardBugs: readonly PlantedBug[] = [
 /** Bugs of the same mechanisms that only directed tests reveal. */
 export const lockExpiryBugs: readonly PlantedBug[] = [
   {
-    name: "expiry: a commit outlasts its read locks",
+    name: "read locks: a commit outlasts its read locks",
     file: "sharding/shard/commands/across.ts",
     find: "Math.min(earliest, due), readsExpireAt);",
     replace: "Math.min(earliest, due), Infinity);",
     tests: [expiry],
   },
   {
-    name: "expiry: a member outlasts its read locks",
+    name: "read locks: a member outlasts its read locks",
     file: "sharding/shard/commands/round.ts",
     find: "Math.min(earliest, due), readsExpireAt);",
     replace: "Math.min(earliest, due), Infinity);",
     tests: [expiry],
   },
   {
-    name: "expiry: a restart forgets when read locks expire",
+    name: "read locks: a restart forgets when read locks expire",
     file: "sharding/shard/commands/locks.ts",
     find: "if (attempt.readsExpireAt !== undefined) {",
     replace: "if (false) {",
     tests: [expiry],
   },
   {
-    name: "expiry: a short deadline leaves no suspicion",
+    name: "read locks: a short deadline leaves no suspicion",
     file: "sharding/router/shard_probes.ts",
     find: "if (isRetryable(error)) this.#suspect(shard.group);",
     replace: "",
     tests: [probes],
   },
   {
-    name: "expiry: a merge without a worker stays ceded",
+    name: "read locks: a merge without a worker stays ceded",
     file: "sharding/resharding/resharder.ts",
     find: "const workerlessMsMax = 5_000;",
     replace: "const workerlessMsMax = Infinity;",

@@ -1,5 +1,5 @@
 /**
- * Mutants of the oracle and of the time at a leader change.
+ * Mutants of the versions and the time at a leader change.
  *
  * @module
  */
@@ -15,16 +15,9 @@ const succession = {
 };
 const replicaVersionsTests = ["tests/sharding/shard/replica/replica_versions_test.ts"];
 
-export const combinedTimeBugs: readonly PlantedBug[] = [
+export const handoverBugs: readonly PlantedBug[] = [
   {
-    ...oracle,
-    name: "combined: the oracle trusts one endorsement without a quorum",
-    find: "if (!group.holdsLease()) await group.confirmRead(",
-    replace:
-      "if (!group.holdsLease() && endorsement?.term !== group.term) await group.confirmRead(",
-  },
-  {
-    name: "combined: a new leader starts above the window without waiting",
+    name: "handover: a new leader starts above the window without waiting",
     file: "storage/mvcc/version_clock.ts",
     find: "return Math.max(0, delayMs);",
     replace: "return 0;",
@@ -37,19 +30,19 @@ export const combinedTimeBugs: readonly PlantedBug[] = [
   },
   {
     ...succession,
-    name: "combined: a handover note counts in later terms",
+    name: "handover: a handover note counts in later terms",
     find: "this.#incoming?.term === term ? this.#incoming.note : undefined;",
     replace: "this.#incoming?.note;",
   },
   {
-    name: "combined: a handover note omits the versions that were read",
+    name: "handover: a handover note omits the versions that were read",
     file: "sharding/shard/replica/replica_versions.ts",
     find: "Math.max(this.now, this.closed);",
     replace: "this.#engine.applied.lastVersion;",
     tests: replicaVersionsTests,
   },
   {
-    name: "combined: a leader uses its time before it is synchronized",
+    name: "handover: a leader uses its time before it is synchronized",
     file: "consensus/peers/cluster_time.ts",
     find: "if (this.#timer !== undefined) return undefined;",
     replace: "",
