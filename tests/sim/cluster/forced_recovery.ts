@@ -31,6 +31,7 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import { createIndex, transaction } from "../../support/sharding/entry_building.ts";
 import { user } from "../../support/sharding/unique_users.ts";
 import { numbersTo } from "../../support/share.ts";
+import type { ShardProgress } from "../../../server/node/statistics.ts";
 import { note } from "../nemesis.ts";
 import { SimClock } from "../sim_clock.ts";
 import { SimDisk } from "../sim_disk.ts";
@@ -261,12 +262,25 @@ export class ForcedRecovery {
     }
     for (const member of this.#nemesis.members.filter(({ node }) => node?.cluster.holdsData)) {
       await this.#ask((node, soon) => node.database.catalog(soon), member);
+      await this.#catchUp(member);
       deepEqual(
         (await this.#ask((node) => node.checkIndexes(), member, 60_000)).faults,
         [],
         member.name,
       );
     }
+  }
+
+  /**
+   * Waits until the replicas of a member have applied what their leaders have now. One that is still being copied may
+   * be at a version before the rebuild, at which the index did lack the entries of the lost shard.
+   */
+  async #catchUp(member: SimMember): Promise<void> {
+    const leaders = this.#nemesis.members.flatMap(({ node }) => node?.shardProgress() ?? [])
+      .filter(({ isLeader }) => isLeader);
+    const isBehind = ({ groupId, appliedIndex }: ShardProgress): boolean =>
+      leaders.some((leader) => leader.groupId === groupId && leader.appliedIndex > appliedIndex);
+    await this.#until(() => member.node?.shardProgress().some(isBehind) === false);
   }
 
   /** Reads each shard from the disks: a running node shows only the union of all. */
