@@ -46,7 +46,7 @@ import { EntryKind, lockSpace, StorageError, versionMax } from "../../../storage
 import { type Declaration, decodeDeclaration, encodeDeclaration } from "../model/declarations.ts";
 import type { Footprint } from "./footprint.ts";
 import { decodeRange, encodeRange } from "./range_check.ts";
-import { commonRange, type KeyRange, withoutStamp } from "../model/key_codec.ts";
+import { commonRange, type KeyRange, stampedKey, withoutStamp } from "../model/key_codec.ts";
 import { decodeIntent, encodeIntent } from "../conflicts/change.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
@@ -309,7 +309,12 @@ export class Locks {
   writtenAbove(key: string): number {
     if (this.#attempts.size === 0) return Infinity;
     const writer = this.#holders.get(key)?.find((held) => held.keys.get(key) !== LockKind.read);
-    return (writer ?? this.#declarerOf(key, ""))?.version ?? Infinity;
+    let oldest = (writer ?? this.#declarerOf(key, ""))?.version ?? Infinity;
+    if (!this.#isStamped(key, "")) return oldest;
+    for (const { version } of this.#holders.get(withoutStamp(key)) ?? []) {
+      oldest = Math.min(oldest, version);
+    }
+    return oldest;
   }
 
   /** Returns the keys that an attempt will write; undefined if it holds nothing here. */
@@ -480,7 +485,9 @@ function meetsInRange(held: Held, touched: Footprint, version: number): boolean 
   if (checkedRanges?.some((check) => writesInto(held, check.range))) return true;
   if (range === undefined) return false;
   for (const key of held.keys.keys()) {
-    if (isInside(key, range) && holds(held, key, version)) return true;
+    if (!isInside(key, range)) continue;
+    // The read lock on the start of a stamped key stands for a write, whose stamp is not known yet.
+    if (holds(held, key, version) || held.keys.has(stampedKey(key, held.version))) return true;
   }
   return false;
 }

@@ -64,6 +64,7 @@ Deno.test("Locks.isWritten() knows the stamped key of a commit whose version is 
     true,
     false,
   ]);
+  deepEqual(["log", later].map((one) => locks.writtenAbove(one)), [Infinity, held.version]);
   equal(locks.isBlocked({ reads: [], writes: [later] }), true);
   equal(locks.isBlocked({ reads: [], writes: [later] }, held.name), false);
 });

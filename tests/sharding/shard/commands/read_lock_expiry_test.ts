@@ -12,7 +12,7 @@ import {
   expiringPart,
   rangeDeletionPart,
 } from "../../../../sharding/shard/commands/part.ts";
-import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
+import { prefixRange, stampedKey } from "../../../../sharding/shard/model/key_codec.ts";
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
 import { AppliedStore } from "../../../support/sharding/applied_store.ts";
 import {
@@ -116,3 +116,18 @@ Deno.test("A declaration, and a part that only writes, have no time limit", () =
   equal(shard.prepare(drop), Infinity);
   deepEqual(shard.putsAroundExpiry("r/new"), ["blocked", "blocked"]);
 });
+
+for (const prepare of ["prepare", "prepareRound"] as const) {
+  Deno.test(`A stamped key of ${prepare} blocks the deletion of a range that it may fall into, after read locks expire`, () => {
+    const shard = new Shard();
+    const checks = [{ key: "read", version: null }];
+    const stamping = transaction({ checks, mutations: [{ op: "set_stamped", key: "log", value }] });
+    equal(shard[prepare](partOf(stamping)), expiresAt);
+    // The transaction may have committed at any version below the expiry.
+    const tail = { start: stampedKey("log", preparedAt + 1), end: "m" };
+    const outcomes = [tail, prefixRange("read")].map((range, at) =>
+      shard.step(expiresAt + at, { kind: "delete_range", range, keyCountMax: 10 }).outcome
+    );
+    deepEqual(outcomes, ["blocked", "committed"]);
+  });
+}
