@@ -26,10 +26,12 @@ export interface ShardProbesConfig {
   readonly clock: Clock;
 }
 
-/** A shard that has not responded since it came under suspicion. */
-interface Suspect {
+/** The wait for the next response of a shard's leader. */
+interface Inquiry {
   readonly responded: PromiseWithResolvers<true>;
   probedAtMs: number;
+  /** Set once it has taken so long that a prepare was abandoned. */
+  isOverdue?: boolean;
 }
 
 /** A prepare that takes this long has its shard probed. */
@@ -42,7 +44,9 @@ const probeMsMax = 5_000;
 /** What one coordinator knows about the leaders of the shards. */
 export class ShardProbes {
   readonly #config: ShardProbesConfig;
-  readonly #suspects = new WeakMap<GroupView, Suspect>();
+  /** An open inquiry makes no shard suspect: a busy one always has some slow prepare. */
+  readonly #inquiries = new WeakMap<GroupView, Inquiry>();
+  readonly #suspects = new WeakSet<GroupView>();
 
   constructor(config: ShardProbesConfig) {
     this.#config = config;
@@ -58,15 +62,15 @@ export class ShardProbes {
     return undefined;
   }
 
-  /** Returns whether the leader of a shard responds within a time. The shard is suspect until it does. */
+  /** Returns whether the leader of a shard responds within a time. A response ends any suspicion. */
   async responds({ group }: SpannedShard, limitMs: number): Promise<boolean> {
     const { clock } = this.#config;
-    const suspect = this.#suspect(group);
+    const inquiry = this.#inquiryOf(group);
     const endMs = clock.monotonicMs() + limitMs;
     for (let leftMs = limitMs; leftMs >= 1; leftMs = endMs - clock.monotonicMs()) {
-      this.#probe(group, suspect);
+      this.#probe(group, inquiry);
       const limit = { clock, limitMs: Math.min(leftMs, probeIntervalMs) };
-      if (await withTimeLimit(suspect.responded.promise, limit)) return true;
+      if (await withTimeLimit(inquiry.responded.promise, limit)) return true;
     }
     return false;
   }
@@ -86,6 +90,11 @@ export class ShardProbes {
     },
   ): Promise<AppliedResult> {
     const { clock } = this.#config;
+    // Attempts that have queued for a key in another shard would otherwise hold it in turn, each for a whole probe.
+    if (failureCount === 0 && this.#inquiries.get(shard.group)?.isOverdue === true) {
+      this.#suspects.add(shard.group);
+      throw unresponsive();
+    }
     let isOver = false;
     const { promise, resolve, reject } = Promise.withResolvers<AppliedResult>();
     const check = async (): Promise<void> => {
@@ -93,6 +102,7 @@ export class ShardProbes {
       const hasResponded = await this.responds(shard, limitMs);
       if (isOver) return;
       coverageMark("prepare abandoned for a leaderless shard", !hasResponded);
+      if (!hasResponded) this.#inquiryOf(shard.group).isOverdue = true;
       if (hasResponded) timer = clock.setTimer(slowPrepareMs, check);
       else reject(unresponsive());
     };
@@ -102,7 +112,7 @@ export class ShardProbes {
       return await promise;
     } catch (error) {
       // The deadline may be too short for a probe. The client's next request must not take the locks again.
-      if (isRetryable(error)) this.#suspect(shard.group);
+      if (isRetryable(error)) this.#suspects.add(shard.group);
       throw error;
     } finally {
       isOver = true;
@@ -110,25 +120,28 @@ export class ShardProbes {
     }
   }
 
-  #suspect(group: GroupView): Suspect {
-    let suspect = this.#suspects.get(group);
-    if (suspect === undefined) {
-      suspect = { responded: Promise.withResolvers(), probedAtMs: -Infinity };
-      this.#suspects.set(group, suspect);
+  #inquiryOf(group: GroupView): Inquiry {
+    let inquiry = this.#inquiries.get(group);
+    if (inquiry === undefined) {
+      inquiry = { responded: Promise.withResolvers(), probedAtMs: -Infinity };
+      this.#inquiries.set(group, inquiry);
     }
-    return suspect;
+    return inquiry;
   }
 
   /** Sends a probe, unless one was just sent. Probes overlap, because any of them may be lost. */
-  #probe(group: GroupView, suspect: Suspect): void {
+  #probe(group: GroupView, inquiry: Inquiry): void {
     const { calls, clock } = this.#config;
     const nowMs = clock.monotonicMs();
-    if (nowMs - suspect.probedAtMs < probeIntervalMs / 2) return;
-    suspect.probedAtMs = nowMs;
+    if (nowMs - inquiry.probedAtMs < probeIntervalMs / 2) return;
+    inquiry.probedAtMs = nowMs;
     const call = { kind: readIndexKind, group, question: { version: 0, keys: noKeys } };
     const clear = (): void => {
-      if (this.#suspects.get(group) === suspect) this.#suspects.delete(group);
-      suspect.responded.resolve(true);
+      if (this.#inquiries.get(group) === inquiry) {
+        this.#inquiries.delete(group);
+        this.#suspects.delete(group);
+      }
+      inquiry.responded.resolve(true);
     };
     calls.atLeaderOnce(call, { deadlineMs: nowMs + probeMsMax, effect: "read" }).then(
       clear,

@@ -77,9 +77,16 @@ export const lockExpiryBugs: readonly PlantedBug[] = [
     tests: [expiry],
   },
   {
+    name: "read locks: a range delete passes a stamped key in doubt",
+    file: "sharding/shard/commands/locks.ts",
+    find: " || held.keys.has(stampedKey(key, held.version))",
+    replace: "",
+    tests: [expiry],
+  },
+  {
     name: "read locks: a short deadline leaves no suspicion",
     file: "sharding/router/shard_probes.ts",
-    find: "if (isRetryable(error)) this.#suspect(shard.group);",
+    find: "if (isRetryable(error)) this.#suspects.add(shard.group);",
     replace: "",
     tests: [probes],
   },

@@ -16,6 +16,7 @@ class World {
   readonly step = Promise.withResolvers<AppliedResult>();
   readonly offers: Offer[] = [];
   isLed = true;
+  roundTripMs = 0;
   readonly shard: SpannedShard = {
     group: { groupId: 2, isLeader: false, leaderId: 2, observe: () => () => {} },
     leader: { runStep: (offer) => (this.offers.push(offer), this.step.promise) },
@@ -24,7 +25,9 @@ class World {
     clock: this.clock,
     calls: {
       atLeaderOnce: <Answer>() =>
-        this.isLed ? Promise.resolve({} as Answer) : new Promise<Answer>(() => {}),
+        this.isLed
+          ? this.clock.sleep(this.roundTripMs).then(() => ({} as Answer))
+          : new Promise<Answer>(() => {}),
     },
   });
 
@@ -33,9 +36,9 @@ class World {
     return this.probes.suspectOf(plan) !== undefined;
   }
 
-  prepare(): Promise<AppliedResult> {
+  prepare(failureCount = 0): Promise<AppliedResult> {
     const offer = offerOf({ kind: "settle", name: "a".repeat(16), version: 0 }, {});
-    return this.probes.prepare(this.shard, offer, { deadlineMs: Infinity });
+    return this.probes.prepare(this.shard, offer, { deadlineMs: Infinity, failureCount });
   }
 }
 
@@ -58,6 +61,39 @@ Deno.test("A slow prepare goes on while the leader of its shard responds", async
   world.scheduler.after(10_000, () => world.step.resolve({ outcome: "blocked" }));
   deepEqual(await world.scheduler.until(world.prepare()), { outcome: "blocked" });
   ok(!world.isSuspect);
+});
+
+Deno.test("A distant shard that responds is never suspect, however many prepares are slow", async () => {
+  for (const roundTripMs of [0, 200]) {
+    const world = new World();
+    world.roundTripMs = roundTripMs;
+    const prepares: Promise<AppliedResult>[] = [];
+    let suspectCount = 0;
+    for (let count = 0; count < 100; count++) {
+      prepares.push(world.prepare());
+      await world.scheduler.run(23);
+      if (world.isSuspect) suspectCount++;
+    }
+    world.step.resolve({ outcome: "blocked" });
+    await world.scheduler.until(Promise.all(prepares));
+    equal(suspectCount, 0, `with a round trip of ${roundTripMs} ms`);
+  }
+});
+
+// Guarantee: AVL-4
+Deno.test("Attempts that have queued for locks elsewhere do not each wait for a shard that has failed a probe", async () => {
+  const world = new World();
+  const { scheduler, probes, shard } = world;
+  world.isLed = false;
+  await rejects(scheduler.until(world.prepare(), 2_000), { code: "no_leader" });
+  await rejects(scheduler.until(world.prepare(), 100), { code: "no_leader" });
+  equal(world.offers.length, 1);
+  world.step.resolve({ outcome: "blocked" });
+  // A transaction that was aborted before allows the shard more time.
+  deepEqual(await scheduler.until(world.prepare(1)), { outcome: "blocked" });
+  world.isLed = true;
+  await scheduler.until(probes.responds(shard, 1_000));
+  deepEqual(await scheduler.until(world.prepare()), { outcome: "blocked" });
 });
 
 Deno.test("A shard is suspect after a prepare whose deadline was too short for a probe", async () => {
