@@ -42,6 +42,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
   ["compoundUnique", /several fields/, () => ({ hasCompoundUnique: yes })],
   ["rounds", /cross-shard transactions/, () => ({ mayHaveRounds: yes })],
+  ["expiringReadLocks", /cross-shard transactions/, () => ({ mayHaveExpiringReadLocks: yes })],
 ];
 
 async function joining(use: (parts: ClusterParts) => object) {
