@@ -15,6 +15,23 @@ const succession = {
 };
 const replicaVersionsTests = ["tests/sharding/shard/replica/replica_versions_test.ts"];
 
+/**
+ * Has the leader of a single shard take over at once, with the whole window reserved. Otherwise the time has passed
+ * the reserved versions by then, which hides mistakes in their use unless a clock is behind.
+ */
+export const takeoverWithoutWait: PlantedBug["more"] = [
+  {
+    file: "sharding/shard/replica/replica_versions.ts",
+    find: "this.#source.takeoverDelayMs?.(this.#reserved(inheritedNote), elapsedMs) ?? 0;",
+    replace: "0;",
+  },
+  {
+    file: "sharding/shard/replica/replica_versions.ts",
+    find: "Math.min(this.#windowEnd, inheritedNote);",
+    replace: "this.#windowEnd;",
+  },
+];
+
 export const handoverBugs: readonly PlantedBug[] = [
   {
     name: "handover: a new leader starts above the window without waiting",
@@ -37,8 +54,15 @@ export const handoverBugs: readonly PlantedBug[] = [
   {
     name: "handover: a handover note omits the versions that were read",
     file: "sharding/shard/replica/replica_versions.ts",
-    find: "Math.max(this.now, this.closed);",
+    find: "Math.max(this.closed, this.now);",
     replace: "this.#engine.applied.lastVersion;",
+    tests: replicaVersionsTests,
+  },
+  {
+    name: "handover: a new leader with a slow clock starts below the reserved versions",
+    file: "sharding/shard/replica/replica_versions.ts",
+    find: "startAbove(Math.max(reserved, this.#engine.applied.lastVersion));",
+    replace: "startAbove(this.#engine.applied.lastVersion);",
     tests: replicaVersionsTests,
   },
   {

@@ -127,7 +127,9 @@ export class ReplicaVersions {
 
   /** Returns the largest version that this or any earlier leader has used; undefined if the oracle gives them. */
   handoverNote(): number | undefined {
-    return this.#source.isShared === true ? undefined : Math.max(this.now, this.closed);
+    if (this.#source.isShared === true) return undefined;
+    // Reading `closed` closes the current time, which it may not report. So `now` must come second.
+    return Math.max(this.closed, this.now);
   }
 
   /** Returns how long an elected replica must still wait before it leads. */

@@ -46,6 +46,23 @@ Deno.test("ReplicaVersions has a new leader wait for the window, or for the part
   equal(versions.handoverNote(), closed);
 });
 
+Deno.test("ReplicaVersions closes nothing above its handover note while the clock runs", () => {
+  for (const versionLimit of [Infinity, 2_000]) {
+    let micros = 5_000;
+    const versions = new ReplicaVersions({
+      engine: { applied: appliedNothing },
+      source: new VersionClock({ wallMicros: () => micros += 10 }),
+      windowEnd: 200_000,
+      oldestLocked: () => versionLimit + 1,
+    });
+    versions.lead(true, 1_000);
+    const note = versions.handoverNote() ?? 0;
+    versions.lead(false);
+    // The successor may commit right above the note.
+    versions.check(note + 1);
+  }
+});
+
 Deno.test("ReplicaVersions draws above a handover note, and waits one window at most for a slow clock", () => {
   const { clock, versions, apply } = fixture();
   const ahead = clock.micros + 60_000_000;
