@@ -148,7 +148,10 @@ export async function releaseItem(
     if (release.isDead || tryCount > pausesMs.length || held.id.startsWith(deadFolder)) {
       return deadMove(exchange, { value, terms }, now);
     }
-    const due = releaseDue(now + (release.delayMs ?? pausesMs[tryCount - 1] ?? 0) * 1_000);
+    const heldMicros = (release.delayMs ?? pausesMs[tryCount - 1] ?? 0) * 1_000;
+    const { database } = exchange.context;
+    // Without a delay, the item must be due for the next read, whose version may lie behind the time too.
+    const due = releaseDue(heldMicros > 0 ? leaseEnd(database, { version: now, heldMicros }) : now);
     return { due, isDead: false, value: fitted(exchange, value, terms), told: due };
   });
   return moved && { id: moved.id, version: moved.version, due: moved.told };

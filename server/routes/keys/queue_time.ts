@@ -32,8 +32,8 @@ export async function presentVersion(
 }
 
 /**
- * Returns the version at which a lease ends that begins now. The version of the preceding read may lie behind the
- * time, by much if the read waited for a leader, and a lease that counted from it would end early.
+ * Returns the version at which a lease or a backoff ends that begins now. The version of the preceding read may lie
+ * behind the time, by much if the read waited for a leader, and a lease that counted from it would end early.
  */
 export function leaseEnd(
   { versionNow }: Pick<AppDatabase, "versionNow">,

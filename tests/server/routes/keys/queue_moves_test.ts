@@ -1,4 +1,4 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { itemName, withTerms } from "../../../../server/wire/queue_item.ts";
 import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { ServedCluster } from "../../access/served_cluster.ts";
@@ -49,6 +49,43 @@ Deno.test("a release can set the delay or give up, and needs the current ID", as
   await release(h, { id: second?.id, dead: true, reason: "x".repeat(5_000) });
   const { items: [dead] } = await json(h, "GET /v1/queue/jobs/dead?peek=5");
   deepEqual([dead.value, dead.reason.length], ["a", 1_000]);
+});
+
+/** Makes each later choice of a read version return late, as it does while a new leader waits. */
+function delayReadVersions(h: Harness, delayMs: number): void {
+  const fresh = h.database.fresh.bind(h.database);
+  h.database.fresh = async (options) => {
+    const version = await fresh(options);
+    h.clock.advance(delayMs);
+    return version;
+  };
+}
+
+Deno.test("an extension counts from its grant, and its retry reports the same end", async () => {
+  const h = harness();
+  await add(h, "a");
+  const request = `PUT /v1/queue/jobs/${(await take(h))?.id}?for=1s`;
+  delayReadVersions(h, 40);
+  const extended = await json(h, request, { key: "extension" });
+  ok(Date.parse(extended.until) >= Math.floor(h.clock.wallMicros() / 1_000) + 1_000);
+  h.clock.advance(500);
+  deepEqual(await json(h, request, { key: "extension" }), extended);
+});
+
+Deno.test("the delay of a release counts from the release, though its read version is older", async () => {
+  for (const ageMs of [0, 40]) {
+    const h = harness();
+    await add(h, "a");
+    const item = await take(h);
+    const { fresh } = h.database;
+    delayReadVersions(h, ageMs);
+    await release(h, { id: item?.id, delay: "1s" });
+    h.database.fresh = fresh;
+    h.clock.advance(990);
+    equal(await take(h), undefined, `with a version that is ${ageMs} ms old`);
+    h.clock.advance(20);
+    equal((await take(h))?.value, "a");
+  }
 });
 
 // Guarantee: QUE-2
