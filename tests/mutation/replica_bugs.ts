@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { takeoverWithoutWait } from "./handover_bugs.ts";
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const source = (name: string): string => `sharding/shard/${name}.ts`;
@@ -29,6 +30,7 @@ export const replicaBugs: readonly PlantedBug[] = [
     file: source("replica/replica_versions"),
     find: "startAbove(Math.max(reserved, this.#engine.applied.lastVersion));",
     replace: "startAbove(this.#engine.applied.lastVersion);",
+    more: takeoverWithoutWait,
     tests: twin("replica/replica_versions"),
   },
   {

@@ -4,7 +4,8 @@
  *
  * One that looks like them is left to its narrow test: "a node that joins before the members table is written
  * gets the id of a founder". A new leader puts the table into the log before it answers anybody, so no run of
- * whole nodes brings about the other order.
+ * whole nodes brings about the other order. So is "each change of leader moves the time ahead": a new leader waits
+ * until the time has passed the version from which that mutant sets it.
  *
  * @module
  */
@@ -35,7 +36,6 @@ const names: ReadonlySet<string> = new Set([
   "a lease outlives its connections",
   "the time of the cluster follows any jump of a clock",
   "versions are made of the wall clock",
-  "each change of leader moves the time ahead",
   "a new leader draws horizons before it has heard what followers hold",
   "a recovered folder counts the log of its groups from the first entry",
   "damage that an entry meets ends the process",

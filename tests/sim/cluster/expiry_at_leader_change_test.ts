@@ -1,4 +1,4 @@
-import { deepEqual, ok } from "node:assert/strict";
+import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { metaGroupId } from "../../../sharding/cluster/directory/data_folder.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { isLongRun } from "../../support/share.ts";
@@ -11,6 +11,7 @@ import { drawShardGroup, transferGroup } from "./faults/transfers.ts";
 import { PlainCluster, type PlainLayout } from "./plain_cluster.ts";
 import { drawJob } from "./resharding_operator.ts";
 import { busyKind } from "./run_kind.ts";
+import type { SimMember } from "./sim_member.ts";
 
 /** A cluster with exact clocks, in which keys expire all the time. */
 class ExpiringCluster extends PlainCluster {
@@ -69,6 +70,43 @@ class ExpiringCluster extends PlainCluster {
     return transferGroup(this.nemesis, isSharded ? metaGroupId : drawShardGroup(this.nemesis));
   }
 
+  /** The member whose group gives the versions. */
+  get versionLeader(): SimMember | undefined {
+    return this.members.find(({ node }) =>
+      node?.cluster.shardMap.count === 1
+        ? node.shardProgress()[0].isLeader
+        : node?.cluster.isMetaLeader
+    );
+  }
+
+  /** Commits a write without retries, and returns its version. */
+  async commit(withinMs: number): Promise<number> {
+    const [member] = this.members;
+    ok(member.node !== undefined);
+    const command = { kind: "delete", key: "k" } as const;
+    const running = member.node.database.run(command, member.deadline(withinMs));
+    const result = await this.scheduler.until(running, 30_000);
+    ok(result.outcome === "committed");
+    return result.version;
+  }
+
+  /** Returns the number of Raft messages that are sent in some time. Sleeping groups send none. */
+  async countRaftMessages(durationMs: number): Promise<number> {
+    let count = 0;
+    using restore = new DisposableStack();
+    for (const { node } of this.members) {
+      ok(node !== undefined);
+      const { peers, peers: { sendRaft } } = node;
+      peers.sendRaft = (groupId, message) => {
+        count++;
+        sendRaft.call(peers, groupId, message);
+      };
+      restore.defer(() => void (peers.sendRaft = sendRaft));
+    }
+    await this.scheduler.run(durationMs);
+    return count;
+  }
+
   strike(name: string): () => Promise<void> {
     return () => clusterFaults[name](this.nemesis);
   }
@@ -100,6 +138,52 @@ for (const shardCount of [1, 2]) {
       const transfer = () => cluster.transfer();
       const backToBack = cluster.strike("transfer back to back");
       await cluster.expectExactExpiry([transfer, transfer, transfer, transfer, backToBack]);
+    },
+  });
+
+  Deno.test({
+    name: `a transfer in a sleeping group keeps versions at the time, with ${shardCount} shards`,
+    ignore: !isLongRun,
+    async fn() {
+      using cluster = await ExpiringCluster.open({ shardCount });
+      const { scheduler } = cluster;
+      ok(await cluster.countRaftMessages(500) > 0);
+      await scheduler.run(15_000);
+      equal(await cluster.countRaftMessages(500), 0);
+      const { clock } = cluster.members[0];
+      ok(clock !== undefined);
+      // The second transfer finds the window that the first write has committed.
+      for (let count = 0; count < 2; count++) {
+        const before = cluster.versionLeader;
+        const startMicros = clock.wallMicros();
+        await scheduler.until(cluster.transfer(), 1_000);
+        const version = await cluster.commit(1_000);
+        const endMicros = clock.wallMicros();
+        notEqual(cluster.versionLeader, before);
+        ok(startMicros < version && version <= endMicros, `${version - endMicros} µs ahead`);
+        ok(endMicros - startMicros < 50_000, `paused for ${endMicros - startMicros} simulated µs`);
+      }
+    },
+  });
+
+  Deno.test({
+    name:
+      `a write waits for the window after a restart with the clock set back, with ${shardCount} shards`,
+    ignore: !isLongRun,
+    async fn() {
+      using cluster = await ExpiringCluster.open({ shardCount, roles: ["data"] });
+      const { scheduler, members: [member] } = cluster;
+      for (const jumpMs of [0, -5_000, -3_600_000]) {
+        const before = await cluster.commit(1_000);
+        // The oracle renews its window for this long.
+        await scheduler.run(2_000);
+        member.kill();
+        member.jump(jumpMs);
+        member.start();
+        const startMs = scheduler.nowMs;
+        while (member.node === undefined && scheduler.nowMs < startMs + 500) await scheduler.run(5);
+        ok(await cluster.commit(5_000) > before);
+      }
     },
   });
 
