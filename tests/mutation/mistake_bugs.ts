@@ -107,6 +107,16 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   time_runs_back: {
     ...changeOf("a new leader answers before it has applied a version of its own term"),
+    // It shows only if versions jump ahead of the time, so the new oracle neither waits nor reads the handover note.
+    more: [{
+      file: "sharding/cluster/oracle.ts",
+      find: "{ reserved, windowMsMax, elapsedMs }) > 0) return false;",
+      replace: "{ reserved, windowMsMax, elapsedMs }) < 0) return false;",
+    }, {
+      file: "sharding/cluster/oracle.ts",
+      find: "Math.min(this.#inheritance.reserved, inheritedNote);",
+      replace: "this.#inheritance.reserved;",
+    }],
     shownBy: "values that expire",
   },
   first_attempt_waits: {

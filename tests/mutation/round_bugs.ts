@@ -43,6 +43,12 @@ export const roundBugs: readonly PlantedBug[] = [
     name: "a round waits for a stuck lock until its deadline",
     find: "!isPatient && members.length",
     replace: "isPatient || members.length",
+    // A second guard ends the wait once the lock is known to be in doubt.
+    more: [{
+      file: "sharding/shard/replica/leader.ts",
+      find: "locks.isBlockedInDoubt(touched, replica.versionNow)",
+      replace: "false",
+    }],
     filter: "stuck lock",
   },
   {
@@ -138,6 +144,16 @@ export const roundBugs: readonly PlantedBug[] = [
     name: "rounds that wait for a lost shard keep others from starting",
     find: "const runningMsMax = 250;",
     replace: "const runningMsMax = 25_000;",
+    // A second guard keeps transactions out of rounds once their shard is known to be lost.
+    more: [{
+      file: "sharding/router/shard_probes.ts",
+      find: "else reject(unresponsive());",
+      replace: "",
+    }, {
+      file: "sharding/router/shard_probes.ts",
+      find: "if (isLeaderless || this.#suspects.has(group)) return shards[shard];",
+      replace: "",
+    }],
     filter: "A lost shard",
   },
 ];

@@ -171,6 +171,8 @@ Deno.test(
       await a.put("of a", "x");
       if (isRestarted) await all.clock.sleep(15_000);
       await twin.put("of twin", "x");
+      // Virtual time stands still during a write, and commits are told apart by their microsecond.
+      await all.clock.sleep(1);
       await a.put("last of a", "x");
       await all.settled();
       await a.stop();

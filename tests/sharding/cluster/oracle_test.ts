@@ -86,6 +86,14 @@ Deno.test("Oracle gives versions that rise over all nodes and leaders", async ()
   }
 });
 
+Deno.test("Oracle reserves only a few versions while they are ahead of the time", async () => {
+  await using members = await open();
+  const above = members.fixture.clock.wallMicros() + 60_000_000;
+  const base = await members.oracles[0].draw(1, { above });
+  ok(base > above);
+  ok(members.windowEnd - base < givenWindowMicros / 10, `${members.windowEnd - base} µs`);
+});
+
 // Guarantee: CON-8
 Deno.test("Oracle gives no version ahead of the time, though its leader changes within a window", async () => {
   await using members = await open();
