@@ -132,7 +132,11 @@ export function drawRunKind(random: Random): RunKind {
   const isPlaced = (shardCount > 1 || isResharded) && shards.below(2) === 0;
   const replicaCount = isPlaced ? replicaCounts[shards.below(replicaCounts.length)] : undefined;
   const isDeclaring = shards.below(declaringShares[shardCount === 1 ? "one" : "several"]) === 0;
-  return { ...drawListed(random), shardCount, isResharded, replicaCount, isDeclaring };
+  const drawn = drawListed(random);
+  // With several shards, a long or overloaded run costs as much as five others. Two fifths of them remain.
+  const isCostly = shardCount > 1 && (drawn.isNarrow || drawn.durationMs > usual.durationMs);
+  const listed = isCostly && random.fork("costly").below(5) >= 2 ? usual : drawn;
+  return { ...listed, shardCount, isResharded, replicaCount, isDeclaring };
 }
 
 /** Draws the number of voters at the start: five in a third of the runs, and otherwise three. */
