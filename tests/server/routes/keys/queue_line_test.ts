@@ -191,6 +191,8 @@ Deno.test("a worker has all of its time, though nobody has written for long", as
 Deno.test("a delay counts from now, though nobody has written for long", async () => {
   await using node = await TestNode.open();
   const h = harnessOver(node);
+  await node.commit({ kind: "delete", key: "last write" });
+  node.clock.pass(hourMicros);
   await add(h, "a", "?delay=30m");
   equal(await take(h), undefined);
 });
