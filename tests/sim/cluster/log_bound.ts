@@ -11,6 +11,8 @@ import type { SimMember } from "./sim_member.ts";
 /** Longer than any drawn `quietAfterMs`. */
 const asleepMs = 11_000;
 const settledMsMax = 30_000;
+/** A Raft snapshot whose release was lost pins the log for up to one and a half times `sourceKeptMs`. */
+const abandonedMsMax = 90_000;
 const value = { bytes: new Uint8Array(4_000), contentType: "application/octet-stream" };
 
 /**
@@ -46,8 +48,20 @@ export async function judgeLogSizes(
       const bytesMax = allowedBytes(member);
       return sizeBytes > bytesMax ? [`${member.name} has ${sizeBytes} of ${bytesMax} bytes`] : [];
     });
-  const endMs = scheduler.nowMs + settledMsMax;
-  while (oversized().length > 0 && scheduler.nowMs < endMs) await scheduler.run(200);
+  const waitWhile = async (isWaiting: () => boolean, waitMsMax: number): Promise<void> => {
+    const endMs = scheduler.nowMs + waitMsMax;
+    while (isWaiting() && scheduler.nowMs < endMs) await scheduler.run(200);
+  };
+  const abandonedCount = (): number =>
+    members.reduce((sum, member) => sum + member.abandonedSnapshotCount, 0);
+  const countBefore = abandonedCount();
+  await waitWhile(() => oversized().length > 0, settledMsMax);
+  const late = oversized();
+  if (late.length === 0) return;
+  // Only the expiry of an abandoned snapshot explains a longer wait.
+  await waitWhile(() => abandonedCount() === countBefore, abandonedMsMax);
+  ok(abandonedCount() > countBefore, `Logs exceed their bound: ${late.join(", ")}`);
+  await waitWhile(() => oversized().length > 0, settledMsMax);
   deepEqual(oversized(), [], `Logs exceed their bound: ${oversized().join(", ")}`);
 }
 

@@ -122,6 +122,8 @@ export class SimMember {
   startCount = 0;
   /** Raft snapshots that it has installed. The count of its node falls when a shard goes. */
   installedCount = 0;
+  /** Raft snapshots that it has released because their readers never did. */
+  abandonedSnapshotCount = 0;
   /** Time of its last start. */
   startedAtMs = 0;
   /** The newest protocol that it has offered since its last start. */
@@ -307,6 +309,7 @@ export class SimMember {
     const logger: Logger = {
       log: (_level, event, fields) => {
         if (event === "raft_snapshot_installed") this.installedCount++;
+        if (event === "raft_snapshot_released") this.abandonedSnapshotCount++;
         this.world.note(name, event, fields);
       },
     };
