@@ -17,6 +17,7 @@
  *
  * @module
  */
+import { ConsensusError } from "../../../consensus/mod.ts";
 import {
   ByteReader,
   type ByteWriter,
@@ -161,7 +162,7 @@ export class Reaper {
     this.#task.stop();
   }
 
-  /** Resolves once `leases` has all that are applied; undefined if it has. @throws {StorageError} */
+  /** Resolves once `leases` has all that are applied; undefined if it has. @throws {StorageError} @throws {ConsensusError} */
   whenLoaded(): Promise<void> | undefined {
     if (this.#pending === undefined) return undefined;
     return this.#loading ??= this.#load().finally(() => this.#loading = undefined);
@@ -199,7 +200,8 @@ export class Reaper {
     this.#pending = [];
     const walk = walkOfApplied(recordRange, { ...this.#config, deadlineMs: Infinity });
     const onPause = () => {
-      if (this.#task.isStopped) throw new Error("The leadership has ended");
+      if (!this.#task.isStopped) return;
+      throw new ConsensusError("not_leader", "Cannot read the leases: the leadership has ended");
     };
     await walkRange({ ...walk, onPause }, ({ key, source, valueStart, valueEnd }) => {
       records.push([key, decodeLeaseRecord(new ByteReader(source, valueStart, valueEnd))]);
