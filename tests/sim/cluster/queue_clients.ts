@@ -19,7 +19,7 @@ import {
   jobAnomalies,
   leaseMsMin,
 } from "../shards/queue_history.ts";
-import { type ClusterStage, sleep, think } from "./cluster_clients.ts";
+import { type ClusterStage, sleep, think, versionsAheadMsMax } from "./cluster_clients.ts";
 import { QueueRequests } from "./queue_requests.ts";
 import { forkStage } from "./workload_stage.ts";
 
@@ -268,10 +268,19 @@ export class QueueClients {
       return false;
     }
     const until = timeOf(reply.body.until);
-    if (until <= delivery.until) this.#stage.notes.wrongs.push(`${id} is not extended: ${until}`);
+    if (until <= delivery.until - this.#skewMicrosMax()) {
+      this.#stage.notes.wrongs.push(`${id} is not extended: ${until}`);
+    }
     delivery.until = until;
     lease.id = reply.body.id;
     return true;
+  }
+
+  /** A lease counts from the time of the node that grants it. Returns how far faults may have set two nodes apart. */
+  #skewMicrosMax(): number {
+    const stage = this.#stage;
+    const errorMs = Math.max(...stage.members().map(({ clockErrorMsMax }) => clockErrorMsMax));
+    return 1_000 * Math.min(stage.notes.isTimeKept ? 2 * errorMs : Infinity, versionsAheadMsMax);
   }
 
   async #release(lease: Lease): Promise<void> {
