@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { isLongRun, numbersTo, withShare } from "../../support/share.ts";
+import { isLongRun, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
 import { missingPairs } from "./feature_pairs.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
@@ -31,8 +31,11 @@ const least: Partial<SeedTotals["counts"]> = {
   idleReadCount: 50_000,
 };
 
-/** The counts above are those of 1,000 busy runs, and every fifth seed is an idle one. */
-const seedCount = coveredSeedCount * 5 / 4;
+/**
+ * The counts above are those of 1,000 busy runs, and every fifth seed is an idle one. The smaller tiers sample the first
+ * 250 seeds, which a developer can sweep before submitting a change.
+ */
+const seedCount = isWholeRun ? coveredSeedCount * 5 / 4 : 250;
 
 // Guarantee: CON-1, CON-6, REQ-1, REQ-2
 Deno.test(
