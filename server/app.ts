@@ -79,7 +79,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...historyRoutes,
     ...conflictRoutes,
     ...watchRoutes(context, timeouts),
-    ...queueRoutes(context, server.queues),
+    ...queueRoutes(server.queues),
     ...leaseRoutes,
     ...retentionRoutes,
     ...quotaRoutes(server.quotas),

@@ -116,6 +116,8 @@ export const protocolSince = {
   expiringReadLocks: 16,
   /** A former leader's vote tells its successor which versions it has used (`group/succession.ts`). */
   handoverNotes: 16,
+  /** Jobs have IDs, records and markers (`server/wire/job_keys.ts`). */
+  jobs: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -18,6 +18,8 @@ interface Pattern<Target> {
   readonly prefix: string;
   /** The text after the name in braces. Undefined for an exact path. */
   readonly suffix: string | undefined;
+  /** The text between two names in braces. */
+  readonly infix: string | undefined;
   readonly methods: { readonly method: string; readonly result: Result<Target> }[];
 }
 
@@ -37,22 +39,26 @@ export class PathRouter<Target> implements Router<Target> {
   }
 
   match(method: string, path: string): Result<Target> {
-    return this.find(path)?.methods.find((one) => one.method === method)?.result ?? [[]];
+    const resultOf = (pattern: Pattern<Target> | undefined): Result<Target> | undefined =>
+      pattern?.methods.find((one) => one.method === method)?.result;
+    return resultOf(this.find(path)) ?? resultOf(this.#findWithInfix(path)) ?? [[]];
   }
 
   /** Returns the pattern of a path. A map would be slower: it would hash each new path. */
   find(path: string): Pattern<Target> | undefined {
-    return this.#patterns.find(({ prefix, suffix }) =>
-      suffix === undefined ? path === prefix : path.startsWith(prefix) &&
-        (suffix === "" || (path.length >= prefix.length + suffix.length && path.endsWith(suffix)))
-    );
+    return this.#patterns.find((pattern) => matches(pattern, path));
+  }
+
+  /** The second name of such a pattern may equal the suffix of another, as the job ID `release` does. */
+  #findWithInfix(path: string): Pattern<Target> | undefined {
+    return this.#patterns.find((pattern) => pattern.infix !== undefined && matches(pattern, path));
   }
 
   #declare(path: string): Pattern<Target> {
     const known = this.#patterns.find((pattern) => pattern.path === path);
     if (known !== undefined) return known;
     const [prefix, suffix] = path.split(/\{.*\}/) as [string, string?];
-    const pattern = { path, prefix, suffix, methods: [] };
+    const pattern = { path, prefix, suffix, infix: /\}(.+)\{/.exec(path)?.[1], methods: [] };
     const loser = this.#patterns.findIndex((other) =>
       other.suffix !== undefined && prefix.startsWith(other.prefix) &&
       (suffix === undefined || prefix !== other.prefix || suffix.length > other.suffix.length)
@@ -60,6 +66,12 @@ export class PathRouter<Target> implements Router<Target> {
     this.#patterns.splice(loser < 0 ? this.#patterns.length : loser, 0, pattern);
     return pattern;
   }
+}
+
+function matches({ prefix, suffix, infix }: Pattern<unknown>, path: string): boolean {
+  if (suffix === undefined) return path === prefix;
+  return path.startsWith(prefix) && (infix === undefined || path.includes(infix, prefix.length)) &&
+    (suffix === "" || (path.length >= prefix.length + suffix.length && path.endsWith(suffix)));
 }
 
 /** The `env` of a Hono context. `c.req` would construct a wrapper for the request. */

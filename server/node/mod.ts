@@ -149,6 +149,7 @@ export type * from "../../sharding/shard/api/leases.ts";
 export { leaseKeyOf } from "../../storage/mod.ts";
 export { grantVersionOf, isLeaseId, leaseLimits } from "../../sharding/shard/model/lease.ts";
 export { isLeaseRefusal, type LeaseRefusal } from "../../sharding/shard/model/command_result.ts";
+export type { Check } from "../../sharding/shard/commands/check.ts";
 export { withLease } from "../../sharding/shard/model/value.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 export {

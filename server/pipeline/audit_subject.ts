@@ -53,7 +53,11 @@ export function subjectOf(
   const { path, query, touched } = exchange;
   const [open, close] = [route.path.indexOf("{"), route.path.indexOf("}")];
   const name = route.path.slice(open + 1, close);
-  const given = open < 0 ? "" : path.slice(open, path.length - route.path.length + close + 1);
+  const second = route.path.lastIndexOf("{");
+  const end = second > close
+    ? path.lastIndexOf(route.path.slice(close + 1, second))
+    : path.length - route.path.length + close + 1;
+  const given = open < 0 ? "" : path.slice(open, end);
   // Most requests: one look at the key.
   if (name === "key" && status < 400 && plain.test(given)) return { fields: `,"key":"${given}"` };
   const keys: Record<string, string> = {};

@@ -91,6 +91,7 @@ export class Front {
     const cluster: Partial<ClusterAdmin> = Object.assign(this.#cluster, {
       holdsData: true,
       members: () => [],
+      features: featuresThrough(port, clock),
       onAccess: (changed: () => void) => void this.#onAccess.push(changed),
       nowMicros: () => this.#runOn(this.#state.nowMicros) ?? 0,
       run: ((command, { deadlineMs }) =>
@@ -224,4 +225,17 @@ function answerFailure(error: unknown): Response {
     "cache-control": "no-cache",
   };
   return new Response(JSON.stringify(problem), { status: problem.status, headers });
+}
+
+/** Has the main thread enable a protocol feature. Only that call finds out whether the feature is available. */
+function featuresThrough(port: Port, clock: Clock): ClusterAdmin["features"] {
+  const enabled = new Set<string>();
+  return {
+    isAvailable: () => true,
+    enable: (feature, deadlineMs) =>
+      enabled.has(feature)
+        ? undefined
+        : port.call("enable", [feature, deadlineMs - clock.monotonicMs()])
+          .then(() => void enabled.add(feature)),
+  };
 }

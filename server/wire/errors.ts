@@ -84,6 +84,13 @@ export const problemKinds = {
     title: "Transaction check failed",
     description: "`failedChecks` lists the failed checks by index. Nothing was applied.",
   },
+  delivery_lost: {
+    status: 409,
+    title: "Delivery lost",
+    description:
+      "The `id` of an `ack` is no longer that of its job: the lease was extended, or the job was " +
+      "redelivered, acknowledged or cancelled. `failedAcks` lists those mutations by index. Nothing was applied.",
+  },
   patch_failed: {
     status: 409,
     title: "Patch does not apply",

@@ -111,5 +111,7 @@ export const queueReasonLengthMax = 1_000;
 export const queueItemCountMax = 1_000;
 /** Most keys that get the value of an item after its last try. */
 export const queueUndeliveredCountMax = 10;
+/** Longest ID that a client can give a job. */
+export const jobIdSizeBytesMax = 128;
 /** Staleness of a bounded read that names none. */
 export const stalenessMsDefault = 5_000;

@@ -3,12 +3,14 @@
  *
  * ```
  * key:    QUEUE/DUE-SERIAL-TRIES    16 hex digits microseconds, 8 hex digits, 2 digits
- * value:  as it was put; with terms of its own, of the type `application/x-ankylo-item`:
- *         varint length, terms as JSON | the value
+ * value:  as it was put. A job's ID and retry policy follow its content type, so that queries see the payload:
+ *             ;ankylo-job=[ID][![ATTEMPTS.BACKOFF.…][!d]]    ID as it is, or `~` and base64url; `d` if dead
+ *         With other terms, or before peer protocol 16, of the type `application/x-ankylo-item`:
+ *             varint length, terms as JSON | the value
  * ```
  *
- * Names are in the order in which items are due. Stored by this version: later ones must read it. Older releases
- * ignore the terms `retry`, `isDead` and `reason`.
+ * Names are in the order in which items are due. Released clients validate them, so they cannot change. Stored by this
+ * version: later ones must read it. Older releases ignore the terms `retry`, `isDead` and `reason`.
  *
  * @module
  */
@@ -22,6 +24,8 @@ import {
 } from "../../storage/env/mod.ts";
 import { parseType } from "./entries.ts";
 import {
+  contentTypeLengthMax,
+  jobIdSizeBytesMax,
   keySizeBytesMax,
   queueAttemptCountMax,
   queueBackoffMsMax,
@@ -53,6 +57,14 @@ export interface ItemTerms {
   readonly isDead?: true;
   /** Why a worker last released the item. */
   readonly reason?: string;
+  /** One character a byte. Set if the job has a record (`job_keys.ts`), which then keeps the reason. */
+  readonly jobId?: string;
+}
+
+/** The payload of an item, and its terms. */
+export interface OpenedItem {
+  readonly value: NewValue;
+  readonly terms: ItemTerms;
 }
 
 /** How often an item is delivered. */
@@ -66,6 +78,8 @@ export interface RetryPolicy {
 export const deadFolder = "dead/";
 
 const namePattern = /^([0-9a-f]{16})-([0-9a-f]{8})-(\d\d)$/;
+const parameterName = ";ankylo-job=";
+const parameterPattern = /^([\w-]*|~[\w-]+)(?:!(\d{1,2}(?:\.\d{1,9})+)?(!d)?)?$/;
 /** Content type of an item with terms of its own. */
 export const itemType = "application/x-ankylo-item";
 /** Terms of an item that has none of its own. */
@@ -87,9 +101,25 @@ export function parseItemName(text: string): ItemName | undefined {
   return { due: parseInt(match[1], 16), serial: match[2], tryCount: Number(match[3]) };
 }
 
+/** Tells whether a prefix is that of a dead-letter queue. */
+export function isDeadQueue(prefix: string): boolean {
+  return prefix.endsWith("/dead/");
+}
+
+/** Tells whether a key ends in the name of an item. */
+export function isItemKey(key: string): boolean {
+  return key.charCodeAt(key.length - 29) === 0x2f && namePattern.test(key.slice(-28));
+}
+
+/** Returns a job's ID in characters that a content type and a hash tag can contain. */
+export function jobIdToken(jobId: string): string {
+  if (/^[\w-]+$/.test(jobId)) return jobId;
+  return `~${latin1Bytes(jobId).toBase64({ alphabet: "base64url", omitPadding: true })}`;
+}
+
 /** Tells whether a key of a dead-letter queue is an item whose last lease still runs. */
 export function isOnLastAttempt(prefix: string, { due, tryCount }: ItemName, now: number): boolean {
-  return prefix.endsWith(`/${deadFolder}`) && tryCount === 0 && due > now;
+  return isDeadQueue(prefix) && tryCount === 0 && due > now;
 }
 
 /** Returns a random serial. */
@@ -103,9 +133,25 @@ export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): N
   const reason = terms.reason && new TextEncoder().encode(terms.reason).toBase64();
   const undelivered = terms.undelivered.map((key) => latin1Bytes(key).toBase64());
   const out = new ByteWriter(bytes.length + 256);
-  out.latin1Prefixed(JSON.stringify({ contentType, pausesMs, undelivered, retry, isDead, reason }));
+  const jobId = terms.jobId && jobIdToken(terms.jobId);
+  out.latin1Prefixed(
+    JSON.stringify({ contentType, pausesMs, undelivered, retry, isDead, reason, jobId }),
+  );
   out.bytes(bytes);
   return { bytes: out.copy(), contentType: itemType };
+}
+
+/** Returns a value with terms in its content type, except the reason; undefined if they do not fit there. */
+export function withParameter(
+  { bytes, contentType }: NewValue,
+  { pausesMs, undelivered, retry, isDead, jobId }: ItemTerms,
+): NewValue | undefined {
+  const hasOwnPauses = retry === undefined && !areDefault(pausesMs);
+  if (undelivered.length > 0 || hasOwnPauses || contentType === itemType) return undefined;
+  const policy = retry && `!${retry.attempts}.${retry.backoffMs.join(".")}${isDead ? "!d" : ""}`;
+  const type = contentType + parameterName + (jobId ? jobIdToken(jobId) : "") + (policy ?? "");
+  const isValid = contentType !== "" && type.length <= contentTypeLengthMax;
+  return isValid ? { bytes, contentType: type } : undefined;
 }
 
 /** Returns the delays between the attempts of an item. There is one attempt more. */
@@ -125,22 +171,20 @@ export function termsOf(retry: RetryPolicy | undefined): ItemTerms {
 
 /** Returns an item as it is stored: the value itself, unless its terms are not the default. */
 export function storedItem(value: NewValue, terms: ItemTerms): NewValue {
-  const { pausesMs, undelivered, retry, reason } = terms;
-  const isDefault = String(pausesMs) === String(termsDefault.pausesMs) &&
-    undelivered.length === 0 && retry === undefined && !reason;
+  const { pausesMs, undelivered, retry, reason, jobId } = terms;
+  const isDefault = areDefault(pausesMs) && undelivered.length === 0 && retry === undefined &&
+    !reason && jobId === undefined && !value.contentType.includes(parameterName);
   return isDefault ? value : withTerms(value, terms);
 }
 
 /** Returns the value of an item as it was put, and its terms. Terms beyond the limits are plain bytes. */
-export function openItem(
-  entry: Pick<StoredEntry, "bytes" | "contentType">,
-): { readonly value: NewValue; readonly terms: ItemTerms } {
+export function openItem(entry: Pick<StoredEntry, "bytes" | "contentType">): OpenedItem {
   const { bytes, contentType } = entry;
   const plain = { value: { bytes, contentType }, terms: termsDefault };
-  if (contentType !== itemType) return plain;
+  if (contentType !== itemType) return openParameter(plain.value) ?? plain;
   try {
     const reader = new ByteReader(bytes);
-    const { contentType, pausesMs, undelivered, retry, isDead, reason } = JSON.parse(
+    const { contentType, pausesMs, undelivered, retry, isDead, reason, jobId } = JSON.parse(
       reader.latin1Prefixed(),
     );
     if (typeof contentType !== "string" || parseType(contentType) === undefined) return plain;
@@ -160,6 +204,7 @@ export function openItem(
         ...retry && { retry },
         ...isDead === true && { isDead },
         ...reason && { reason: new TextDecoder().decode(Uint8Array.fromBase64(reason)) },
+        ...jobId && { jobId: parseJobId(jobId) },
       },
     };
     return pausesMs.every(isPause) && item.terms.undelivered.every(isKey) ? item : plain;
@@ -174,6 +219,36 @@ export function openItem(
 /** Tells whether terms may have a pause. */
 export function isPause(pauseMs: number): boolean {
   return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queuePauseMsMax;
+}
+
+function openParameter({ bytes, contentType: type }: NewValue): OpenedItem | undefined {
+  const at = type.lastIndexOf(parameterName);
+  const match = at > 0 && parameterPattern.exec(type.slice(at + parameterName.length));
+  const contentType = match && type.slice(0, at);
+  // The terms of such a payload were not checked against the permissions of its writer.
+  if (!match || !contentType || contentType === itemType) return undefined;
+  const [, token, policy, dead] = match;
+  const [attempts, ...backoffMs] = policy?.split(".").map(Number) ?? [];
+  const retry = policy === undefined ? undefined : { attempts, backoffMs };
+  const jobId = token === "" ? undefined : parseJobId(token);
+  if ((retry && !isRetryPolicy(retry)) || (token !== "" && jobId === undefined)) return undefined;
+  const terms = dead ? { ...termsDefault, retry, isDead: true as const } : termsOf(retry);
+  return { value: { bytes, contentType }, terms: jobId ? { ...terms, jobId } : terms };
+}
+
+function parseJobId(token: string): string | undefined {
+  // Base64 cannot end in a single character of a group.
+  if (typeof token !== "string" || !/^(?:[\w-]+|~(?:[\w-]{4})*[\w-]{2,4})$/.test(token)) {
+    return undefined;
+  }
+  const bytes = token[0] === "~" &&
+    Uint8Array.fromBase64(token.slice(1), { alphabet: "base64url" });
+  const jobId = bytes ? latin1Decode(bytes, 0, bytes.length) : token;
+  return jobId.length <= jobIdSizeBytesMax ? jobId : undefined;
+}
+
+function areDefault(pausesMs: readonly number[]): boolean {
+  return pausesMs === termsDefault.pausesMs || String(pausesMs) === String(termsDefault.pausesMs);
 }
 
 function isRetryPolicy({ attempts, backoffMs }: RetryPolicy): boolean {

@@ -93,7 +93,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   outlastingParts: { policy: "all", uses: [] },
   // Only the voters of the shard in question are checked.
   evenLeaders: { policy: "reachable", uses: [] },
-  // An older member would return a wrong ID when it extends a last attempt.
+  // Release 0.2.0 stores a last attempt in the dead-letter queue. Later ones only read that.
   lastAttempts: { policy: "reachable", uses: [], exemptsSelf: true },
   totals: {
     policy: "reachable",
@@ -180,6 +180,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
       joinRefusal: "which may not read the link records that were restored",
     }),
     message: untilSupported("use patches, fields, keepTtl, conditions or range checks"),
+  },
+  jobs: {
+    policy: "all_then_none",
+    ...recorded("which does not support the job IDs in this cluster's queues"),
+    message: untilSupported("use job IDs"),
   },
   // A member that is down may be the reason for the switchover.
   switchover: {

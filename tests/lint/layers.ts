@@ -69,6 +69,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/wire"],
   ["server/config"],
   ["server/telemetry"],
+  ["server/queues"],
   ["server/archive"],
   ["server/admission"],
   ["server/http"],

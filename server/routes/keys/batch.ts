@@ -55,14 +55,12 @@ import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
-  type BatchEnqueue,
-  type Enqueue,
-  enqueuedId,
-  enqueueSchema,
-  isEnqueue,
-  readEnqueue,
-  withBatchEnqueues,
-} from "./queue_enqueue.ts";
+  isOfQueue,
+  planQueueOperations,
+  queueResultOf,
+  settleQueueResults,
+} from "./queue_batch.ts";
+import { type Enqueue, enqueueSchema, readEnqueue } from "./queue_enqueue.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
@@ -82,6 +80,8 @@ const result = {
       "deleted?": "boolean",
       "value?": described("number", "Result of add, min or max"),
       "id?": described("string", "ID of an enqueued item"),
+      "jobId?": described("string", "ID of an enqueued job"),
+      "added?": described("boolean", "False if a job with that ID is waiting or running"),
       "touched?": described("boolean", "False if the key did not exist"),
       versionstamp,
     }),
@@ -122,9 +122,8 @@ export const batchRoutes: readonly Route[] = [route({
       })),
       clock,
     );
-    const asked = given.some(isEnqueue)
-      ? await withBatchEnqueues(exchange, given, request)
-      : given as Asked;
+    const hasQueues = given.some(isOfQueue);
+    const asked = hasQueues ? await planQueueOperations(exchange, given, request) : given as Asked;
     const operations = asked.filter(isOperation);
     await warnOfJsonAsText(exchange, operations);
     const linked = warnOfLinkedIncrements(exchange, operations);
@@ -156,7 +155,10 @@ export const batchRoutes: readonly Route[] = [route({
         if (results.length > 0 && results.every(isMismatch)) {
           throw refusalOf({ outcome: "request_mismatch" });
         }
-        return answerResults(exchange, asked, results);
+        const settled = hasQueues
+          ? await settleQueueResults(exchange, operations, results)
+          : results;
+        return answerResults(exchange, asked, settled);
       },
     );
   },
@@ -286,7 +288,7 @@ function writeResult(
   exchange.wroteKey(version, key);
   const versionstamp = versionstampText(version);
   if (op === "transaction") {
-    return { status: 200, id: enqueuedId(operation as BatchEnqueue, result.result), versionstamp };
+    return { status: 200, ...queueResultOf(operation, result.result), versionstamp };
   }
   const row = traitsOf(operation);
   if (row?.writes === "tombstone") return { status: 200, deleted: deletedCount > 0, versionstamp };

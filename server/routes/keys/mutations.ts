@@ -2,7 +2,7 @@
  * Parses the mutations of a transaction and the operations of a batch.
  *
  * They have the same fields, except that only a batch has `get`, `ifMatch` and `ifNoneMatch`, and only a transaction
- * has `append`. `queue_enqueue.ts` parses `enqueue`.
+ * has `append`. `queue_enqueue.ts` parses `enqueue` and `ack`.
  *
  * @module
  */
@@ -41,7 +41,7 @@ import { lease } from "../../wire/leases.ts";
 import { numberText } from "../../wire/numbers.ts";
 import { patchProblem } from "../../wire/patch_problems.ts";
 import { parseConditionVersion } from "../../wire/times.ts";
-import { type Enqueue, isEnqueue } from "./queue_enqueue.ts";
+import { type Ack, type Enqueue, isEnqueue } from "./queue_enqueue.ts";
 
 const fieldLengthMax = 512;
 
@@ -125,7 +125,7 @@ export function readOperation(given: unknown, where: string, sizeBytesMax: numbe
 }
 
 /** Returns the bytes of payload that parsing an operation has produced. */
-export function parsedSizeOf(operation: Mutation | BatchOperation | Enqueue): number {
+export function parsedSizeOf(operation: Mutation | BatchOperation | Enqueue | Ack): number {
   return isEnqueue(operation) ? operation.value.bytes.length : payloadSizeOf(operation);
 }
 

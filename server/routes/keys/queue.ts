@@ -3,7 +3,17 @@
  *
  * @module
  */
-import type { AppContext } from "../../http/context.ts";
+import { submit } from "../../access/gate.ts";
+import {
+  type Delivery,
+  extend,
+  planAcknowledgement,
+  QueueLine,
+  type QueueStore,
+  redrive,
+  release,
+  type Taker,
+} from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { readLargeMessage } from "../../middleware/large_messages.ts";
@@ -20,6 +30,7 @@ import {
   schemaOf,
   text,
   time,
+  unreadable,
 } from "../../wire/fields.ts";
 import { checkKey } from "../../wire/keys.ts";
 import {
@@ -31,16 +42,24 @@ import {
 import { deleted, described, listSchema, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
-import { runCommand } from "./commands.ts";
+import { committedOf } from "./commands.ts";
 import { identityOfWrite, readNewValue } from "./key.ts";
 import { inTime } from "./key_wait.ts";
-import { deadFolder, itemName, newSerial, parseItemName } from "../../wire/queue_item.ts";
-import { itemFields, newItem, nextDue, rememberedPut } from "./queue_enqueue.ts";
-import { explainOutage } from "./queue_outage.ts";
-import { QueueLine, type Taker } from "./queue_line.ts";
-import { extendItem, redriveItems, releaseItem, type TakenItem } from "./queue_moves.ts";
-import { answerItem, answerItems, id, itemProperties, prefixInPath } from "./queue_requests.ts";
+import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
+import { enqueuedFields, itemFields, newJob, runEnqueue, versionAt } from "./queue_enqueue.ts";
+import { queueJobRoutes } from "./queue_jobs.ts";
+import { explainOutage, lateError } from "./queue_outage.ts";
+import {
+  answerItem,
+  answerItems,
+  id,
+  itemProperties,
+  jobId,
+  jobIdText,
+  prefixInPath,
+} from "./queue_requests.ts";
 import { queueStatsRoutes } from "./queue_stats.ts";
+import { storeOf } from "./queue_store.ts";
 
 const pathPrefix = "/v1/queue/";
 const holdMsDefault = 30_000;
@@ -56,17 +75,18 @@ const releaseFields = {
   reason: text,
   delay: time(0, queueDelayMsMax),
   dead: boolean,
+  interrupted: boolean,
 };
 const releaseSizeBytesMax = 1_048_576;
 
 /** Routes of queues. */
-export function queueRoutes(context: AppContext, counts: QueueCounts): readonly Route[] {
+export function queueRoutes(counts: QueueCounts): readonly Route[] {
   const lines = new Map<string, QueueLine>();
 
-  const lineOf = (prefix: string): QueueLine => {
+  const lineOf = (store: QueueStore, prefix: string): QueueLine => {
     let line = lines.get(prefix);
     if (line !== undefined) return line;
-    lines.set(prefix, line = new QueueLine(context, prefix, counts));
+    lines.set(prefix, line = new QueueLine(store, prefix, counts));
     for (const [oldest, { isIdle }] of lines) {
       if (lines.size <= lineCountMax) break;
       if (isIdle) lines.delete(oldest);
@@ -87,34 +107,27 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
         delay: "Time before the item becomes available",
         attempts: "Deliveries before the item moves to the dead-letter queue; 6 by default",
         backoff: "Delays between attempts, separated by commas; the last one repeats",
+        job_id: "ID of the job; nothing is added while a job with it is waiting or running",
       },
       query: itemFields,
       headers: ["Idempotency-Key"],
       body: "bytes",
-      answer: objectSchema("Queued", { id, versionstamp }),
+      answer: objectSchema("Queued", {
+        id,
+        "jobId?": jobId,
+        added: described("boolean", "False if a job with that ID is waiting or running"),
+        versionstamp,
+      }),
       problems: [...keyWriteProblems, "key_too_large", "not_unique"],
       async handle(exchange, query) {
         const prefix = prefixInPath(exchange);
         const given = await readNewValue(exchange);
         const { bytes: body, contentType } = given;
         const request = identityOfWrite(exchange, { pathPrefix, key: prefix, contentType, body });
-        const { value, delayMicros } = newItem(exchange, given, query);
-        const due = await nextDue(exchange, [prefix]) + delayMicros;
-        const serial = request?.id.subarray(0, 4).toHex() ?? newSerial();
-        const name = itemName({ due, serial, tryCount: 0 });
-        const key = prefix + name;
-        if (request === undefined) {
-          const command = { kind: "put", key, value, condition: { kind: "absent" } } as const;
-          const { version } = await runCommand(exchange, command, { key });
-          return exchange.answerObject({ id: name, versionstamp: versionstampText(version) });
-        }
-        // Older releases look for the request beside this key.
-        const command = rememberedPut({ anchor: `${prefix}0-put`, due, key, value });
-        const { version, numbers = [due] } = await runCommand(exchange, command, { request });
-        return exchange.answerObject({
-          id: itemName({ due: Number(numbers[0]), serial, tryCount: 0 }),
-          versionstamp: versionstampText(version),
-        });
+        const job = newJob(exchange, { prefix, value: given }, { ...query, jobId: query.job_id });
+        const enqueued = await runEnqueue(exchange, job, request);
+        const versionstamp = versionstampText(enqueued.version);
+        return exchange.answerObject({ ...enqueuedFields(enqueued), versionstamp });
       },
     }),
     route({
@@ -143,11 +156,16 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
         exchange.resources.admitAnswer();
         const prefix = prefixInPath(exchange, { ending: "/take" });
         const countMax = limit ?? 1;
-        const line = lineOf(prefix);
-        const { promise, resolve, reject } = Promise.withResolvers<readonly TakenItem[]>();
+        const store = storeOf(exchange);
+        const line = lineOf(store, prefix);
+        const { promise, resolve, reject } = Promise.withResolvers<readonly Delivery[]>();
         const heldMicros = holdMs * 1_000;
         const isPatient = waitMs > 0;
-        const taker: Taker = { heldMicros, countMax, exchange, isPatient, resolve, reject };
+        const taker: Taker = {
+          ...{ heldMicros, countMax, store, isPatient, resolve, reject },
+          startedAtMs: exchange.startedAtMs,
+          expire: () => reject(lateError(exchange, prefix)),
+        };
         const take = () => {
           line.join(taker);
           return promise;
@@ -168,9 +186,15 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
         if (items.length === 0) {
           return exchange.response.empty(204);
         }
-        const shown = items.map(({ id, value, version, tryCount, until, reason }) => {
+        const shown = items.map(({ id, jobId, value, version, tryCount, until, reason }) => {
           exchange.sawVersion(version, prefix + id);
-          return { id, value, fields: { tries: tryCount, until: timeText(until), reason } };
+          const fields = {
+            jobId: jobIdText(jobId),
+            tries: tryCount,
+            until: timeText(until),
+            reason,
+          };
+          return { id, value, fields };
         });
         return limit === undefined
           ? answerItem(exchange, shown[0], { isExact })
@@ -199,7 +223,7 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
         const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });
         const prefix = queueOfKey(key);
         const held = { prefix, id: key.slice(prefix.length), request };
-        const kept = await extendItem(exchange, held, holdMs * 1_000)
+        const kept = await extend(storeOf(exchange), held, holdMs * 1_000)
           .catch(explainOutage(exchange, prefix));
         if (kept === undefined) throw lostItem("extend the lease");
         exchange.sawVersion(kept.version, key);
@@ -226,8 +250,13 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
       async handle(exchange) {
         const key = itemKeyOf(exchange);
         const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });
-        const command = { kind: "delete", key } as const;
-        const { version, deletedCount } = await runCommand(exchange, command, { key, request });
+        const { deadlineMs } = exchange;
+        const command = await planAcknowledgement(storeOf(exchange), key, { deadlineMs }) ??
+          { kind: "delete", key } as const;
+        const result = await submit(exchange, command, { request });
+        const { version, deletedCount } = result.outcome === "check_failed"
+          ? { version: await versionAt(exchange, key), deletedCount: 0 }
+          : committedOf(exchange, command, result, key);
         const versionstamp = versionstampText(version);
         return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
       },
@@ -253,10 +282,19 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
       async handle(exchange) {
         const prefix = prefixInPath(exchange, { ending: "/release" });
         const { form, bytes, value } = await readLargeMessage(exchange, releaseSizeBytesMax);
-        const { id, reason, delay: delayMs, dead: isDead } = readFields(releaseFields, value);
+        const fields = readFields(releaseFields, value);
+        const { id, reason, delay: delayMs, dead: isDead, interrupted: isInterrupted } = fields;
+        if (isDead && isInterrupted) {
+          throw unreadable({ field: "interrupted" }, "it cannot be combined with dead");
+        }
         const write = { pathPrefix: "/v1/queues/", key: prefix, contentType: form, body: bytes };
         const held = { prefix, id, request: identityOfWrite(exchange, write) };
-        const released = await releaseItem(exchange, held, { reason, delayMs, isDead })
+        const released = await release(storeOf(exchange), held, {
+          reason,
+          delayMs,
+          isDead,
+          isInterrupted,
+        })
           .catch(explainOutage(exchange, prefix));
         if (released === undefined) throw lostItem("release the item");
         counts.releaseCount++;
@@ -285,25 +323,29 @@ export function queueRoutes(context: AppContext, counts: QueueCounts): readonly 
       query: { limit: integerText(1, queueItemCountMax), id: text, before: moment },
       answer: objectSchema("Redriven", {
         redriven: "integer",
+        skipped: described("integer", "Jobs left dead because their ID is waiting or running"),
         more: described("boolean", "True if further dead items match"),
         before: described(versionstamp, "Pass it back, to leave out items that fail again"),
       }),
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { limit = queueItemCountMax, id, before }) {
         const prefix = prefixInPath(exchange, { ending: "/redrive" });
-        const moved = await redriveItems(exchange, prefix, { limit, id, before, counts })
+        const moved = await redrive(storeOf(exchange), prefix, { limit, id, before, counts })
           .catch(explainOutage(exchange, prefix));
         exchange.resources.chargeOperations(moved.count);
-        if (id !== undefined && moved.count === 0) {
+        if (moved.count > 0) exchange.sawVersion(moved.version, prefix);
+        if (id !== undefined && moved.count + moved.skippedCount === 0) {
           throw new RequestError("not_found", "Cannot redrive: no dead item has this ID");
         }
         return exchange.answerObject({
           redriven: moved.count,
+          skipped: moved.skippedCount,
           more: moved.hasMore,
           before: versionstampText(moved.before),
         });
       },
     }),
+    ...queueJobRoutes,
     ...queueStatsRoutes(() => lines.keys()),
   ]);
 }
@@ -315,7 +357,7 @@ function lostItem(action: string): RequestError {
   );
 }
 
-/** Returns the prefix of a leased item's queue. A dead item that was never taken is on its last attempt. */
+/** Returns the prefix of a leased item's queue. Releases up to 0.2.0 keep a last attempt among the dead. */
 function queueOfKey(key: string): string {
   const folder = key.slice(0, key.lastIndexOf("/") + 1);
   const isLastAttempt = folder.endsWith(`/${deadFolder}`) && key.endsWith("-00");

@@ -1,24 +1,23 @@
 /**
- * New queue items, and the `enqueue` operation of transactions and batches.
- *
- * An enqueue is a `set` of a new key with a check that it is free, so every release can apply it. A request is
- * remembered beside its first key, and an item's key differs between retries. A command that only enqueues
- * therefore gets an _anchor_: a first key that depends only on the request, and is left without a value.
+ * The `enqueue` and `ack` operations in requests, and their results.
  *
  * @module
  */
-import {
-  type BatchOperation,
-  type Command,
-  type CommandResult,
-  type Mutation,
-  type NewValue,
-  type RequestIdentity,
-  ShardError,
-} from "../../node/mod.ts";
+import type { Mutation, NewValue, RequestIdentity } from "../../node/mod.ts";
 import { admitCommand } from "../../access/gate.ts";
-import type { AppDatabase } from "../../http/context.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
+import {
+  clearStaleRecord,
+  type Committed,
+  type Enqueued,
+  firstSerialOf,
+  type NewJob,
+  nextDue,
+  planEnqueue,
+  runWithJobs,
+  storedJob,
+  type Transaction,
+} from "../../queues/mod.ts";
 import { readValue, valueFields } from "../../wire/entries.ts";
 import { durationText } from "../../wire/durations.ts";
 import { RequestError } from "../../wire/errors.ts";
@@ -30,43 +29,46 @@ import {
   readFields,
   required,
   schemaOf,
+  text,
   time,
+  unreadable,
   type ValuesOf,
   word,
 } from "../../wire/fields.ts";
-import { plainBytes } from "../../wire/keys.ts";
+import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
+import { keyText, plainBytes } from "../../wire/keys.ts";
 import {
+  jobIdSizeBytesMax,
   queueAttemptCountMax,
   queueBackoffMsMax,
   queueDelayMsMax,
   queuePauseCountMax,
 } from "../../wire/limits.ts";
-import { itemName, newSerial, storedItem, termsDefault, termsOf } from "../../wire/queue_item.ts";
-import { runCommand } from "./commands.ts";
+import { deadFolder, isDeadQueue, parseItemName, termsDefault } from "../../wire/queue_item.ts";
+import { committedOf, refusalOf, runCommand } from "./commands.ts";
 import { explainOutage } from "./queue_outage.ts";
-import { prefixOf } from "./queue_requests.ts";
-import { presentVersion } from "./queue_time.ts";
+import { jobIdText, prefixOf } from "./queue_requests.ts";
+import { enableJobIds, storeOf } from "./queue_store.ts";
 
-type Transaction = Extract<Command, { readonly kind: "transaction" }>;
-
-/** An enqueue whose item has no name yet. */
-export interface Enqueue {
+/** An enqueue whose item has no name yet. Its `key` is the prefix of the queue. */
+export interface Enqueue extends NewJob {
   readonly op: "enqueue";
-  /** The prefix of the queue. */
   readonly key: string;
-  readonly value: NewValue;
-  readonly delayMicros: number;
+}
+
+/** The acknowledgement of the item with a key. */
+export interface Ack {
+  readonly op: "ack";
+  readonly key: string;
 }
 
 /** A transaction as a client sent it. */
 export interface EnqueuingTransaction extends Omit<Transaction, "mutations"> {
-  readonly mutations: readonly (Mutation | Enqueue)[];
+  readonly mutations: readonly (Mutation | Enqueue | Ack)[];
 }
 
-/** A committed transaction, with the IDs of the items that it enqueued. */
-export type Enqueued = Awaited<ReturnType<typeof runCommand>> & {
-  readonly ids?: readonly string[];
-};
+/** A committed transaction, with the jobs that it enqueued. */
+export type CommittedWithJobs = Committed & { readonly enqueued?: readonly Enqueued[] };
 
 interface RunOptions {
   readonly request?: RequestIdentity;
@@ -88,78 +90,62 @@ const backoff: Field<readonly number[]> = {
   },
 };
 
-/** The options of a new item, as query parameters. */
+const jobId: Field<string> = {
+  rule: `text of 1 to ${jobIdSizeBytesMax} bytes, other than . and ..`,
+  schema: { type: "string", minLength: 1, maxLength: jobIdSizeBytesMax },
+  parse: (given) => checkedJobId(plainBytes.parse(given)),
+};
+
+const optionFields = { delay: time(0, queueDelayMsMax), backoff };
+
+/** The options of a new job, as query parameters. */
 export const itemFields = {
-  delay: time(0, queueDelayMsMax),
+  ...optionFields,
   attempts: integerText(1, queueAttemptCountMax),
-  backoff,
+  job_id: { ...jobId, parse: (given: unknown) => checkedJobId(text.parse(given)) },
 };
 
 const enqueueFields = {
   op: required(word("enqueue")),
   queue: required(plainBytes),
   ...valueFields,
-  ...itemFields,
+  ...optionFields,
   attempts: integer(1, queueAttemptCountMax),
+  jobId,
 };
+
+const ackFields = { op: required(word("ack")), queue: required(plainBytes), id: required(text) };
 
 /** Schema of an enqueue in a transaction or a batch. */
 export const enqueueSchema: JsonSchema = schemaOf(enqueueFields);
 
-/** The last due time given out, by database. */
-const lastDues = new WeakMap<AppDatabase, number>();
+/** Schema of an acknowledgement in a transaction. */
+export const ackSchema: JsonSchema = schemaOf(ackFields);
 
-/** Returns a value as it is stored in a queue. @throws {RequestError} `value_too_large`. */
-export function newItem(
-  { context: { config } }: Exchange,
-  given: NewValue,
-  { delay: delayMs = 0, attempts, backoff }: ValuesOf<typeof itemFields>,
-): Pick<Enqueue, "value" | "delayMicros"> {
+/** Returns a new job. @throws {RequestError} if the queue cannot have it, or the caller may not write it. */
+export function newJob(
+  exchange: Exchange,
+  { prefix, value }: { readonly prefix: string; readonly value: NewValue },
+  { delay: delayMs = 0, attempts, backoff, jobId }: Omit<
+    ValuesOf<typeof enqueueFields>,
+    "op" | "queue"
+  >,
+): Enqueue {
+  if (jobId !== undefined) checkQueueOfId(prefix);
   const retry = attempts === undefined && backoff === undefined ? undefined : {
     attempts: attempts ?? termsDefault.pausesMs.length + 1,
     backoffMs: backoff ?? termsDefault.pausesMs,
   };
-  const value = storedItem(given, termsOf(retry));
-  const limit = config.valueSizeBytesMax;
-  if (value.bytes.length <= limit) return { value, delayMicros: delayMs * 1_000 };
-  const message = `Cannot store an item of ${value.bytes.length} bytes, including its attempts ` +
+  const delayMicros = delayMs * 1_000;
+  const job: Enqueue = { op: "enqueue", key: prefix, prefix, value, delayMicros, retry, jobId };
+  // The larger of its two forms, which it may need at any move.
+  const stored = storedJob(job, false);
+  admitCommand(exchange, { kind: "put", key: prefix, value: stored });
+  const limit = exchange.context.config.valueSizeBytesMax;
+  if (stored.bytes.length <= limit) return job;
+  const message = `Cannot store an item of ${stored.bytes.length} bytes, including its attempts ` +
     `and backoff: the limit is ${limit}`;
   throw new RequestError("value_too_large", message, { limit });
-}
-
-/** Returns a due time after those of all items whose enqueue has been acknowledged, without their delays. */
-export async function nextDue(exchange: Exchange, prefixes: readonly string[]): Promise<number> {
-  const { deadlineMs, context: { database } } = exchange;
-  const versions = await Promise.all(
-    prefixes.map((prefix) =>
-      presentVersion(database, { prefix, deadlineMs }).catch(explainOutage(exchange, prefix))
-    ),
-  );
-  return dueAfter(database, versions);
-}
-
-/**
- * Returns the command for a put that is remembered. A repeated request gets the answer of the first, and has to learn
- * which name the item got then. So the answer has a number: that of the anchor, which is gone with the same commit.
- */
-export function rememberedPut(
-  { anchor, due, key, value }: {
-    readonly anchor: string;
-    readonly due: number;
-    readonly key: string;
-    readonly value: NewValue;
-  },
-): Transaction {
-  return {
-    kind: "transaction",
-    checks: [{ key: anchor, version: null }, { key, version: null }],
-    mutations: [
-      { op: "max", key: anchor, operand: due },
-      { op: "delete", key: anchor },
-      { op: "set", key, value },
-    ],
-    reads: [],
-  };
 }
 
 /** Reads an operation if it is an enqueue. @throws {RequestError} if it is invalid or forbidden. */
@@ -170,74 +156,23 @@ export function readEnqueue(
 ): Enqueue | undefined {
   if ((given as { op?: unknown } | null)?.op !== "enqueue") return undefined;
   const fields = readFields(enqueueFields, given, where);
-  const key = prefixOf(exchange, fields.queue);
+  const prefix = prefixOf(exchange, fields.queue);
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-  const item = newItem(exchange, readValue(fields, { where, sizeBytesMax }), fields);
-  admitCommand(exchange, { kind: "put", key, value: item.value });
-  return { op: "enqueue", key, ...item };
+  return newJob(exchange, { prefix, value: readValue(fields, { where, sizeBytesMax }) }, fields);
 }
 
-/** As `runCommand`, for a transaction that may have enqueues. The result has the IDs of their items. */
-export function runEnqueuing(
-  exchange: Exchange,
-  given: EnqueuingTransaction,
-  options: RunOptions,
-): Promise<Enqueued> {
-  return given.mutations.some(isEnqueue)
-    ? runWithItems(exchange, given, options)
-    : runCommand(exchange, given as Transaction, options);
-}
-
-/** An enqueue of a batch, ready to run. */
-export type BatchEnqueue = Extract<BatchOperation, { readonly op: "transaction" }> & {
-  readonly due: number;
-  readonly serial: string;
-};
-
-/** Names the items of a batch. */
-export async function withBatchEnqueues(
-  exchange: Exchange,
-  asked: readonly (BatchOperation | Enqueue | RequestError)[],
-  request: RequestIdentity | undefined,
-): Promise<(BatchOperation | RequestError)[]> {
-  const { clock, database } = exchange.context;
-  // One unavailable shard must leave time for the operations on the others.
-  const deadlineMs = (clock.monotonicMs() + exchange.deadlineMs) / 2;
-  const versions = await Promise.all(
-    queuesOf(asked).map((prefix) =>
-      presentVersion(database, { prefix, deadlineMs }).catch((error) => {
-        // Each write then succeeds or fails by itself, and a retry still finds its remembered result.
-        if (error instanceof ShardError) return [];
-        throw error;
-      })
-    ),
-  ).then((all) => all.flat());
-  const now = versions.length > 0 ? dueAfter(database, versions) : database.versionNow;
-  const firstSerial = firstSerialOf(request);
-  return asked.map((one, at): BatchOperation | BatchEnqueue | RequestError => {
-    if (!isEnqueue(one)) return one;
-    const due = now + one.delayMicros;
-    const serial = serialAt(firstSerial, at);
-    const key = one.key + itemName({ due, serial, tryCount: 0 });
-    const { value } = one;
-    const command: Transaction = request === undefined
-      ? {
-        kind: "transaction",
-        checks: [{ key, version: null }],
-        mutations: [{ op: "set", key, value }],
-        reads: [],
-      }
-      : rememberedPut({ anchor: anchorOf(one.key, request, at), due, key, value });
-    return { op: "transaction", key, command, due, serial };
-  });
-}
-
-/** Returns the ID of an item that a batch has enqueued, now or in an earlier attempt. */
-export function enqueuedId(
-  { due, serial }: BatchEnqueue,
-  { numbers }: Extract<CommandResult, { outcome: "committed" }>,
-): string {
-  return itemName({ due: Number(numbers?.[0] ?? due), serial, tryCount: 0 });
+/** Reads a mutation if it is an acknowledgement. @throws {RequestError} if it is invalid or forbidden. */
+export function readAck(exchange: Exchange, given: unknown, where: string): Ack | undefined {
+  if ((given as { op?: unknown } | null)?.op !== "ack") return undefined;
+  const { queue, id } = readFields(ackFields, given, where);
+  const isFiled = id.startsWith(deadFolder);
+  const name = parseItemName(isFiled ? id.slice(deadFolder.length) : id);
+  // The name of a waiting job would commit the effects of a job that nobody has taken.
+  if (name === undefined || name.due % 2 === 1 || isFiled === name.tryCount > 0) {
+    const reason = "it must be the id from the last take or extension, not the jobId";
+    throw unreadable({ field: `${where}.id` }, reason);
+  }
+  return { op: "ack", key: prefixOf(exchange, queue) + id };
 }
 
 /** Tells an enqueue from other operations. */
@@ -245,73 +180,121 @@ export function isEnqueue(operation: object): operation is Enqueue {
   return "op" in operation && operation.op === "enqueue";
 }
 
-async function runWithItems(
+/** Enqueues one job. */
+export async function runEnqueue(
+  exchange: Exchange,
+  job: Enqueue,
+  request: RequestIdentity | undefined,
+): Promise<Enqueued & { readonly version: number }> {
+  const { prefix } = job;
+  const store = storeOf(exchange);
+  const hasIds = await enableJobIds(exchange, job.jobId !== undefined);
+  const [now, holderId] = await Promise.all([
+    nextDue(store, [prefix], () => explainOutage(exchange, prefix)),
+    clearStaleRecord(store, job, { deadlineMs: store.deadlineMs }),
+  ]);
+  const plan = planEnqueue(store, job, {
+    now,
+    serial: firstSerialOf(request),
+    hasIds: hasIds(prefix),
+    // Older releases look for the request beside this key.
+    anchor: request && `${prefix}0-put`,
+    holderId,
+  });
+  const result = await store.submit(plan.transaction, { purpose: "write", request });
+  if (plan.isDuplicate(result)) {
+    return { ...plan.outcomeOf(undefined), version: await versionAt(exchange, plan.key) };
+  }
+  const committed = committedOf(exchange, plan.transaction, result, plan.key);
+  return { ...plan.outcomeOf(committed), version: committed.version };
+}
+
+/** As `runCommand`, for a transaction that may enqueue and acknowledge. */
+export function runEnqueuing(
   exchange: Exchange,
   given: EnqueuingTransaction,
   options: RunOptions,
-): Promise<Enqueued> {
-  const { request } = options;
-  const enqueues = given.mutations.filter(isEnqueue);
-  const now = await nextDue(exchange, queuesOf(enqueues));
-  const firstSerial = firstSerialOf(request);
-  const idsAt = (version: number) =>
-    enqueues.map(({ delayMicros }, at) =>
-      itemName({ due: version + delayMicros, serial: serialAt(firstSerial, at), tryCount: 0 })
-    );
-  const ids = idsAt(now);
-  const sets = enqueues.map((
-    { key, value },
-    at,
-  ) => ({ op: "set", key: key + ids[at], value } as const));
-  const mutations = given.mutations.filter((one): one is Mutation => !isEnqueue(one));
-  if (request !== undefined) {
-    // The last number tells a retry when the items were due.
-    const key = mutations.length === 0 ? anchorOf(enqueues[0].key, request, 0) : sets[0].key;
-    mutations.push({ op: "max", key, operand: now }, { op: "delete", key });
-  }
-  const checks = [...given.checks, ...sets.map(({ key }) => ({ key, version: null }))];
-  const command = { ...given, checks, mutations: [...mutations, ...sets] };
-  const result = await runCommand(exchange, command, options).catch((error) => {
-    throw withoutOwnChecks(error, given.checks.length);
-  });
-  if (request === undefined) return { ...result, ids };
-  const numbers = [...result.numbers ?? []];
-  const firstIds = idsAt(Number(numbers.pop()));
-  return { ...result, numbers: numbers.length > 0 ? numbers : undefined, ids: firstIds };
+): Promise<CommittedWithJobs> {
+  return given.mutations.every(isPlain)
+    ? runCommand(exchange, given as Transaction, options)
+    : runOnQueues(exchange, given, options);
 }
 
-function withoutOwnChecks(error: unknown, givenCount: number): unknown {
-  if (!(error instanceof RequestError) || error.code !== "check_failed") return error;
-  const all = error.details?.failedChecks as readonly number[];
-  const failedChecks = all.filter((at) => at < givenCount);
-  if (failedChecks.length === all.length) return error;
+/** Returns the fields of the response to an enqueue. */
+export function enqueuedFields({ id, jobId, isAdded }: Enqueued): object {
+  return { id, ...jobId !== undefined && { jobId: jobIdText(jobId) }, added: isAdded };
+}
+
+/** Returns the fields of the response to a transaction with enqueues. */
+export function enqueuedLists(enqueued: readonly Enqueued[]): object {
+  const jobIds = enqueued.map(({ jobId }) => jobIdText(jobId) ?? null);
+  return {
+    ids: enqueued.map(({ id }) => id),
+    ...jobIds.some((jobId) => jobId !== null) && { jobIds },
+    added: enqueued.map(({ isAdded }) => isAdded),
+  };
+}
+
+/** Returns a version for the response to a write that found nothing to do. */
+export async function versionAt({ context, deadlineMs }: Exchange, key: string): Promise<number> {
+  return await context.database.fresh({ deadlineMs, range: { start: key, end: `${key}\0` } });
+}
+
+async function runOnQueues(
+  exchange: Exchange,
+  given: EnqueuingTransaction,
+  { request, label }: RunOptions,
+): Promise<CommittedWithJobs> {
+  const transaction = { ...given, mutations: given.mutations.filter(isPlain) };
+  const jobs = given.mutations.filter(isEnqueue);
+  const acks = given.mutations.filter(isAck).map(({ key }) => key);
+  const hasIds = jobs.length === 0
+    ? () => false
+    : await enableJobIds(exchange, jobs.some(({ jobId }) => jobId !== undefined));
+  const result = await runWithJobs(storeOf(exchange), {
+    ...{ transaction, acks, jobs, request, label },
+    hasIds,
+    explainOutage: (prefix) => explainOutage(exchange, prefix),
+  });
+  if (result.outcome === "committed") {
+    exchange.sawVersion(result.version, result.command);
+    return jobs.length > 0 ? result : { ...result, enqueued: undefined };
+  }
+  if (result.outcome === "delivery_lost") {
+    const indexes = given.mutations.flatMap((one, at) => isAck(one) ? at : []);
+    const message = "Cannot commit: the job was redelivered, acknowledged or cancelled, or its " +
+      "lease was extended under a new id; nothing was written";
+    const failedAcks = result.failedAcks.map((at) => indexes[at]);
+    throw new RequestError("delivery_lost", message, { ok: false, failedAcks });
+  }
+  if (result.outcome !== "name_taken") throw refusalOf(result, { command: transaction });
   const message = "Cannot enqueue: another item has drawn the same ID; nothing was written, " +
     "so send the request again with a new Idempotency-Key";
-  return new RequestError("check_failed", message, { ...error.details, failedChecks });
+  throw new RequestError("check_failed", message, { ok: false, failedChecks: [] });
 }
 
-/** A retry must draw the same. */
-function firstSerialOf(request: RequestIdentity | undefined): string {
-  return request?.id.subarray(0, 4).toHex() ?? newSerial();
+function isAck(operation: { readonly op: string }): operation is Ack {
+  return operation.op === "ack";
 }
 
-function queuesOf(operations: readonly object[]): string[] {
-  return [...new Set(operations.filter(isEnqueue).map(({ key }) => key))];
+function isPlain(operation: Mutation | Enqueue | Ack): operation is Mutation {
+  return !isEnqueue(operation) && !isAck(operation);
 }
 
-/** Requests of one moment keep their order. */
-function dueAfter(database: AppDatabase, versions: readonly number[]): number {
-  const due = Math.max((lastDues.get(database) ?? 0) + 1, ...versions);
-  lastDues.set(database, due);
-  return due;
+/** A URL cannot carry the segments `.` and `..`. */
+function checkedJobId(bytes: string | undefined): string | undefined {
+  const isValid = bytes !== undefined && bytes.length <= jobIdSizeBytesMax &&
+    !/^\.{0,2}$/.test(bytes) && keyText(bytes) !== undefined;
+  return isValid ? bytes : undefined;
 }
 
-/** The items of one request are due together, so their serials rise to keep them in order. */
-function serialAt(first: string, at: number): string {
-  return (parseInt(first, 16) % 0xfff0_0000 + at).toString(16).padStart(8, "0");
-}
-
-/** No longer than an item's key, and outside the range of items. */
-function anchorOf(prefix: string, { id }: RequestIdentity, at: number): string {
-  return `${prefix}put-${id.subarray(0, 8).toHex()}-${at}`;
+function checkQueueOfId(prefix: string): void {
+  if (isDeadQueue(prefix)) {
+    const message = "Cannot give an ID to a job that is enqueued to a dead-letter queue";
+    throw new RequestError("invalid_request", message);
+  }
+  if (prefix.length <= trackedPrefixLengthMax) return;
+  const limit = trackedPrefixLengthMax - 1;
+  const message = `Cannot use job IDs in a queue whose name has over ${limit} bytes`;
+  throw new RequestError("key_too_large", message, { limit });
 }

@@ -9,7 +9,7 @@
 import type { Exchange } from "../../middleware/exchange.ts";
 import { ShardError, type ShardMap } from "../../node/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
-import { itemsOf } from "./queue_time.ts";
+import { itemsOf } from "../../queues/mod.ts";
 
 /** Returns a rejection handler that adds the remedy to such a failure, and rethrows. */
 export function explainOutage(exchange: Exchange, prefix: string): (error: unknown) => never {
@@ -24,6 +24,18 @@ export function explainOutage(exchange: Exchange, prefix: string): (error: unkno
         remedyOf(shardMap),
     );
   };
+}
+
+/** Returns the error for a worker whose deadline passed in line. */
+export function lateError({ context: { cluster } }: Exchange, prefix: string): RequestError {
+  const leaders = cluster.shardLeaders();
+  const only = cluster.shardMap.onlyShardOf(itemsOf(prefix));
+  const isLeaderless = (only === undefined ? leaders : [leaders[only]]).includes(undefined);
+  const cause = isLeaderless ? "a shard has no leader" : "the queue is overloaded";
+  return new RequestError(
+    isLeaderless ? "no_leader" : "overloaded",
+    `Cannot take an item in time: ${cause}; nothing was taken`,
+  );
 }
 
 function remedyOf({ rule }: ShardMap): string {

@@ -8,6 +8,7 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { contentJson, contentObject, type EntryShape } from "../../wire/entries.ts";
 import { RequestError } from "../../wire/errors.ts";
 import type { JsonSchema } from "../../wire/fields.ts";
+import { keyText } from "../../wire/keys.ts";
 import { keySizeBytesMax } from "../../wire/limits.ts";
 import { deadFolder, itemName } from "../../wire/queue_item.ts";
 import { described, valueProperties } from "../../wire/schemas.ts";
@@ -24,9 +25,18 @@ export interface ShownItem {
 /** Schema of an item's ID. */
 export const id: JsonSchema = described("string", "Item ID; changes with each lease");
 
+/** Schema of a job's ID. */
+export const jobId: JsonSchema = described("string", "Job ID; stays the same in every state");
+
+/** Returns a job's ID for a response. */
+export function jobIdText(bytes: string | undefined): string | undefined {
+  return bytes && keyText(bytes);
+}
+
 /** Properties of every item in a response. */
 export const itemProperties = {
   id,
+  "jobId?": jobId,
   ...valueProperties,
   contentType: "string",
   "reason?": described("string", "Why a worker last released the item"),

@@ -3,22 +3,38 @@
  *
  * @module
  */
-import { prefixRange } from "../../node/mod.ts";
-import { cutRange } from "../../access/cut.ts";
+import { withTimeLimit } from "../../../storage/env/mod.ts";
+import { prefixRange, ShardError } from "../../node/mod.ts";
+import { cutRange, readsOf } from "../../access/cut.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { readProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
+import {
+  buryAround,
+  findQueues,
+  jobIdOf,
+  oldestAgeMs,
+  peek,
+  QueueDepths,
+  queueOf,
+  type QueueStore,
+} from "../../queues/mod.ts";
+import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, text } from "../../wire/fields.ts";
 import { keyText } from "../../wire/keys.ts";
 import { pageSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
-import { isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
-import { oldestAgeMs, QueueDepths } from "./queue_depth.ts";
 import { explainOutage } from "./queue_outage.ts";
-import { answerItems, itemProperties, prefixInPath, type ShownItem } from "./queue_requests.ts";
-import { findQueues, queueOf } from "./queue_search.ts";
-import { itemsOf } from "./queue_time.ts";
+import {
+  answerItems,
+  itemProperties,
+  jobIdText,
+  prefixInPath,
+  type ShownItem,
+} from "./queue_requests.ts";
+import { storeOf } from "./queue_store.ts";
 
 const queueCountDefault = 100;
 const queueCountMax = 1_000;
@@ -44,8 +60,10 @@ const listedItem = objectSchema("QueueItem", {
 export function queueStatsRoutes(served: () => Iterable<string>): readonly Route[] {
   const depths = new QueueDepths();
   const statsOf = async (exchange: Exchange, prefix: string, isFresh?: boolean) => {
-    const { countedAt, ...counts } = await depths.of(exchange, prefix, isFresh);
-    const ageMs = await oldestAgeMs(exchange, prefix);
+    const store = storeOf(exchange);
+    await buryForRead(store, prefix);
+    const { countedAt, ...counts } = await depths.of(store, prefix, isFresh);
+    const ageMs = await oldestAgeMs(store, prefix);
     return { ...counts, oldestAgeMs: ageMs, countedAt: timeText(countedAt) };
   };
   const reading = {
@@ -77,7 +95,8 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
         exchange.resources.admitAnswer();
         return await exchange.resources.inTurn(
           { count: limit, sizeBytesMax: pageSizeBytesMax },
-          async () => answerItems(exchange, await peek(exchange, prefix, limit), { head, isExact }),
+          async () =>
+            answerItems(exchange, await shownItems(exchange, prefix, limit), { head, isExact }),
         );
       },
     }),
@@ -103,7 +122,11 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
       problems: readProblems,
       async handle(exchange, { prefix: within = "", after = "", limit = queueCountDefault }) {
         cutRange(exchange, prefixRange(within));
-        const { prefixes, isComplete } = await findQueues(exchange, within);
+        const { prefixes, isComplete } = await findQueues(
+          storeOf(exchange),
+          readsOf(exchange),
+          within,
+        );
         for (const prefix of served()) prefixes.add(queueOf(prefix));
         const names = [...prefixes].filter((prefix) =>
           prefix.startsWith(within) && exchange.caller.rights.has("read", prefix)
@@ -119,16 +142,23 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
   ];
 }
 
-async function peek(exchange: Exchange, prefix: string, limit: number): Promise<ShownItem[]> {
-  const { deadlineMs, context: { database } } = exchange;
-  const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax };
-  const { entries, version } = await database.scan(itemsOf(prefix), options);
-  const now = Math.max(version, database.versionNow);
-  return entries.flatMap((entry) => {
-    const id = entry.key.slice(prefix.length);
-    const name = parseItemName(id);
-    if (name === undefined || isOnLastAttempt(prefix, name, now)) return [];
-    const { value, terms: { reason } } = openItem(entry);
-    return { id, value, fields: { tries: name.tryCount, due: timeText(name.due), reason } };
+/** Buries expired last attempts before a read. Where nothing can be written, as on a standby, they count as ready. */
+export async function buryForRead(store: QueueStore, prefix: string): Promise<void> {
+  const deadlineMs = (store.clock.monotonicMs() + store.deadlineMs) / 2;
+  await withTimeLimit(
+    buryAround({ ...store, deadlineMs }, prefix).catch((error) => {
+      if (!(error instanceof ShardError || error instanceof RequestError)) throw error;
+    }),
+    { clock: store.clock, limitMs: deadlineMs - store.clock.monotonicMs() },
+  );
+}
+
+async function shownItems(exchange: Exchange, prefix: string, limit: number): Promise<ShownItem[]> {
+  const hasIds = exchange.context.cluster.features.isAvailable("jobs") &&
+    prefix.length <= trackedPrefixLengthMax;
+  return (await peek(storeOf(exchange), prefix, limit)).map((job) => {
+    const { id, value, tryCount: tries, due, terms } = job;
+    const jobId = jobIdText(hasIds ? jobIdOf(job) : terms.jobId);
+    return { id, value, fields: { jobId, tries, due: timeText(due), reason: terms.reason } };
   });
 }

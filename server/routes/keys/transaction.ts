@@ -44,9 +44,12 @@ import { checkFields, readChecks } from "./checks.ts";
 import { warnOfBrokenJson } from "./append_warnings.ts";
 import { identityInSteps } from "./commands.ts";
 import {
-  type Enqueued,
+  ackSchema,
+  type CommittedWithJobs,
+  enqueuedLists,
   enqueueSchema,
   type EnqueuingTransaction,
+  readAck,
   readEnqueue,
   runEnqueuing,
 } from "./queue_enqueue.ts";
@@ -68,7 +71,7 @@ const labelField: Field<string> = {
 const transactionFields = {
   checks: list(schemaOf(checkFields), transactionCheckCountMax),
   mutations: list(
-    { anyOf: [schemaOf(mutationFields), enqueueSchema] },
+    { anyOf: [schemaOf(mutationFields), enqueueSchema, ackSchema] },
     transactionMutationCountMax,
   ),
   reads: list(readSchema, transactionReadCountMax),
@@ -101,12 +104,18 @@ export const transactionRoutes: readonly Route[] = [route({
       "In mutation order: the result of add, min and max, and whether touch found the key",
     ),
     "ids?": described(listSchema({ type: "string" }), "The IDs of the enqueued items, in order"),
+    "jobIds?": described(listSchema({ type: ["string", "null"] }), "The IDs of those jobs"),
+    "added?": described(
+      listSchema({ type: "boolean" }),
+      "For each of them, false if a job with that ID was waiting or running",
+    ),
   }),
   problems: [
     ...keyWriteProblems,
     ...leaseProblems,
     "key_too_large",
     "check_failed",
+    "delivery_lost",
     "not_unique",
     "value_too_large",
     "key_not_found",
@@ -150,14 +159,14 @@ export const transactionRoutes: readonly Route[] = [route({
 function answerCommitted(
   exchange: Exchange,
   command: Transaction,
-  { version, reads, numbers, ids }: Enqueued,
+  { version, reads, numbers, enqueued }: CommittedWithJobs,
 ): Response | Promise<Response> {
   // Others may have taken the room meanwhile.
   if (reads.length > 0 && command.mutations.length === 0) exchange.resources.admitAnswer();
   const results = numbers &&
     resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
   const versionstamp = versionstampText(version);
-  const rest = { ...results && { results }, ...ids && { ids } };
+  const rest = { ...results && { results }, ...enqueued && enqueuedLists(enqueued) };
   const sizeOf = (found: typeof reads[number]) => found?.bytes.length ?? 0;
   function* build(isLarge: boolean): Steps<Response> {
     if (exchange.form === "msgpack") {
@@ -174,7 +183,7 @@ function answerCommitted(
       texts: reads.values().map((found, at) =>
         found ? entryJson(command.reads[at], found) : "null"
       ),
-      tail: results || ids ? `],${JSON.stringify(rest).slice(1)}` : "]}",
+      tail: results || enqueued ? `],${JSON.stringify(rest).slice(1)}` : "]}",
     });
   }
   const isRead = command.mutations.length === 0;
@@ -205,6 +214,7 @@ function* readTransaction(
       mutations,
       (given, index) =>
         readEnqueue(exchange, given, `mutations[${index}]`) ??
+          readAck(exchange, given, `mutations[${index}]`) ??
           readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
       parsedSizeOf,
     ),

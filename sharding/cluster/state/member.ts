@@ -347,7 +347,7 @@ export type AdminOutcome =
 export interface ClusterAdmin {
   readonly identity: { readonly clusterId: string; readonly nodeId: NodeId };
   /** Tells which protocol features the members allow. */
-  readonly features: Pick<ClusterFeatures, "isAvailable">;
+  readonly features: Pick<ClusterFeatures, "isAvailable" | "enable">;
   /** Tells the shard of each key. */
   readonly shardMap: ShardMap;
   /** The change of shards that is in progress. A split or merge hides concurrent moves. */

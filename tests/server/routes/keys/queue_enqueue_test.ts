@@ -62,7 +62,8 @@ Deno.test("a retry through another node enqueues nothing again, and learns the s
     deepEqual(await json(b, request, { body, key: "once" }), first);
   }
   deepEqual(await valuesOf(b), [1, 2, 3, 4, 5, 6]);
-  equal((await json(a, "GET /v1/kv?count_only")).count, 8);
+  // Two keys, and an item and a record for each running job.
+  equal((await json(a, "GET /v1/kv?count_only")).count, 14);
 });
 
 Deno.test("a batch returns the IDs of its items, and refuses bad ones alone", async () => {

@@ -297,7 +297,10 @@ Deno.test("an item whose keys a unique index refuses goes to the dead ones", asy
       : run(command, options);
   equal(await take(h), undefined);
   const { entries } = await (await h.send("GET", "/v1/kv")).json();
-  deepEqual(entries.map(({ key }: { key: string }) => key.startsWith("jobs/dead/")), [true]);
+  deepEqual(entries.map(({ key }: { key: string }) => key.slice(0, 12)), [
+    "jobs/dead/00",
+    "jobs/dead/0~",
+  ]);
 });
 
 Deno.test("a worker that is still in line at its deadline gets 429 and takes nothing", async () => {

@@ -61,15 +61,32 @@ function delayReadVersions(h: Harness, delayMs: number): void {
   };
 }
 
-Deno.test("an extension counts from its grant, and its retry reports the same end", async () => {
+Deno.test("an extension counts from the leader's time, and its retry reports the same end", async () => {
   const h = harness();
   await add(h, "a");
   const request = `PUT /v1/queue/jobs/${(await take(h))?.id}?for=1s`;
-  delayReadVersions(h, 40);
+  // The first two reads wait for a leader, and return the version from before that wait.
+  const fresh = h.database.fresh.bind(h.database);
+  let lateCount = 2;
+  h.database.fresh = async (options) => {
+    const version = await fresh(options);
+    if (lateCount-- > 0) h.clock.advance(300);
+    return version;
+  };
   const extended = await json(h, request, { key: "extension" });
-  ok(Date.parse(extended.until) >= Math.floor(h.clock.wallMicros() / 1_000) + 1_000);
+  equal(Date.parse(extended.until), Math.floor(h.clock.wallMicros() / 1_000) + 1_000);
   h.clock.advance(500);
   deepEqual(await json(h, request, { key: "extension" }), extended);
+});
+
+Deno.test("a node whose clock is ahead grants no longer lease", async () => {
+  const h = harness();
+  await add(h, "a");
+  Object.defineProperty(h.database, "versionNow", { get: () => h.clock.wallMicros() + 400_000 });
+  const item = await take(h, "?for=1s");
+  const extended = await json(h, `PUT /v1/queue/jobs/${item?.id}?for=1s`);
+  const endMs = Math.floor(h.clock.wallMicros() / 1_000) + 1_000;
+  deepEqual([Date.parse(`${item?.until}`), Date.parse(extended.until)], [endMs, endMs]);
 });
 
 Deno.test("the delay of a release counts from the release, though its read version is older", async () => {
@@ -121,7 +138,7 @@ Deno.test("while a member runs an older release, the last attempt stays in its q
   const { cluster } = h.server.context;
   const mixed = otherNode(h, {
     cluster: Object.assign(Object.create(cluster), {
-      features: { isAvailable: (feature: string) => feature !== "lastAttempts" },
+      features: { isAvailable: (feature: string) => feature !== "jobs" },
       onAccess() {},
     }),
   });
@@ -178,7 +195,7 @@ Deno.test("a lease does not overwrite an item that has its new name", async () =
   const run = h.database.run.bind(h.database);
   h.database.run = async (command, options) => {
     h.database.run = run;
-    const last = command.kind === "transaction" ? command.mutations.at(-1) : undefined;
+    const last = command.kind === "transaction" ? command.mutations[1] : undefined;
     await put(h, last?.key ?? "", "other");
     h.clock.advance(1);
     return run(command, options);
@@ -222,12 +239,14 @@ Deno.test("no redrive takes an item during its last attempt", async () => {
   equal((await json(h, `POST ${redrive}?before=2100-01-01T00:00:00Z`)).redriven, 0);
   deepEqual([await take(h), await depth(h)], [undefined, [0, 0, 1, 0]]);
   h.clock.advance(1_001);
-  equal((await json(h, `POST ${redrive}?id=${id}`)).redriven, 1);
+  equal((await json(h, `POST ${redrive}`)).redriven, 1);
   deepEqual([(await take(h))?.tries, await end(h, id)], [1, false]);
 });
 
 Deno.test("a reason that does not fit beside the value is dropped, and the item goes on", async () => {
   const h = harness({ valueSizeBytesMax: 200 });
+  // With job IDs, the record has the reason.
+  Object.assign(h.server.context.cluster.features, { isAvailable: () => false });
   await add(h, "x".repeat(200));
   await release(h, { id: (await take(h))?.id, delay: 0, reason: "no" });
   const item = await take(h);
@@ -260,7 +279,7 @@ Deno.test("an exhausted item is dead after the loss of the node that leased it",
     return (await served.send("root", { node, method, path, body })).body;
   };
   await send("a", "POST /v1/queue/jobs?attempts=1", "job");
-  match((await send("a", "POST /v1/queue/jobs/take?for=20s")).id, /^dead\//);
+  equal((await send("a", "POST /v1/queue/jobs/take?for=20s")).tries, 1);
   served.cluster.kill("a");
   await served.cluster.run(10_000);
   equal((await send("b", "GET /v1/queue/jobs")).leased, 1);

@@ -8,16 +8,13 @@
  *
  * @module
  */
-import { Slices } from "../../../storage/env/mod.ts";
-import {
-  prefixRange,
-  type ScanResult,
-  type SnapshotHold,
-  type StoredEntry,
-} from "../../node/mod.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
-import { deadFolder, type ItemName, parseItemName } from "../../wire/queue_item.ts";
-import { itemsOf, keyAfter } from "./queue_time.ts";
+import { Slices } from "../../storage/env/mod.ts";
+import { prefixRange, type ScanResult, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
+import { pageSizeBytesMax } from "../wire/limits.ts";
+import { deadFolder, isOnLastAttempt, type ItemName, parseItemName } from "../wire/queue_item.ts";
+import { type Job, jobOf, withReason } from "./jobs.ts";
+import type { QueueStore } from "./store.ts";
+import { itemsOf, keyAfter } from "./time.ts";
 
 /** The items of a queue at one moment. */
 export interface QueueDepth {
@@ -52,7 +49,7 @@ interface Cache {
 
 /** One count. */
 interface Reading {
-  readonly exchange: Exchange;
+  readonly store: QueueStore;
   readonly snapshot: SnapshotHold;
   readonly now: number;
 }
@@ -71,13 +68,13 @@ export class QueueDepths {
   readonly #caches = new Map<string, Cache>();
 
   /** Returns the depth of a queue whose prefix the caller may read. */
-  of(exchange: Exchange, prefix: string, isFresh = false): Promise<QueueDepth> {
+  of(store: QueueStore, prefix: string, isFresh = false): Promise<QueueDepth> {
     const cache = (isFresh ? undefined : this.#caches.get(prefix)) ?? emptyCache();
     this.#caches.delete(prefix);
     this.#caches.set(prefix, cache);
     const [oldest] = this.#caches.keys();
     if (this.#caches.size > queueCountMax) this.#caches.delete(oldest);
-    const depth = cache.turn.then(() => countItems(exchange, prefix, cache));
+    const depth = cache.turn.then(() => countItems(store, prefix, cache));
     cache.turn = depth.catch(() => {});
     return depth;
   }
@@ -85,7 +82,7 @@ export class QueueDepths {
 
 /** Returns for how long the first item has been available; null if none is. */
 export async function oldestAgeMs(
-  { deadlineMs, context: { database } }: Exchange,
+  { deadlineMs, database }: QueueStore,
   prefix: string,
 ): Promise<number | null> {
   const options = { deadlineMs, limit: 1, keysOnly: true };
@@ -96,20 +93,31 @@ export async function oldestAgeMs(
   return due === undefined || due > now ? null : Math.floor((now - due) / 1_000);
 }
 
+/** Returns the first jobs of a queue, with their reasons. */
+export async function peek(store: QueueStore, prefix: string, limit: number): Promise<Job[]> {
+  const { deadlineMs, database } = store;
+  const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax };
+  const { entries, version } = await database.scan(itemsOf(prefix), options);
+  const now = Math.max(version, database.versionNow);
+  const jobs = entries.flatMap((entry) => jobOf(prefix, entry) ?? [])
+    .filter((job) => !isOnLastAttempt(prefix, job, now));
+  return await Promise.all(jobs.map((job) => withReason(store, job, { deadlineMs })));
+}
+
 function emptyCache(): Cache {
   const backlog = () => ({ pages: [], countedAt: 0, untilMs: 0 });
   return { ready: backlog(), dead: backlog(), turn: Promise.resolve() };
 }
 
-async function countItems(exchange: Exchange, prefix: string, cache: Cache): Promise<QueueDepth> {
-  const { deadlineMs, owner, context: { clock, database } } = exchange;
+async function countItems(store: QueueStore, prefix: string, cache: Cache): Promise<QueueDepth> {
+  const { deadlineMs, owner, clock, database } = store;
   const range = prefixRange(prefix);
   const version = await database.fresh({ deadlineMs, range });
   // The version of a read stands still while nobody writes.
   const now = Math.max(version, database.versionNow);
   const snapshot = await database.hold({ kind: "read", owner }, { version, range });
   try {
-    const reading = { exchange, snapshot, now };
+    const reading = { store, snapshot, now };
     const ready = await countDue(reading, prefix, cache.ready);
     const dead = await countDue(reading, prefix + deadFolder, cache.dead);
     const later = cache.later !== undefined && clock.monotonicMs() <= cache.later.untilMs
@@ -126,7 +134,7 @@ async function countItems(exchange: Exchange, prefix: string, cache: Cache): Pro
 
 /** Counts the items that are due. The pages that it adds to the cache outlive a missed deadline. */
 async function countDue(reading: Reading, prefix: string, backlog: Backlog): Promise<number> {
-  const { exchange: { deadlineMs, context: { clock, database } }, snapshot, now } = reading;
+  const { store: { deadlineMs, clock, database }, snapshot, now } = reading;
   const range = { start: keyAfter(prefix, -1), end: keyAfter(prefix, now) };
   if (clock.monotonicMs() > backlog.untilMs) backlog.pages = [];
   if (backlog.pages.length > 0) {
@@ -156,7 +164,7 @@ async function countDue(reading: Reading, prefix: string, backlog: Backlog): Pro
 }
 
 async function countLater(reading: Reading, prefix: string): Promise<Later> {
-  const { exchange: { context: { clock } }, now } = reading;
+  const { store: { clock }, now } = reading;
   const startMs = clock.monotonicMs();
   const counts = { delayed: 0, leased: 0, dead: 0 };
   for (const folder of [prefix, prefix + deadFolder]) {
@@ -172,7 +180,7 @@ async function countLater(reading: Reading, prefix: string): Promise<Later> {
   return { ...counts, countedAt: now, untilMs };
 }
 
-/** Returns the state of an item that is not due yet; `queue_moves.ts` explains its name. */
+/** Returns the state of an item that is not due yet; `isLeased` in `jobs.ts` explains its name. */
 function stateOf(
   { due, tryCount }: ItemName,
   isInDeadQueue: boolean,
@@ -183,7 +191,7 @@ function stateOf(
 
 /** Yields the keys of a range in pages. The last one has no `end`. */
 async function* pagesOf(
-  { exchange: { deadlineMs, context: { clock, database } }, snapshot }: Reading,
+  { store: { deadlineMs, clock, database }, snapshot }: Reading,
   range: { readonly start: string; readonly end: string | undefined },
 ): AsyncGenerator<{ entries: readonly StoredEntry[]; start: string; end: string | undefined }> {
   const slices = new Slices(clock);

@@ -7,11 +7,10 @@
  *
  * @module
  */
-import { Slices } from "../../../storage/env/mod.ts";
-import { prefixRange } from "../../node/mod.ts";
-import { readsOf } from "../../access/cut.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
-import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
+import { Slices } from "../../storage/env/mod.ts";
+import { prefixRange } from "../node/mod.ts";
+import { deadFolder, parseItemName } from "../wire/queue_item.ts";
+import type { QueueDatabase, QueueStore } from "./store.ts";
 
 /** The keys under a prefix, from `start` on. */
 interface Part {
@@ -23,13 +22,12 @@ interface Part {
 const pageKeyCount = 128;
 const pageCountMax = 400;
 
-/** Returns the prefixes of the queues that the caller may read, and whether every key was considered. */
+/** Returns the prefixes of the queues that `reads` can see, and whether every key was considered. */
 export async function findQueues(
-  exchange: Exchange,
+  { deadlineMs, clock }: QueueStore,
+  reads: Pick<QueueDatabase, "scan">,
   within: string,
 ): Promise<{ readonly prefixes: Set<string>; readonly isComplete: boolean }> {
-  const { deadlineMs, context: { clock } } = exchange;
-  const reads = readsOf(exchange);
   const slices = new Slices(clock);
   // The statistics need the rest of the time.
   const endMs = (clock.monotonicMs() + deadlineMs) / 2;

@@ -1,24 +1,24 @@
 /**
  * The workers that wait on this node for the items of one queue.
  *
- * An item is an ordinary key (`queue_item.ts`). Its name says when it is due, so the next item is the first
- * key. `queue_moves.ts` renames it.
+ * An item is an ordinary key (`wire/queue_item.ts`). Its name says when it is due, so the next item is the first key.
  *
  * One look at the keys serves all who wait, first come, first served. So workers of one node never take each
  * other's items. Those of different nodes may: one of them then gets the next item.
  *
  * @module
  */
-import { Slices } from "../../../storage/env/mod.ts";
-import type { Watch } from "../../node/mod.ts";
-import type { AppContext } from "../../http/context.ts";
-import { RequestError } from "../../wire/errors.ts";
-import type { Exchange } from "../../middleware/exchange.ts";
-import type { QueueCounts } from "../../telemetry/queue_counts.ts";
-import { parseItemName } from "../../wire/queue_item.ts";
-import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../../wire/limits.ts";
-import { type Item, leaseItem, type TakenItem } from "./queue_moves.ts";
-import { ageMicrosMax, itemsOf, leaseEnd, moveOn } from "./queue_time.ts";
+import { InvariantError, Slices } from "../../storage/env/mod.ts";
+import type { Watch } from "../node/mod.ts";
+import type { QueueCounts } from "../telemetry/queue_counts.ts";
+import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
+import { deadFolder, isDeadQueue } from "../wire/queue_item.ts";
+import { buryExpired } from "./dead_letters.ts";
+import { type Delivery, lease } from "./deliveries.ts";
+import { type Job, jobOf } from "./jobs.ts";
+import { sweepRecords } from "./removal.ts";
+import type { QueueStore } from "./store.ts";
+import { ageMicrosMax, hasStalled, isOld, itemsOf, moveOn, presentVersion } from "./time.ts";
 
 /** A worker that waits. */
 export interface Taker {
@@ -26,22 +26,28 @@ export interface Taker {
   readonly heldMicros: number;
   /** Most items that it wants. */
   readonly countMax: number;
-  /** Its request. */
-  readonly exchange: Exchange;
+  /** The database with its permissions and its deadline. */
+  readonly store: QueueStore;
+  /** When it came, on the monotonic clock. */
+  readonly startedAtMs: number;
   /** False if it wants to know at once that there is nothing. */
   readonly isPatient: boolean;
-  resolve(items: readonly TakenItem[]): void;
+  resolve(items: readonly Delivery[]): void;
   reject(error: unknown): void;
+  /** Called instead if its deadline passes in line. Nothing was taken then. */
+  expire(): void;
 }
 
 /** The state of a queue at one version. */
 interface Look {
-  readonly items: readonly Item[];
+  readonly items: readonly Job[];
   readonly version: number;
   /** Time at which the next item is due. */
   readonly nextDue: number | undefined;
   /** False if it began at the cached head, before which a late commit or a restore may have put an item. */
   readonly isWhole: boolean;
+  /** When its read began. */
+  readonly startMs: number;
 }
 
 /** A put that is on its way may still bring an item that was due earlier. */
@@ -56,10 +62,15 @@ const dueMsMin = 5;
 const reservedShare = 0.1;
 /** Lets a read with about the same deadline report its own failure first, such as a missing leader. */
 const graceMs = 100;
+/** The workers of a dead-letter queue look this often for last attempts that have expired. */
+const burialMs = 1_000;
+/** Time between two searches for records without a job. */
+const sweepMs = 30_000;
 
 /** Serves the workers of one queue. */
 export class QueueLine {
-  readonly #context: AppContext;
+  /** That of the worker who came last. The line uses it only for what needs no permission. */
+  #store: QueueStore;
   readonly #counts: QueueCounts;
   readonly #prefix: string;
   #takers: Taker[] = [];
@@ -74,9 +85,13 @@ export class QueueLine {
   /** The watch of the last wait, and its first result. */
   #watching: { readonly watch: Watch; readonly next: Promise<unknown> } | undefined;
 
+  #sweepAtMs: number;
+  #sweepStart: string | undefined;
+
   /** @param prefix That of the items, with its slash. */
-  constructor(context: AppContext, prefix: string, counts: QueueCounts) {
-    this.#context = context;
+  constructor(store: QueueStore, prefix: string, counts: QueueCounts) {
+    this.#store = store;
+    this.#sweepAtMs = store.clock.monotonicMs() + sweepMs;
     this.#counts = counts;
     this.#prefix = prefix;
   }
@@ -88,6 +103,7 @@ export class QueueLine {
   /** Puts a worker at the end of the line. It is answered later. */
   join(taker: Taker): void {
     this.#takers.push(taker);
+    this.#store = taker.store;
     this.#call.resolve();
     if (!this.#isServing) this.#serve().catch((error) => this.#refuseAll(error));
   }
@@ -102,9 +118,9 @@ export class QueueLine {
   }
 
   /** Waits for the result of a worker without `wait`, which is refused if it is still in line at its deadline. */
-  async untilDeadline<Result>({ exchange }: Taker, result: Promise<Result>): Promise<Result> {
-    const { clock } = this.#context;
-    const leftMs = Math.max(0, exchange.deadlineMs - clock.monotonicMs());
+  async untilDeadline<Result>({ store }: Taker, result: Promise<Result>): Promise<Result> {
+    const { clock } = this.#store;
+    const leftMs = Math.max(0, store.deadlineMs - clock.monotonicMs());
     const timer = clock.setTimer(leftMs + graceMs, () => this.#shedLate());
     try {
       return await result;
@@ -115,12 +131,12 @@ export class QueueLine {
 
   /** Refuses the workers in line that have too little time left. One whose commit has begun is not in line. */
   #shedLate(): void {
-    const nowMs = this.#context.clock.monotonicMs();
+    const nowMs = this.#store.clock.monotonicMs();
     this.#takers = this.#takers.filter((taker) => {
-      const { deadlineMs, startedAtMs } = taker.exchange;
+      const { store: { deadlineMs }, startedAtMs } = taker;
       const reservedMs = (deadlineMs - startedAtMs) * reservedShare;
       if (taker.isPatient || nowMs < deadlineMs - reservedMs) return true;
-      taker.reject(lateError(taker.exchange, this.#prefix));
+      taker.expire();
       return false;
     });
   }
@@ -131,6 +147,7 @@ export class QueueLine {
       this.#call = Promise.withResolvers();
       const asking = [...this.#takers];
       const look = await this.#lookUnlessStale();
+      if (this.#store.clock.monotonicMs() >= this.#sweepAtMs) void this.#sweep();
       if (look.items.length > 0) {
         await this.#give(look);
         continue;
@@ -140,6 +157,27 @@ export class QueueLine {
     }
     this.#closeWatch();
     this.#isServing = false;
+  }
+
+  /** Deletes records without a job, beside the takes. It goes on for as long as it finds some. */
+  async #sweep(): Promise<void> {
+    const { clock } = this.#store;
+    this.#sweepAtMs = Infinity;
+    try {
+      for (let count = 1; count > 0;) {
+        const page = {
+          start: this.#sweepStart,
+          deadlineMs: clock.monotonicMs() + timeoutMsDefault,
+        };
+        ({ next: this.#sweepStart, count } = await sweepRecords(this.#store, this.#prefix, page));
+        if (this.#sweepStart === undefined) break;
+      }
+    } catch (error) {
+      // The takes report an outage, and the next sweep starts at the same page.
+      if (error instanceof InvariantError) throw error;
+    } finally {
+      this.#sweepAtMs = clock.monotonicMs() + sweepMs;
+    }
   }
 
   /** Keeps the last watch open during the read, so that a read which hangs does not delay its failure. */
@@ -164,7 +202,11 @@ export class QueueLine {
 
   /** Looks at the queue, at a version that tells the time if something is due. Otherwise nothing is written for it. */
   async #lookNow(): Promise<Look> {
-    const { clock, database } = this.#context;
+    const { clock, database } = this.#store;
+    if (isDeadQueue(this.#prefix)) {
+      const queue = this.#prefix.slice(0, -deadFolder.length);
+      await buryExpired(this.#store, queue, clock.monotonicMs() + timeoutMsDefault);
+    }
     let look = await this.#look();
     if (look.items.length === 0 && !look.isWhole && clock.monotonicMs() >= this.#recheckAtMs) {
       this.#wholeAtMs = -Infinity;
@@ -180,15 +222,16 @@ export class QueueLine {
 
   /** Reads the items that are due, up to as many as the workers want. */
   async #look(): Promise<Look> {
-    const { clock, database } = this.#context;
+    const { clock, database } = this.#store;
     const nowMs = clock.monotonicMs();
     const isWhole = nowMs - this.#wholeAtMs >= wholeMs;
     if (isWhole) {
       this.#wholeAtMs = nowMs;
       this.#start = "0";
     }
-    const items: Item[] = [];
-    const end = `${this.#prefix}1`;
+    const items: Job[] = [];
+    const { end } = itemsOf(this.#prefix);
+    const seen = { items, isWhole, startMs: nowMs };
     let start = this.#prefix + this.#start;
     const slices = new Slices(clock);
     for (;;) {
@@ -197,17 +240,17 @@ export class QueueLine {
       const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
       const { entries, hasMore, version } = await database.scan({ start, end }, options);
       for (const entry of entries) {
-        const name = parseItemName(entry.key.slice(this.#prefix.length));
+        const job = jobOf(this.#prefix, entry);
         // Another key of the user.
-        if (name === undefined) continue;
-        if (name.due > version) return this.#seen({ items, version, nextDue: name.due, isWhole });
-        items.push({ ...name, entry, place: items.length });
+        if (job === undefined) continue;
+        if (job.due > version) return this.#seen({ ...seen, version, nextDue: job.due });
+        if (this.#store.isLocal(entry)) items.push(job);
       }
       const last = entries.at(-1);
       // One scan has a bounded size, however many workers wait.
       const isEnough = items.length > 0 || this.#takers.length === 0;
       const isOver = !hasMore || last === undefined || isEnough;
-      if (isOver) return this.#seen({ items, version, nextDue: undefined, isWhole });
+      if (isOver) return this.#seen({ ...seen, version, nextDue: undefined });
       start = `${last.key}\0`;
       await slices.next();
     }
@@ -218,22 +261,29 @@ export class QueueLine {
     const oldest = Math.max(0, Math.min(first?.due ?? nextDue, version - lateMicros));
     this.#start = oldest.toString(16).padStart(16, "0");
     if (look.isWhole) {
-      const tookMs = this.#context.clock.monotonicMs() - this.#wholeAtMs;
+      const tookMs = this.#store.clock.monotonicMs() - this.#wholeAtMs;
       this.#recheckAtMs = this.#wholeAtMs + Math.min(recheckFactor * tookMs, wholeMs);
     }
     return look;
   }
 
   /** Gives items to the first workers. Who does not get one goes back to the beginning of the line. */
-  async #give({ items, version }: Look): Promise<void> {
+  async #give({ items, version, startMs }: Look): Promise<void> {
+    const store = this.#store;
+    const deadlineMs = store.clock.monotonicMs() + timeoutMsDefault;
+    const now = hasStalled(store, startMs) && isOld(store.database, version)
+      ? Math.max(version, await presentVersion(store, { prefix: this.#prefix, deadlineMs }))
+      : version;
     this.#shedLate();
-    const shares: (readonly Item[])[] = [];
+    const shares: (readonly Job[])[] = [];
+    const places: number[] = [];
     for (let at = 0; at < items.length && shares.length < this.#takers.length;) {
+      places.push(at);
       shares.push(items.slice(at, at += this.#takers[shares.length].countMax));
     }
     const takers = this.#takers.splice(0, shares.length);
     const isServed = await Promise.all(
-      takers.map((taker, at) => this.#lease(shares[at], { taker, version })),
+      takers.map((taker, at) => this.#lease(shares[at], { taker, now, first: places[at] })),
     );
     const others = takers.filter((_, at) => !isServed[at]);
     this.#takers.unshift(...others);
@@ -243,14 +293,14 @@ export class QueueLine {
 
   /** Returns false if the worker still waits: another node was faster, or the items had no attempts left. */
   async #lease(
-    items: readonly Item[],
-    { taker, version }: { readonly taker: Taker; readonly version: number },
+    items: readonly Job[],
+    { taker, now, first }: { readonly taker: Taker; readonly now: number; readonly first: number },
   ): Promise<boolean> {
-    const { exchange, heldMicros } = taker;
-    const until = leaseEnd(this.#context.database, { version, heldMicros });
-    const canFile = this.#context.cluster.features.isAvailable("lastAttempts");
-    const lease = { prefix: this.#prefix, now: version, until, canFile, counts: this.#counts };
-    const results = await Promise.allSettled(items.map((item) => leaseItem(exchange, item, lease)));
+    const until = now + taker.heldMicros;
+    const counts = this.#counts;
+    const results = await Promise.allSettled(
+      items.map((job, at) => lease(taker.store, job, { now, until, counts, place: first + at })),
+    );
     const taken = results.flatMap((one) => one.status === "fulfilled" && one.value || []);
     const failure = results.find((one) => one.status === "rejected");
     // A failure must not strand the items that were leased.
@@ -261,7 +311,7 @@ export class QueueLine {
 
   /** Waits until something may be due, or another worker comes. */
   async #news({ version, nextDue = Infinity, isWhole }: Look): Promise<void> {
-    const { clock, database } = this.#context;
+    const { clock, database } = this.#store;
     const range = itemsOf(this.#prefix);
     await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault, range });
     const watch = await database.watch({
@@ -274,7 +324,8 @@ export class QueueLine {
     });
     const dueMs = (nextDue - database.versionNow) / 1_000 + 1;
     const recheckMs = isWhole ? wholeMs : this.#recheckAtMs - clock.monotonicMs();
-    const sleepMs = Math.max(Math.min(dueMs, recheckMs), dueMsMin);
+    const buryMs = isDeadQueue(this.#prefix) ? burialMs : Infinity;
+    const sleepMs = Math.max(Math.min(dueMs, recheckMs, buryMs), dueMsMin);
     const timer = clock.setTimer(sleepMs, this.#call.resolve);
     this.#watching = { watch, next: watch.next() };
     try {
@@ -283,16 +334,4 @@ export class QueueLine {
       timer.cancel();
     }
   }
-}
-
-/** Returns the error for a worker whose deadline passed in line. */
-function lateError({ context: { cluster } }: Exchange, prefix: string): RequestError {
-  const leaders = cluster.shardLeaders();
-  const only = cluster.shardMap.onlyShardOf(itemsOf(prefix));
-  const isLeaderless = (only === undefined ? leaders : [leaders[only]]).includes(undefined);
-  const cause = isLeaderless ? "a shard has no leader" : "the queue is overloaded";
-  return new RequestError(
-    isLeaderless ? "no_leader" : "overloaded",
-    `Cannot take an item in time: ${cause}; nothing was taken`,
-  );
 }

@@ -1,0 +1,141 @@
+/**
+ * The dead-letter queue `QUEUE/dead/`: how jobs get there, and back.
+ *
+ * @module
+ */
+import type { Check } from "../node/mod.ts";
+import type { QueueCounts } from "../telemetry/queue_counts.ts";
+import { markedId, markersOf, recordKey } from "../wire/job_keys.ts";
+import { queueItemCountMax } from "../wire/limits.ts";
+import {
+  deadFolder,
+  isDeadQueue,
+  parseItemName,
+  termsDefault,
+  termsOf,
+} from "../wire/queue_item.ts";
+import { isExhausted, type Job, readHolder, readJob, withReason } from "./jobs.ts";
+import { choiceCountOf, inOwnShard, move, type Target, trackedIdOf } from "./moves.ts";
+import { changeJobs, type Progress } from "./pages.ts";
+import type { QueueStore } from "./store.ts";
+import { itemsOf, keyAfter, moveOn, presentVersion } from "./time.ts";
+
+/** Which dead jobs to redrive. */
+export interface RedriveOptions {
+  readonly limit: number;
+  /** That of an item. */
+  readonly id?: string;
+  /** Only jobs that were dead at this version. */
+  readonly before?: number;
+  readonly counts: QueueCounts;
+}
+
+/** Returns where a job goes that has no attempt left. */
+export function deadTarget(
+  store: QueueStore,
+  { prefix, terms: { undelivered, retry, reason, jobId } }: Pick<Job, "prefix" | "terms">,
+  now: number,
+): Target {
+  return {
+    prefix: prefix + deadFolder,
+    due: now,
+    tryCount: 0,
+    terms: { ...termsDefault, retry, reason, jobId, isDead: true },
+    undelivered: undelivered.every((key) => store.mayWrite(key)) ? undelivered : [],
+  };
+}
+
+/**
+ * Moves the jobs whose last lease has expired to the dead-letter queue. A take does so when it reaches such a job.
+ * Whatever looks at the dead calls this first, so that it need not wait for a take.
+ */
+export async function buryExpired(
+  store: QueueStore,
+  prefix: string,
+  deadlineMs = store.deadlineMs,
+): Promise<void> {
+  const { database } = store;
+  const reading = { deadlineMs };
+  const options = { deadlineMs, limit: queueItemCountMax, keysOnly: true };
+  const { entries, version } = await database.scan(markersOf(prefix), options);
+  const likelyNow = Math.max(version, database.versionNow);
+  const expired = entries.flatMap(({ key }) => {
+    const id = markedId(prefix, key);
+    const due = parseItemName(id)?.due ?? Infinity;
+    return due <= likelyNow ? { key, id, due } : [];
+  });
+  if (expired.length === 0) return;
+  const present = { deadlineMs, range: itemsOf(prefix) };
+  await moveOn(database, version, present);
+  const now = await database.fresh(present);
+  await Promise.all(
+    expired.filter(({ due }) => due <= now).map(async ({ key, id }) => {
+      const job = await readJob(store, { prefix, id }, reading);
+      if (job !== undefined && !store.isLocal(job.entry)) return;
+      if (job !== undefined && isExhausted(job) && job.terms.undelivered.length === 0) {
+        const target = deadTarget(store, await withReason(store, job, reading), now);
+        return void await move(store, job, target, { isMaintenance: true });
+      }
+      await store.submit({
+        kind: "transaction",
+        checks: [{ key: prefix + id, version: job?.entry.version ?? null }],
+        mutations: [{ op: "delete", key }],
+        reads: [],
+      }, { purpose: "maintenance" });
+    }),
+  );
+}
+
+/** As {@linkcode buryExpired}, for a queue and for the one whose dead-letter queue it is. */
+export async function buryAround(store: QueueStore, prefix: string): Promise<void> {
+  if (isDeadQueue(prefix)) await buryExpired(store, prefix.slice(0, -deadFolder.length));
+  await buryExpired(store, prefix);
+}
+
+/** Moves the oldest dead jobs to the end of their queue. Skips those whose ID is waiting or running again. */
+export async function redrive(
+  store: QueueStore,
+  prefix: string,
+  { limit, id, before = Infinity, counts }: RedriveOptions,
+): Promise<Progress & { readonly before: number }> {
+  const { deadlineMs } = store;
+  const dead = prefix + deadFolder;
+  await buryExpired(store, prefix);
+  const now = await presentVersion(store, { prefix, deadlineMs });
+  const dueMax = Math.min(before, now);
+  const key = id === undefined ? undefined : (id.startsWith(deadFolder) ? prefix : dead) + id;
+  const range = key === undefined
+    ? { start: itemsOf(dead).start, end: keyAfter(dead, dueMax) }
+    : { start: key, end: `${key}\0` };
+  const progress = await changeJobs(store, {
+    prefix: dead,
+    range,
+    limit,
+    // Items that are due later are leased.
+    isChosen: (job) => job.due <= dueMax,
+    change(job, place) {
+      const due = now - 2 * choiceCountOf(store) * (limit - 1 - place);
+      return revive(store, job, { prefix, due });
+    },
+  });
+  counts.redriveCount += progress.count;
+  return { ...progress, before: dueMax };
+}
+
+async function revive(
+  store: QueueStore,
+  job: Job,
+  { prefix, due }: Pick<Target, "prefix" | "due">,
+): Promise<number | "skipped" | undefined> {
+  const jobId = await trackedIdOf(store, job);
+  const checks: Check[] = [];
+  if (jobId !== undefined && !isDeadQueue(prefix)) {
+    const holder = await readHolder(store, { prefix, jobId }, { deadlineMs: store.deadlineMs });
+    if (holder.job !== undefined) return "skipped";
+    checks.push({ key: recordKey(prefix, jobId), version: holder.record?.version ?? null });
+  }
+  const target = { prefix, due, tryCount: 0, terms: { ...termsOf(job.terms.retry), jobId } };
+  const result = await move(store, job, inOwnShard(store, job, target, -1), { checks });
+  if (result.outcome === "committed") return result.version;
+  return result.failedChecks.includes(0) ? undefined : "skipped";
+}

@@ -1,0 +1,212 @@
+/**
+ * New jobs, each in a transaction of its own. `transaction.ts` adds them to a caller's transaction.
+ *
+ * An enqueue is a `set` of a new key with a check that it is free, so every release can apply it. A request is
+ * remembered beside its first key, and an item's key differs between retries. A transaction that only enqueues
+ * therefore begins with an anchor (`store.ts`), and its result carries the numbers of the item's name.
+ *
+ * @module
+ */
+import type { Check, CommandResult, Mutation, NewValue, RequestIdentity } from "../node/mod.ts";
+import { recordKey, recordValue } from "../wire/job_keys.ts";
+import {
+  itemName,
+  newSerial,
+  parseItemName,
+  type RetryPolicy,
+  storedItem,
+  termsOf,
+  withParameter,
+} from "../wire/queue_item.ts";
+import { readHolder, type Reading } from "./jobs.ts";
+import { firstInShard } from "./moves.ts";
+import {
+  type Committed,
+  type QueueDatabase,
+  type QueueStore,
+  remembering,
+  type Transaction,
+} from "./store.ts";
+import { presentVersion } from "./time.ts";
+
+/** A job that has no item yet. */
+export interface NewJob {
+  readonly prefix: string;
+  /** The payload. */
+  readonly value: NewValue;
+  readonly delayMicros: number;
+  readonly retry: RetryPolicy | undefined;
+  /** Given by the caller. */
+  readonly jobId: string | undefined;
+}
+
+/** What an enqueue has done. */
+export interface Enqueued {
+  /** That of the item. For a duplicate, that of the job that has the ID, as far as it is known. */
+  readonly id: string;
+  /** Undefined while a member runs an older release. */
+  readonly jobId: string | undefined;
+  /** False if a job with that ID was waiting or running. */
+  readonly isAdded: boolean;
+}
+
+/** The transaction of one enqueue. */
+export interface EnqueuePlan {
+  readonly key: string;
+  readonly transaction: Transaction;
+  /** Returns whether a failure means that a job has the ID. */
+  isDuplicate(result: CommandResult): boolean;
+  /** @param result Undefined for a duplicate. */
+  outcomeOf(result: Committed | undefined): Enqueued;
+}
+
+/** How the item of one enqueue is named. */
+export interface Naming {
+  /** The time of the enqueue, without the job's delay. */
+  readonly now: number;
+  readonly serial: number;
+  /** Whether the queue's jobs have IDs. It must be true if one is given. */
+  readonly hasIds: boolean;
+}
+
+/** The serials of jobs with given IDs lie this far apart, so that each can be shifted into the shard of its record. */
+export const serialStride = 128;
+
+/** The last due time given out, by database. */
+const lastDues = new WeakMap<QueueDatabase, number>();
+
+/** Returns a new job as it is stored. */
+export function storedJob({ value, retry, jobId }: NewJob, hasIds: boolean): NewValue {
+  const terms = jobId === undefined ? termsOf(retry) : { ...termsOf(retry), jobId };
+  const stored = storedItem(value, terms);
+  return stored === value || !hasIds ? stored : withParameter(value, terms) ?? stored;
+}
+
+/** Returns a due time after those of all items whose enqueue has been acknowledged, without their delays. */
+export async function nextDue(
+  store: QueueStore,
+  prefixes: Iterable<string>,
+  explainOutage: (prefix: string) => (error: unknown) => never,
+): Promise<number> {
+  const { deadlineMs } = store;
+  const versions = [...new Set(prefixes)].map((prefix) =>
+    presentVersion(store, { prefix, deadlineMs }).catch(explainOutage(prefix))
+  );
+  return dueAfter(store.database, await Promise.all(versions));
+}
+
+/** Returns a due time from the present versions of some queues. Requests of one moment keep their order. */
+export function dueAfter(database: QueueDatabase, versions: readonly number[]): number {
+  const due = Math.max((lastDues.get(database) ?? 0) + 1, ...versions);
+  lastDues.set(database, due);
+  return due;
+}
+
+/** Returns the serial of a request's first item. A retry gets the same. */
+export function firstSerialOf(request: RequestIdentity | undefined): number {
+  return parseInt(request?.id.subarray(0, 4).toHex() ?? newSerial(), 16);
+}
+
+/** The items of one request are due together, so their serials rise to keep them in order. */
+export function serialAt(first: number, at: number): number {
+  return (first % 0xfff0_0000 + at) % 2 ** 32;
+}
+
+/** Returns the name of a new item. */
+export function newItemName(due: number, serial: number): string {
+  return itemName({ due, serial: (serial >>> 0).toString(16).padStart(8, "0"), tryCount: 0 });
+}
+
+/** Returns what to add to the serial of a job with a given ID, so that its item and its record share a shard. */
+export function serialShiftOf(
+  store: QueueStore,
+  { prefix, jobId }: NewJob,
+  { due, serial }: { readonly due: number; readonly serial: number },
+): number {
+  if (jobId === undefined) return 0;
+  const keyOf = (shift: number): string => prefix + newItemName(due, serial + shift);
+  return firstInShard(store, recordKey(prefix, jobId), keyOf);
+}
+
+/** Returns the mutations that store a new job. */
+export function insertionOf(job: NewJob, id: string, hasIds: boolean): Mutation[] {
+  const { prefix, jobId } = job;
+  const item: Mutation = { op: "set", key: prefix + id, value: storedJob(job, hasIds) };
+  if (jobId === undefined) return [item];
+  return [item, { op: "set", key: recordKey(prefix, jobId), value: recordValue({ id }) }];
+}
+
+/** Returns the checks that no job has an ID. @param recordVersion That of a record that has outlived its job. */
+export function vacancyOf(prefix: string, jobId: string, recordVersion: number | null): Check[] {
+  const record = { key: recordKey(prefix, jobId), version: recordVersion };
+  return parseItemName(jobId) ? [record, { key: prefix + jobId, version: null }] : [record];
+}
+
+/**
+ * Deletes the record of an ID if it has outlived its job, after which a record means a duplicate. Returns the item of
+ * the job that has the ID.
+ */
+export async function clearStaleRecord(
+  store: QueueStore,
+  { prefix, jobId }: NewJob,
+  reading: Reading,
+): Promise<string | undefined> {
+  if (jobId === undefined) return undefined;
+  const { job, record } = await readHolder(store, { prefix, jobId }, reading);
+  if (job !== undefined || record === undefined) return job?.id;
+  const { key, version } = record;
+  const result = await store.submit({
+    kind: "transaction",
+    checks: [{ key, version }],
+    mutations: [{ op: "delete", key }],
+    reads: [],
+  }, { purpose: "move" });
+  if (result.outcome === "committed" || result.outcome === "check_failed") return undefined;
+  throw store.errorOf(result, key);
+}
+
+/**
+ * Plans one enqueue. Call {@linkcode clearStaleRecord} first.
+ *
+ * @param naming.anchor Set if the request is remembered.
+ * @param naming.holderId What that call returned.
+ */
+export function planEnqueue(
+  store: QueueStore,
+  job: NewJob,
+  { now, serial, hasIds, anchor, holderId }: Naming & {
+    readonly anchor: string | undefined;
+    readonly holderId: string | undefined;
+  },
+): EnqueuePlan {
+  const { prefix, jobId } = job;
+  const due = now + job.delayMicros;
+  const shift = serialShiftOf(store, job, { due, serial });
+  const id = newItemName(due, serial + shift);
+  const key = prefix + id;
+  const free = (anchor === undefined ? [key] : [anchor, key]).map((key) => ({
+    key,
+    version: null,
+  }));
+  const numbers = jobId === undefined ? [due] : [due, shift];
+  return {
+    key,
+    transaction: {
+      kind: "transaction",
+      checks: jobId === undefined ? free : [...free, ...vacancyOf(prefix, jobId, null)],
+      mutations: [
+        ...anchor === undefined ? [] : remembering(anchor, numbers),
+        ...insertionOf(job, id, hasIds),
+      ],
+      reads: [],
+    },
+    isDuplicate: (result) =>
+      result.outcome === "check_failed" && result.failedChecks.some((at) => at >= free.length),
+    outcomeOf(result) {
+      if (result === undefined) return { id: holderId ?? id, jobId, isAdded: false };
+      const [firstDue, firstShift = 0] = result.numbers?.map(Number) ?? numbers;
+      const firstId = newItemName(firstDue, serial + firstShift);
+      return { id: firstId, jobId: jobId ?? (hasIds ? firstId : undefined), isAdded: true };
+    },
+  };
+}

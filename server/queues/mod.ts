@@ -1,0 +1,29 @@
+/**
+ * The queue engine. It works on a {@linkcode QueueStore}, and knows nothing of HTTP. `docs/internals/queues.md` has the
+ * states of a job and the keys that store them.
+ *
+ * @module
+ */
+export { buryAround, redrive } from "./dead_letters.ts";
+export { type Delivery, extend, planAcknowledgement, release } from "./deliveries.ts";
+export { oldestAgeMs, peek, QueueDepths } from "./depth.ts";
+export {
+  clearStaleRecord,
+  dueAfter,
+  type Enqueued,
+  type EnqueuePlan,
+  firstSerialOf,
+  type NewJob,
+  nextDue,
+  planEnqueue,
+  serialAt,
+  serialStride,
+  storedJob,
+} from "./enqueue.ts";
+export { findJob, type Job, jobIdOf } from "./jobs.ts";
+export { QueueLine, type Taker } from "./line.ts";
+export { cancel, purge } from "./removal.ts";
+export { findQueues, queueOf } from "./search.ts";
+export { anchorOf, type Committed, type QueueStore, type Transaction } from "./store.ts";
+export { itemsOf, presentVersion } from "./time.ts";
+export { runWithJobs } from "./transaction.ts";

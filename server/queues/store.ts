@@ -1,0 +1,86 @@
+/**
+ * What the queue engine needs from its node and from the caller of an operation.
+ *
+ * @module
+ */
+import type { Clock } from "../../storage/env/mod.ts";
+import type {
+  Command,
+  CommandResult,
+  Database,
+  RequestIdentity,
+  ShardMap,
+  SnapshotHold,
+  StoredValue,
+  Watch,
+  WatchRequest,
+} from "../node/mod.ts";
+
+/** Every change of a job is one of these. */
+export type Transaction = Extract<Command, { readonly kind: "transaction" }>;
+
+/** The result of a command that was applied. */
+export type Committed = Extract<CommandResult, { readonly outcome: "committed" }>;
+
+/** The reads of a database, which may be in another thread. */
+export interface QueueDatabase
+  extends Pick<Database, "get" | "getNow" | "scan" | "count" | "fresh" | "reach" | "versionNow"> {
+  hold(...request: Parameters<Database["hold"]>): SnapshotHold | Promise<SnapshotHold>;
+  watch(request: WatchRequest): Watch | Promise<Watch>;
+}
+
+/** Options of {@linkcode QueueStore.submit}. */
+export interface CommitOptions {
+  readonly request?: RequestIdentity;
+  /**
+   * A `write` may add data. A `move` only changes the state of a job, and has a deadline of its own. `maintenance` is
+   * a move that is due whoever asks, so it needs no permission.
+   */
+  readonly purpose: "write" | "move" | "maintenance";
+  readonly label?: string;
+}
+
+/** The database as one caller may use it. The caller's permission on the queue has been checked. */
+export interface QueueStore {
+  readonly database: QueueDatabase;
+  readonly clock: Clock;
+  readonly shardMap: ShardMap;
+  readonly valueSizeBytesMax: number;
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+  /** Names the caller in the list of snapshots. */
+  readonly owner: string;
+  /** Returns whether jobs may be stored with IDs. They may not while a member runs an older release. */
+  enableJobIds(): boolean | Promise<boolean>;
+  /** Returns whether this cluster runs the job that is stored in a key. */
+  isLocal(entry: StoredValue & { readonly key: string }): boolean;
+  mayWrite(key: string): boolean;
+  submit(transaction: Transaction, options: CommitOptions): Promise<CommandResult>;
+  /** Returns the error for a transaction that was not applied. */
+  errorOf(result: Exclude<CommandResult, Committed>, key?: string): Error;
+}
+
+/**
+ * Returns the identity of one attempt of a request that plans again after a failed check. Failures are remembered too,
+ * so a retry of the request passes through the same attempts, and ends at the one that committed.
+ */
+export function attemptOf(
+  request: RequestIdentity | undefined,
+  attempt: number,
+): RequestIdentity | undefined {
+  if (request === undefined || attempt === 0) return request;
+  const id = request.id.slice();
+  id[8] ^= attempt;
+  id[9] ^= attempt >>> 8;
+  return { id, fingerprint: request.fingerprint };
+}
+
+/** Returns a key that depends only on the request. A request is remembered beside its first key, which is then this. */
+export function anchorOf(prefix: string, { id }: RequestIdentity, at = 0): string {
+  return `${prefix}put-${id.subarray(0, 8).toHex()}-${at}`;
+}
+
+/** Returns mutations that put numbers into the remembered result of a transaction. They leave `key` without a value. */
+export function remembering(key: string, numbers: readonly number[]): Transaction["mutations"] {
+  return numbers.flatMap((operand) => [{ op: "max", key, operand }, { op: "delete", key }]);
+}

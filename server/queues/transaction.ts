@@ -1,0 +1,207 @@
+/**
+ * Enqueues and acknowledgements within a caller's transaction.
+ *
+ * ```
+ * checks:     the caller's | one per acknowledgement: its item exists | those of the enqueues
+ * mutations:  the caller's | the acknowledged jobs' keys | remembered numbers | the new jobs' keys
+ * ```
+ *
+ * A job whose ID is taken is left out, which depends on a read. If that read is outdated at the commit, one of the
+ * enqueues' checks fails, and the transaction is planned again (`attemptOf`). The first key and the positions of the
+ * first two groups of checks are the same in every plan, so any plan can interpret a remembered result.
+ *
+ * @module
+ */
+import {
+  type Check,
+  type CommandResult,
+  hasNumber,
+  type Mutation,
+  type RequestIdentity,
+} from "../node/mod.ts";
+import { recordKey } from "../wire/job_keys.ts";
+import { existenceOf, planAcknowledgement } from "./deliveries.ts";
+import {
+  type Enqueued,
+  firstSerialOf,
+  insertionOf,
+  newItemName,
+  type NewJob,
+  nextDue,
+  serialAt,
+  serialShiftOf,
+  serialStride,
+  vacancyOf,
+} from "./enqueue.ts";
+import { type Holder, readHolder } from "./jobs.ts";
+import {
+  anchorOf,
+  attemptOf,
+  type Committed,
+  type QueueStore,
+  remembering,
+  type Transaction,
+} from "./store.ts";
+
+/** A caller's transaction, and what it does to queues. */
+export interface QueueTransaction {
+  readonly transaction: Transaction;
+  /** The keys of the items to acknowledge. */
+  readonly acks: readonly string[];
+  readonly jobs: readonly NewJob[];
+  /** Returns whether the jobs of a queue have IDs. */
+  hasIds(prefix: string): boolean;
+  /** Returns a rejection handler for a failed read of a queue's time. */
+  explainOutage(prefix: string): (error: unknown) => never;
+  readonly request: RequestIdentity | undefined;
+  readonly label: string | undefined;
+}
+
+/** The result, with the numbers and failed checks of the caller's part only. */
+export type QueueResult =
+  | Committed & { readonly enqueued: readonly Enqueued[]; readonly command: Transaction }
+  | Exclude<CommandResult, Committed>
+  /** Indexes in `acks`. */
+  | { readonly outcome: "delivery_lost"; readonly failedAcks: readonly number[] }
+  /** Another item has the name that a new one drew. */
+  | { readonly outcome: "name_taken"; readonly failedChecks: readonly number[] };
+
+/** The enqueues of one attempt. */
+interface Insertions {
+  readonly checks: readonly Check[];
+  readonly mutations: readonly Mutation[];
+  /** The time of the enqueues, and for each given ID 0 if it is taken, or else the shift of its serial plus 1. */
+  readonly numbers: readonly number[];
+  /** By job: the item of another job that has its ID. */
+  readonly holderIds: readonly (string | undefined)[];
+}
+
+const readCountAtOnce = 256;
+
+/** Runs a transaction that enqueues or acknowledges. */
+export async function runWithJobs(
+  store: QueueStore,
+  given: QueueTransaction,
+): Promise<QueueResult> {
+  const { transaction, acks, jobs, request, label } = given;
+  const reading = { deadlineMs: store.deadlineMs };
+  const removals = await Promise.all(acks.map(async (key): Promise<readonly Mutation[]> => {
+    return (await planAcknowledgement(store, key, reading))?.mutations ?? [{ op: "delete", key }];
+  }));
+  const head = [...transaction.mutations, ...removals.flat()];
+  const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
+  const first = firstSerialOf(request);
+  const serials = jobs.map((_, at) => serialAt(first, hasGivenIds ? at * serialStride : at));
+  const callerCount = transaction.checks.length;
+  for (let attempt = 0;; attempt++) {
+    const plan = await planInsertions(store, given, serials);
+    const remembered = request === undefined || jobs.length === 0 ? [] : remembering(
+      head.length === 0 || hasGivenIds ? anchorOf(jobs[0].prefix, request) : plan.mutations[0].key,
+      plan.numbers,
+    );
+    const command = {
+      ...transaction,
+      checks: [...transaction.checks, ...acks.map(existenceOf), ...plan.checks],
+      mutations: [...head, ...remembered, ...plan.mutations],
+    };
+    const options = { request: attemptOf(request, attempt), label, purpose: "write" } as const;
+    const result = await store.submit(command, options);
+    if (result.outcome === "committed") {
+      const numbers = [...result.numbers ?? []];
+      const own = numbers.splice(transaction.mutations.filter(hasNumber).length).map(Number);
+      const enqueued = enqueuedOf(
+        given,
+        { ...plan, ...own.length > 0 && { numbers: own } },
+        serials,
+      );
+      return { ...result, numbers: numbers.length > 0 ? numbers : undefined, enqueued, command };
+    }
+    if (result.outcome !== "check_failed") return result;
+    const failedChecks = result.failedChecks.filter((at) => at < callerCount);
+    const failedAcks = result.failedChecks.map((at) => at - callerCount)
+      .filter((at) => at >= 0 && at < acks.length);
+    if (failedAcks.length > 0) return { outcome: "delivery_lost", failedAcks };
+    if (failedChecks.length > 0) return { ...result, failedChecks };
+    // An older release would report the first attempt's failure to a retry, although a later one has committed.
+    if (!hasGivenIds) return { outcome: "name_taken", failedChecks };
+  }
+}
+
+async function planInsertions(
+  store: QueueStore,
+  { jobs, acks, hasIds, explainOutage }: QueueTransaction,
+  serials: readonly number[],
+): Promise<Insertions> {
+  const [checks, mutations, holderIds]: [Check[], Mutation[], (string | undefined)[]] = [
+    [],
+    [],
+    [],
+  ];
+  if (jobs.length === 0) return { checks, mutations, numbers: [], holderIds };
+  const [now, holders] = await Promise.all([
+    nextDue(store, jobs.map(({ prefix }) => prefix), explainOutage),
+    readHolders(store, jobs),
+  ]);
+  const numbers = [now];
+  const acknowledged = new Set(acks);
+  /** The item that has each ID after the jobs so far, by the key of its record. */
+  const taken = new Map<string, string>();
+  for (const [at, job] of jobs.entries()) {
+    const { prefix, jobId } = job;
+    const due = now + job.delayMicros;
+    const shift = serialShiftOf(store, job, { due, serial: serials[at] });
+    const id = newItemName(due, serials[at] + shift);
+    if (jobId !== undefined) {
+      const key = recordKey(prefix, jobId);
+      if (!taken.has(key)) {
+        const { job: holder, record } = holders.get(key) as Holder;
+        if (holder === undefined) checks.push(...vacancyOf(prefix, jobId, record?.version ?? null));
+        else if (!acknowledged.has(holder.entry.key)) {
+          // The record stays while its job moves.
+          checks.push(existenceOf(record?.key ?? holder.entry.key));
+          taken.set(key, holder.id);
+        }
+      }
+      holderIds[at] = taken.get(key);
+      numbers.push(taken.has(key) ? 0 : shift + 1);
+      if (taken.has(key)) continue;
+      taken.set(key, id);
+    }
+    checks.push({ key: prefix + id, version: null });
+    mutations.push(...insertionOf(job, id, hasIds(prefix)));
+  }
+  return { checks, mutations, numbers, holderIds };
+}
+
+/** Returns what holds each given ID, by the key of its record. */
+async function readHolders(
+  store: QueueStore,
+  jobs: readonly NewJob[],
+): Promise<Map<string, Holder>> {
+  const reading = { deadlineMs: store.deadlineMs };
+  const holders = new Map<string, Holder>();
+  const named = jobs.flatMap(({ prefix, jobId }) => jobId === undefined ? [] : { prefix, jobId });
+  for (let at = 0; at < named.length; at += readCountAtOnce) {
+    if (at > 0) await store.clock.yield();
+    await Promise.all(
+      named.slice(at, at + readCountAtOnce).map(async (name) =>
+        holders.set(recordKey(name.prefix, name.jobId), await readHolder(store, name, reading))
+      ),
+    );
+  }
+  return holders;
+}
+
+function enqueuedOf(
+  { jobs, hasIds }: QueueTransaction,
+  { numbers: [now, ...codes], holderIds }: Insertions,
+  serials: readonly number[],
+): Enqueued[] {
+  const rest = codes.values();
+  return jobs.map(({ prefix, jobId, delayMicros }, at) => {
+    const code = jobId === undefined ? 1 : rest.next().value ?? 0;
+    const id = newItemName(now + delayMicros, serials[at] + Math.max(0, code - 1));
+    if (code === 0) return { id: holderIds[at] ?? id, jobId, isAdded: false };
+    return { id, jobId: jobId ?? (hasIds(prefix) ? id : undefined), isAdded: true };
+  });
+}

@@ -1,0 +1,161 @@
+/**
+ * The operations of a batch that concern queues: an `enqueue`, and the `delete` of an item, which is how clients
+ * acknowledge. Each becomes a transaction if it has to change several keys.
+ *
+ * @module
+ */
+import {
+  type BatchOperation,
+  type BatchOperationResult,
+  type CommandResult,
+  type RequestIdentity,
+  ShardError,
+  traitsOf,
+} from "../../node/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import {
+  anchorOf,
+  clearStaleRecord,
+  type Committed,
+  dueAfter,
+  type EnqueuePlan,
+  firstSerialOf,
+  planAcknowledgement,
+  planEnqueue,
+  presentVersion,
+  type QueueStore,
+  serialAt,
+  serialStride,
+} from "../../queues/mod.ts";
+import { RequestError } from "../../wire/errors.ts";
+import { isItemKey } from "../../wire/queue_item.ts";
+import { type Enqueue, enqueuedFields, isEnqueue, versionAt } from "./queue_enqueue.ts";
+import { enableJobIds, storeOf } from "./queue_store.ts";
+
+type Given = BatchOperation | Enqueue | RequestError;
+
+/** An operation that was planned here. Without a `plan`, it is an acknowledgement. */
+type Planned = Extract<BatchOperation, { readonly op: "transaction" }> & {
+  readonly plan?: EnqueuePlan;
+};
+
+/** The result of an operation that had nothing to do. */
+type Unchanged = Committed & { readonly isUnchanged: true };
+
+const readCountAtOnce = 256;
+
+/** Returns whether an operation needs {@linkcode planQueueOperations}. */
+export function isOfQueue(given: Given): boolean {
+  return isEnqueue(given) || isAcknowledgement(given);
+}
+
+/** Returns the operations, with those of queues ready to run. */
+export async function planQueueOperations(
+  exchange: Exchange,
+  given: readonly Given[],
+  request: RequestIdentity | undefined,
+): Promise<(BatchOperation | RequestError)[]> {
+  const store = storeOf(exchange);
+  // One unavailable shard must leave time for the operations on the others.
+  const deadlineMs = (store.clock.monotonicMs() + exchange.deadlineMs) / 2;
+  const enqueues = given.filter(isEnqueue);
+  let planner: ReturnType<typeof enqueuePlanner> | undefined;
+  const plan = async (one: Given, at: number): Promise<BatchOperation | RequestError> => {
+    if (isEnqueue(one)) {
+      planner ??= enqueuePlanner(exchange, store, { enqueues, request, deadlineMs });
+      return await (await planner)(one, at);
+    }
+    if (!isAcknowledgement(one)) return one;
+    const { key } = one;
+    // A plain delete acknowledges too. The job's record is then swept later.
+    const command = await planAcknowledgement(store, key, { deadlineMs }).catch(ignoreOutage);
+    return command === undefined ? one : { op: "transaction", key, command };
+  };
+  const planned: (BatchOperation | RequestError)[] = [];
+  for (let start = 0; start < given.length; start += readCountAtOnce) {
+    if (start > 0) await store.clock.yield();
+    const some = given.slice(start, start + readCountAtOnce);
+    planned.push(...await Promise.all(some.map((one, at) => plan(one, start + at))));
+  }
+  return planned;
+}
+
+/** Returns the results, in which a duplicate job and an item that is gone are no failures. */
+export function settleQueueResults(
+  exchange: Exchange,
+  operations: readonly BatchOperation[],
+  results: readonly BatchOperationResult[],
+): Promise<readonly BatchOperationResult[]> | readonly BatchOperationResult[] {
+  const isFailed = (one: BatchOperationResult): one is typeof one & { result: CommandResult } =>
+    one.kind === "write" && one.result.outcome === "check_failed";
+  if (!results.some(isFailed)) return results;
+  return Promise.all(results.map(async (one, at): Promise<BatchOperationResult> => {
+    const { op, key, plan } = operations[at] as Planned;
+    // The retry of an acknowledgement is a plain delete, and gets the result of the first attempt.
+    const isOwn = op === "transaction" || isAcknowledgement(operations[at]);
+    if (!isOwn || !isFailed(one) || plan?.isDuplicate(one.result) === false) return one;
+    try {
+      const version = await versionAt(exchange, key);
+      const result: Unchanged = {
+        outcome: "committed",
+        version,
+        deletedCount: 0,
+        reads: [],
+        isUnchanged: true,
+      };
+      return { kind: "write", result };
+    } catch (error) {
+      return { kind: "failed", error };
+    }
+  }));
+}
+
+/** Returns the fields of the response to an operation that was planned here. */
+export function queueResultOf(operation: BatchOperation, result: Committed | Unchanged): object {
+  const { plan } = operation as Planned;
+  if (plan === undefined) return { deleted: result.deletedCount > 0 };
+  return enqueuedFields(plan.outcomeOf("isUnchanged" in result ? undefined : result));
+}
+
+function isAcknowledgement(given: Given): given is BatchOperation {
+  return "op" in given && traitsOf(given)?.writes === "tombstone" && isItemKey(given.key) &&
+    !("condition" in given && given.condition !== undefined);
+}
+
+async function enqueuePlanner(
+  exchange: Exchange,
+  store: QueueStore,
+  { enqueues, request, deadlineMs }: {
+    readonly enqueues: readonly Enqueue[];
+    readonly request: RequestIdentity | undefined;
+    readonly deadlineMs: number;
+  },
+): Promise<(job: Enqueue, at: number) => Promise<Planned>> {
+  const { database } = store;
+  // After an outage, each write succeeds or fails by itself, and a retry still finds its remembered result.
+  const versions = await Promise.all(
+    [...new Set(enqueues.map(({ prefix }) => prefix))].map((prefix) =>
+      presentVersion(store, { prefix, deadlineMs }).catch(ignoreOutage)
+    ),
+  ).then((all) => all.filter((version) => version !== undefined));
+  const now = versions.length > 0 ? dueAfter(database, versions) : database.versionNow;
+  const hasGivenIds = enqueues.some(({ jobId }) => jobId !== undefined);
+  // A failure here rejects the whole batch: an operation that is left out would shift the identities of the others.
+  const hasIds = await enableJobIds(exchange, hasGivenIds);
+  const first = firstSerialOf(request);
+  return async (job, at) => {
+    const plan = planEnqueue(store, job, {
+      now,
+      serial: serialAt(first, hasGivenIds ? at * serialStride : at),
+      hasIds: hasIds(job.prefix),
+      anchor: request && anchorOf(job.prefix, request, at),
+      holderId: await clearStaleRecord(store, job, { deadlineMs }),
+    });
+    return { op: "transaction", key: plan.key, command: plan.transaction, plan };
+  };
+}
+
+function ignoreOutage(error: unknown): undefined {
+  if (error instanceof ShardError) return undefined;
+  throw error;
+}

@@ -1,0 +1,78 @@
+/**
+ * Gives the queue engine the database as one request may use it.
+ *
+ * @module
+ */
+import { ShardError } from "../../node/mod.ts";
+import { submit } from "../../access/gate.ts";
+import type { RequestView } from "../../access/request_view.ts";
+import { Rights } from "../../access/rights.ts";
+import type { AppContext } from "../../http/context.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import type { QueueStore } from "../../queues/mod.ts";
+import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
+import { timeoutMsDefault } from "../../wire/limits.ts";
+import { refusalOf } from "./commands.ts";
+
+/** A job without a given ID waits this long for the first use of IDs to be recorded, and then goes without. */
+const enablingMsMax = 1_000;
+
+/** Returns the store of a request. */
+export function storeOf(exchange: Exchange): QueueStore {
+  const { context, caller } = exchange;
+  const { database, clock, cluster, config: { valueSizeBytesMax } } = context;
+  return {
+    database,
+    clock,
+    shardMap: cluster.shardMap,
+    valueSizeBytesMax,
+    deadlineMs: exchange.deadlineMs,
+    owner: exchange.owner,
+    enableJobIds: () => tryJobIds(context),
+    isLocal: () => true,
+    mayWrite: (key) => caller.rights.has("write", key),
+    submit(command, { purpose, request, label }) {
+      if (purpose === "write") return submit(exchange, command, { request, label });
+      const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+      const view = purpose === "move" ? exchange : unrestricted(exchange);
+      return submit(view, command, { deadlineMs, request, isMove: true });
+    },
+    errorOf: (result, key) => refusalOf(result, { key }),
+  };
+}
+
+/**
+ * Returns a test for whether the new jobs of a queue have IDs.
+ *
+ * @throws {ShardError} `upgrading` if an ID is given, and a member may run an older release.
+ */
+export async function enableJobIds(
+  { context, deadlineMs }: Exchange,
+  isGiven: boolean,
+): Promise<(prefix: string) => boolean> {
+  if (isGiven) await context.cluster.features.enable("jobs", deadlineMs);
+  const isEnabled = isGiven || await tryJobIds(context);
+  return (prefix) => isEnabled && prefix.length <= trackedPrefixLengthMax;
+}
+
+function tryJobIds({ cluster: { features }, clock }: AppContext): boolean | Promise<boolean> {
+  if (!features.isAvailable("jobs")) return false;
+  const enabling = features.enable("jobs", clock.monotonicMs() + enablingMsMax);
+  return enabling === undefined || enabling.then(() => true, (error) => {
+    if (error instanceof ShardError) return false;
+    throw error;
+  });
+}
+
+/** Returns a view that has every permission, and leaves nothing in the request's audit record. */
+function unrestricted({ context, caller, quotas, deadlineMs }: Exchange): RequestView {
+  return {
+    context,
+    caller: { ...caller, rights: Rights.all },
+    quotas,
+    deadlineMs,
+    response: { isCut: false },
+    touched: undefined,
+    failedChecks() {},
+  };
+}
