@@ -29,7 +29,13 @@ import {
   type Target,
   trackedIdOf,
 } from "./moves.ts";
-import { attemptOf, type Committed, type QueueStore, type Transaction } from "./store.ts";
+import {
+  attemptOf,
+  type Committed,
+  type QueueStore,
+  remembering,
+  type Transaction,
+} from "./store.ts";
 import { presentVersion } from "./time.ts";
 
 /** A job that a worker has for some time. */
@@ -149,28 +155,40 @@ export async function release(
   return moved && { id: moved.id, version: moved.version, due: moved.told };
 }
 
-/** Returns the check that an item exists. Its key is that of one delivery, whatever has patched its payload. */
-export function existenceOf(key: string): Check {
-  return { key, where: [] };
+/** Reads the job whose item has a key. */
+export function readItem(
+  store: QueueStore,
+  key: string,
+  reading: Reading,
+): Promise<Job | undefined> {
+  const length = key.lastIndexOf("/") + 1;
+  return readJob(store, { prefix: key.slice(0, length), id: key.slice(length) }, reading);
 }
 
 /**
  * Returns the transaction that acknowledges an item with a record; undefined if deleting its key is enough. Both have
- * that key first, so a retry finds the result of either.
+ * that key first, so a retry finds the result of either. After a failed check, delete the key: it was either gone or
+ * patched.
  */
 export async function planAcknowledgement(
   store: QueueStore,
   key: string,
   reading: Reading,
 ): Promise<Transaction | undefined> {
-  const length = key.lastIndexOf("/") + 1;
-  const job = await readJob(
-    store,
-    { prefix: key.slice(0, length), id: key.slice(length) },
-    reading,
-  );
+  const job = await readItem(store, key, reading);
   if (job?.terms.jobId === undefined) return undefined;
-  return { kind: "transaction", checks: [existenceOf(key)], mutations: removalOf(job), reads: [] };
+  const [first, ...others] = removalOf(job);
+  return {
+    kind: "transaction",
+    checks: [{ key, version: job.entry.version }],
+    mutations: [first, ...remembering(key, [1]), ...others],
+    reads: [],
+  };
+}
+
+/** Returns whether either form of an acknowledgement has deleted its item. A transaction says so with a number. */
+export function isAcknowledged({ deletedCount, numbers }: Committed): boolean {
+  return deletedCount > 0 || numbers !== undefined;
 }
 
 /** Returns `recorded` if the job's ID has a record after all. */

@@ -5,7 +5,13 @@
  * @module
  */
 export { buryAround, redrive } from "./dead_letters.ts";
-export { type Delivery, extend, planAcknowledgement, release } from "./deliveries.ts";
+export {
+  type Delivery,
+  extend,
+  isAcknowledged,
+  planAcknowledgement,
+  release,
+} from "./deliveries.ts";
 export { oldestAgeMs, peek, QueueDepths } from "./depth.ts";
 export {
   clearStaleRecord,

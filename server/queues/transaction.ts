@@ -2,13 +2,13 @@
  * Enqueues and acknowledgements within a caller's transaction.
  *
  * ```
- * checks:     the caller's | one per acknowledgement: its item exists | those of the enqueues
+ * checks:     the caller's | two per acknowledgement | those of the enqueues
  * mutations:  the caller's | the acknowledged jobs' keys | remembered numbers | the new jobs' keys
  * ```
  *
- * A job whose ID is taken is left out, which depends on a read. If that read is outdated at the commit, one of the
- * enqueues' checks fails, and the transaction is planned again (`attemptOf`). The first key and the positions of the
- * first two groups of checks are the same in every plan, so any plan can interpret a remembered result.
+ * A plan depends on reads: of the acknowledged jobs, and of the IDs that are taken. If one is outdated at the commit, a
+ * check fails, and the transaction is planned again (`attemptOf`). The first key and the positions of the first two
+ * groups of checks are the same in every plan, so any plan can interpret a remembered result.
  *
  * @module
  */
@@ -20,7 +20,8 @@ import {
   type RequestIdentity,
 } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
-import { existenceOf, planAcknowledgement } from "./deliveries.ts";
+import { versionNever } from "../wire/times.ts";
+import { readItem } from "./deliveries.ts";
 import {
   type Enqueued,
   firstSerialOf,
@@ -33,7 +34,8 @@ import {
   serialStride,
   vacancyOf,
 } from "./enqueue.ts";
-import { type Holder, readHolder } from "./jobs.ts";
+import { type Holder, type Job, readHolder } from "./jobs.ts";
+import { removalOf } from "./moves.ts";
 import {
   anchorOf,
   attemptOf,
@@ -85,23 +87,27 @@ export async function runWithJobs(
 ): Promise<QueueResult> {
   const { transaction, acks, jobs, request, label } = given;
   const reading = { deadlineMs: store.deadlineMs };
-  const removals = await Promise.all(acks.map(async (key): Promise<readonly Mutation[]> => {
-    return (await planAcknowledgement(store, key, reading))?.mutations ?? [{ op: "delete", key }];
-  }));
-  const head = [...transaction.mutations, ...removals.flat()];
   const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
   const first = firstSerialOf(request);
   const serials = jobs.map((_, at) => serialAt(first, hasGivenIds ? at * serialStride : at));
   const callerCount = transaction.checks.length;
   for (let attempt = 0;; attempt++) {
-    const plan = await planInsertions(store, given, serials);
+    const [items, plan] = await Promise.all([
+      Promise.all(acks.map((key) => readItem(store, key, reading))),
+      planInsertions(store, given, serials),
+    ]);
+    const removals = items.flatMap((job, at): Mutation[] =>
+      job === undefined ? [{ op: "delete", key: acks[at] }] : removalOf(job)
+    );
+    const head = [...transaction.mutations, ...removals];
+    const ackChecks = items.flatMap((job, at) => checksOf(acks[at], job));
     const remembered = request === undefined || jobs.length === 0 ? [] : remembering(
       head.length === 0 || hasGivenIds ? anchorOf(jobs[0].prefix, request) : plan.mutations[0].key,
       plan.numbers,
     );
     const command = {
       ...transaction,
-      checks: [...transaction.checks, ...acks.map(existenceOf), ...plan.checks],
+      checks: [...transaction.checks, ...ackChecks, ...plan.checks],
       mutations: [...head, ...remembered, ...plan.mutations],
     };
     const options = { request: attemptOf(request, attempt), label, purpose: "write" } as const;
@@ -118,13 +124,22 @@ export async function runWithJobs(
     }
     if (result.outcome !== "check_failed") return result;
     const failedChecks = result.failedChecks.filter((at) => at < callerCount);
-    const failedAcks = result.failedChecks.map((at) => at - callerCount)
-      .filter((at) => at >= 0 && at < acks.length);
+    const failed = new Set(result.failedChecks.map((at) => at - callerCount));
+    const failedAcks = [...acks.keys()].filter((at) =>
+      failed.has(2 * at) && !failed.has(2 * at + 1)
+    );
     if (failedAcks.length > 0) return { outcome: "delivery_lost", failedAcks };
+    if (acks.some((_, at) => failed.has(2 * at))) continue;
     if (failedChecks.length > 0) return { ...result, failedChecks };
     // An older release would report the first attempt's failure to a retry, although a later one has committed.
     if (!hasGivenIds) return { outcome: "name_taken", failedChecks };
   }
+}
+
+/** If the item was gone before the plan, only the first check fails. If it has changed since, both do. */
+function checksOf(key: string, job: Job | undefined): Check[] {
+  const version = job?.entry.version;
+  return [{ key, version: version ?? versionNever }, { key, version: version ?? null }];
 }
 
 async function planInsertions(
@@ -157,8 +172,7 @@ async function planInsertions(
         const { job: holder, record } = holders.get(key) as Holder;
         if (holder === undefined) checks.push(...vacancyOf(prefix, jobId, record?.version ?? null));
         else if (!acknowledged.has(holder.entry.key)) {
-          // The record stays while its job moves.
-          checks.push(existenceOf(record?.key ?? holder.entry.key));
+          checks.push({ key: holder.entry.key, version: holder.entry.version });
           taken.set(key, holder.id);
         }
       }

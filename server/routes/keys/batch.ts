@@ -287,7 +287,7 @@ function writeResult(
   const { version, deletedCount, numbers } = result.result;
   exchange.wroteKey(version, key);
   const versionstamp = versionstampText(version);
-  if (op === "transaction") {
+  if (op === "transaction" || isOfQueue(operation)) {
     return { status: 200, ...queueResultOf(operation, result.result), versionstamp };
   }
   const row = traitsOf(operation);

@@ -7,6 +7,7 @@ import { submit } from "../../access/gate.ts";
 import {
   type Delivery,
   extend,
+  isAcknowledged,
   planAcknowledgement,
   QueueLine,
   type QueueStore,
@@ -42,11 +43,11 @@ import {
 import { deleted, described, listSchema, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
-import { committedOf } from "./commands.ts";
+import { committedOf, runCommand } from "./commands.ts";
 import { identityOfWrite, readNewValue } from "./key.ts";
 import { inTime } from "./key_wait.ts";
 import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
-import { enqueuedFields, itemFields, newJob, runEnqueue, versionAt } from "./queue_enqueue.ts";
+import { enqueuedFields, itemFields, newJob, runEnqueue } from "./queue_enqueue.ts";
 import { queueJobRoutes } from "./queue_jobs.ts";
 import { explainOutage, lateError } from "./queue_outage.ts";
 import {
@@ -254,11 +255,11 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
         const command = await planAcknowledgement(storeOf(exchange), key, { deadlineMs }) ??
           { kind: "delete", key } as const;
         const result = await submit(exchange, command, { request });
-        const { version, deletedCount } = result.outcome === "check_failed"
-          ? { version: await versionAt(exchange, key), deletedCount: 0 }
+        const committed = result.outcome === "check_failed"
+          ? await runCommand(exchange, { kind: "delete", key }, { key })
           : committedOf(exchange, command, result, key);
-        const versionstamp = versionstampText(version);
-        return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
+        const versionstamp = versionstampText(committed.version);
+        return exchange.answerObject({ deleted: isAcknowledged(committed), versionstamp });
       },
     }),
     // Below `/v1/queue/`, these paths would be those that enqueue to `QUEUE/release` and `QUEUE/redrive`.

@@ -20,6 +20,7 @@ import {
   dueAfter,
   type EnqueuePlan,
   firstSerialOf,
+  isAcknowledged,
   planAcknowledgement,
   planEnqueue,
   presentVersion,
@@ -95,6 +96,11 @@ export function settleQueueResults(
     const isOwn = op === "transaction" || isAcknowledgement(operations[at]);
     if (!isOwn || !isFailed(one) || plan?.isDuplicate(one.result) === false) return one;
     try {
+      if (plan === undefined) {
+        const { caller: { id: writer }, context: { database }, deadlineMs } = exchange;
+        const result = await database.run({ kind: "delete", key }, { deadlineMs, writer });
+        return { kind: "write", result };
+      }
       const version = await versionAt(exchange, key);
       const result: Unchanged = {
         outcome: "committed",
@@ -113,7 +119,7 @@ export function settleQueueResults(
 /** Returns the fields of the response to an operation that was planned here. */
 export function queueResultOf(operation: BatchOperation, result: Committed | Unchanged): object {
   const { plan } = operation as Planned;
-  if (plan === undefined) return { deleted: result.deletedCount > 0 };
+  if (plan === undefined) return { deleted: isAcknowledged(result) };
   return enqueuedFields(plan.outcomeOf("isUnchanged" in result ? undefined : result));
 }
 

@@ -440,10 +440,6 @@ export class MemoryDatabase implements Database {
   ): CommandResult {
     const failedChecks: number[] = [];
     for (const [index, check] of command.checks.entries()) {
-      if ("where" in check && check.where.length === 0) {
-        if (this.#now(check.key) === undefined) failedChecks.push(index);
-        continue;
-      }
       if (!("version" in check)) throw new TypeError("Only a real node evaluates this check");
       if ((this.#now(check.key)?.version ?? null) !== check.version) failedChecks.push(index);
     }

@@ -9,6 +9,7 @@ import type { Harness } from "./harness.ts";
 /** An item that a worker got. */
 export interface Taken {
   readonly id: string;
+  readonly jobId?: string;
   readonly value: string;
   readonly tries: number;
   readonly until: string;

@@ -111,3 +111,24 @@ Deno.test("an invalid enqueue names its field", async () => {
   await problem(await h.post("/v1/txn", { mutations: [large] }), 413, "value_too_large");
   deepEqual(await depth(h), [0, 0, 0, 0]);
 });
+
+Deno.test("a delete in a batch acknowledges a job with its record, and a retry says so again", async () => {
+  await using cluster = await unplacedCluster();
+  const { node: { database }, clock } = cluster.member("b");
+  const fetch = fetchOf(cluster, { database, clock });
+  const b: Pick<Harness, "send"> = {
+    send: (method, path, init) =>
+      cluster.world.scheduler.until(fetch(`http://127.0.0.1${path}`, { ...init, method })),
+  };
+  const batch = async (operations: unknown[], key: string) =>
+    (await json(b, "POST /v1/batch", { body: { operations }, key })).results;
+  const twice = [enqueue(1, { jobId: "a", attempts: 1 }), enqueue(2, { jobId: "a" })];
+  const added = async () => (await batch(twice, "add")).map((one: { added: boolean }) => one.added);
+  deepEqual([await added(), await added()], [[true, false], [true, false]]);
+  const { id } = await json(b, "POST /v1/queue/jobs/take");
+  const deleted = async (key: string) =>
+    (await batch([{ op: "delete", key: `jobs/${id}` }], key))[0].deleted;
+  deepEqual([await deleted("a"), await deleted("a"), await deleted("b")], [true, true, false]);
+  deepEqual(await added(), [true, false]);
+  equal((await json(b, "GET /v1/kv?count_only")).count, 0);
+});
