@@ -59,9 +59,9 @@ const bugs: readonly CombinedBug[] = [
   },
   {
     name: "a redrive takes a leased last attempt",
-    file: "server/routes/keys/queue_moves.ts",
-    find: " || name.due > dueMax",
-    replace: "",
+    file: "server/queues/dead_letters.ts",
+    find: "parseItemName(id)?.due ?? Infinity",
+    replace: "0",
     tests: ["tests/server/routes/keys/queue_moves_test.ts"],
     seeds: "queues",
   },
