@@ -147,7 +147,8 @@ export class QueueLine {
       this.#call = Promise.withResolvers();
       const asking = [...this.#takers];
       const look = await this.#lookUnlessStale();
-      if (this.#store.clock.monotonicMs() >= this.#sweepAtMs) void this.#sweep();
+      const { clock, onFatal } = this.#store;
+      if (clock.monotonicMs() >= this.#sweepAtMs) this.#sweep().catch(onFatal);
       if (look.items.length > 0) {
         await this.#give(look);
         continue;

@@ -58,6 +58,8 @@ export interface QueueStore {
   submit(transaction: Transaction, options: CommitOptions): Promise<CommandResult>;
   /** Returns the error for a transaction that was not applied. */
   errorOf(result: Exclude<CommandResult, Committed>, key?: string): Error;
+  /** Called when an invariant fails in work that no caller waits for. */
+  readonly onFatal: (error: unknown) => void;
 }
 
 /**

@@ -38,6 +38,7 @@ export function storeOf(exchange: Exchange): QueueStore {
       return submit(view, command, { deadlineMs, request, isMove: true });
     },
     errorOf: (result, key) => refusalOf(result, { key }),
+    onFatal: (error) => context.onFatal(error),
   };
 }
 

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match } from "node:assert/strict";
 import { itemName, withTerms } from "../../../../server/wire/queue_item.ts";
 import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { ServedCluster } from "../../access/served_cluster.ts";
