@@ -5,7 +5,9 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
-import { enqueueOf } from "./queue.ts";
+import { ackOf, enqueueOf } from "./queue.ts";
+import { addedJobsOf, type Enqueued } from "./queue_calls.ts";
+import { Delivery } from "./queue_delivery.ts";
 import { conditionsOf } from "./range.ts";
 import type { Atomic, Checked, Conditional, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
@@ -19,17 +21,25 @@ export interface Check {
 }
 
 /** The response to a commit. */
-export interface Committed {
+export interface Committed extends Enqueued {
   readonly versionstamp: string;
   readonly reads: readonly (Shown | null)[];
   readonly results?: readonly (number | bigint | boolean)[];
+}
+
+interface Extras {
+  readonly reads?: readonly string[];
+  readonly moreChecks?: readonly Check[];
+  readonly failed?: () => void;
 }
 
 /** The parts of one commit. */
 export class CommitRequest {
   readonly checks: Check[] = [];
   readonly #connection: Connection;
-  readonly #mutations: Promise<string>[] = [];
+  readonly #mutations: (Promise<string> | Delivery)[] = [];
+  /** The position of each acknowledgment among the mutations. */
+  #acks: Map<Delivery, number> | undefined;
   #firstWritten: Key | undefined;
 
   constructor(connection: Connection) {
@@ -50,16 +60,32 @@ export class CommitRequest {
     return mutation;
   }
 
+  /** Adds an acknowledgment. Its ID is read when the commit is sent. */
+  ack(delivery: Delivery): void {
+    this.#acks ??= new Map();
+    if (this.#acks.has(delivery)) return;
+    delivery.isCommitUnsent = true;
+    this.#acks.set(delivery, this.#mutations.push(delivery) - 1);
+    this.#firstWritten ??= `${delivery.calls.name}/${delivery.id}`;
+  }
+
+  /** Gives up a commit that may not have been sent, so that workers no longer expect it. */
+  abandon(): void {
+    for (const delivery of this.#acks?.keys() ?? []) delivery.isCommitUnsent = false;
+  }
+
   /** Commits. `reads` are read before the mutations, and `moreChecks` follow the request's own. */
-  async send(
+  send(options: Timed & { readonly label?: string }, extras: Extras = {}): Promise<Committed> {
+    if (!this.#acks) return this.#send(options, extras);
+    const timed = { ...options, endsAt: this.#connection.endOf(options) };
+    return Delivery.commit(this.#acks, timed, () => this.#send(timed, extras));
+  }
+
+  async #send(
     options: Timed & { readonly label?: string },
-    { reads = [], moreChecks = [], failed }: {
-      readonly reads?: readonly string[];
-      readonly moreChecks?: readonly Check[];
-      readonly failed?: () => void;
-    } = {},
+    { reads = [], moreChecks = [], failed }: Extras,
   ): Promise<Committed> {
-    const parts = await Promise.all(this.#mutations);
+    const parts = await Promise.all(this.#mutations.map(mutationJson));
     const checks = [...this.checks, ...moreChecks];
     const rest = JSON.stringify({ checks, reads, label: options.label });
     return await this.#connection.send<Committed>({
@@ -91,6 +117,10 @@ export function atomicOver(connection: Connection): Atomic {
       void request.write(enqueueOf(queue, value, { owner: "atomic()", options }));
       return atomic;
     },
+    ack(target: object, item?: Parameters<typeof ackOf>[1]) {
+      request.ack(ackOf(target, item));
+      return atomic;
+    },
     read(key) {
       reads.push(key);
       return atomic;
@@ -106,7 +136,8 @@ export function atomicOver(connection: Connection): Atomic {
         // A schema could reject the call after its writes were applied.
         const entries = done.reads.map((found) => found ? entryOf({}, found) : undefined);
         const results = [...done.results ?? []];
-        return { version: done.versionstamp, reads: await Promise.all(entries), results };
+        const jobs = done.ids && { jobs: addedJobsOf(done) };
+        return { version: done.versionstamp, reads: await Promise.all(entries), results, ...jobs };
       }),
   };
   return atomic;
@@ -166,4 +197,9 @@ export function rangeCheckOf(range: Range, unchangedSince: string): Check {
   const { schema: _, ...bounds } = range as { readonly schema?: unknown };
   const isBounded = Object.values(bounds).some((bound) => bound !== undefined);
   return { ...isBounded ? bounds : { prefix: "" }, unchangedSince };
+}
+
+function mutationJson(mutation: Promise<string> | Delivery): Promise<string> | string {
+  if (!(mutation instanceof Delivery)) return mutation;
+  return JSON.stringify({ op: "ack", queue: mutation.calls.name, id: mutation.id });
 }

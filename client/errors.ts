@@ -20,7 +20,7 @@ export type ErrorCode =
   | "denied"
   /** The keys under `problem.prefix` take all the room that they may. Delete some first. */
   | "quota_exceeded"
-  /** That version is not kept any more, or the lease has ended. */
+  /** That version is not kept any more, or the lease or the delivery of a job has ended. */
   | "gone"
   /** Nothing was applied, and every try until `timeout` failed. */
   | "unavailable"
@@ -64,6 +64,9 @@ export interface ShownProblem {
 /** Their statuses would ask for another try, which does not help. */
 const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded"];
 
+/** Something that the caller held has ended, so a transaction must not run again. */
+const goneCodes = ["lease_not_found", "delivery_lost"];
+
 /** Returns the error that a problem of the server stands for. */
 export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
   const { status, code = "", detail = `Status ${status}`, retryable } = problem;
@@ -74,7 +77,7 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
     410: "gone",
     412: "conflict",
   };
-  const own = ownCodes.includes(code) ? code as ErrorCode : code === "lease_not_found"
+  const own = ownCodes.includes(code) ? code as ErrorCode : goneCodes.includes(code)
     ? "gone"
     // These have the status of a conflict, after which a transaction would run again.
     : code === "lease_limit_exceeded" || (code === "refused" && "lease" in problem)

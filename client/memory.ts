@@ -257,9 +257,7 @@ class MemoryStore {
       return value === undefined ? null : { key, ...value };
     });
     const results: unknown[] = [];
-    const writes = mutations.map((one) => this.queues.asSet(one));
-    const ids = writes.filter((one, at) => one !== mutations[at])
-      .map(({ key }) => String(key).split("/").at(-1));
+    const { writes, enqueued } = this.queues.expand(mutations);
     const versionstamp = this.#commit((version) => {
       const after = new Map<string, Change[1]>();
       for (const mutation of writes) {
@@ -276,7 +274,7 @@ class MemoryStore {
       }
       return [...after];
     }, label);
-    const answer = { ok: true, versionstamp, reads: found, ...ids.length > 0 && { ids } };
+    const answer = { ok: true, versionstamp, reads: found, ...enqueued };
     return results.length === 0 ? answer : { ...answer, results };
   }
 

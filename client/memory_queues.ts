@@ -6,6 +6,7 @@
 import { refusal } from "./errors.ts";
 import type { Change, Stored } from "./memory_log.ts";
 import { now as monotonicMs, parseDuration } from "./time.ts";
+import type { JobState } from "./types.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -27,12 +28,14 @@ interface Terms {
   readonly pausesMs: readonly number[];
   /** The queue to which the pauses apply, unlike its dead-letter queue. */
   readonly prefix: string;
+  readonly jobId: string;
   reason?: string;
   isLeased?: boolean;
 }
 
 const pausesMsDefault = [100, 1_000, 5_000, 30_000, 60_000];
 const dayMs = 86_400_000;
+const jobIdSizeBytesMax = 128;
 const dead = "dead/";
 const itemPattern = /^(.*\/)([\da-f]{16})-([\da-f]{8})-(\d\d)$/s;
 
@@ -47,20 +50,37 @@ export class MemoryQueues {
     this.#store = store;
   }
 
-  /** Returns an enqueue as a `set`, and any other operation as it is. */
-  asSet(operation: Fields): Fields {
-    const { op, queue, delay = "0s", attempts = 6, backoff, ...value } = operation;
-    if (op !== "enqueue") return operation;
-    const given = backoff === undefined
-      ? pausesMsDefault
-      : [backoff].flat().map((one) => msOf(one));
-    if (given.length < 1 || given.length > 10) throw invalid("backoff");
-    const length = countOf(attempts, 99) - 1;
-    const pausesMs = Array.from({ length }, (_, at) => given[Math.min(at, given.length - 1)]);
-    const due = this.#now() + msOf(delay, 30 * dayMs) * 1_000;
-    const serial = this.#terms.size.toString(16).padStart(8, "0");
-    this.#terms.set(serial, { pausesMs, prefix: `${queue}/` });
-    return { ...value, op: "set", key: `${queue}/${idOf({ due, serial, tries: 0 })}` };
+  /** Turns a transaction's enqueues and acknowledgments into sets and deletes. @throws {AnkyloError} */
+  expand(mutations: readonly Fields[]): { readonly writes: Fields[]; readonly enqueued?: Fields } {
+    const keyOf = ({ queue, id }: Fields) => `${queue}/${id}`;
+    const acks = mutations.filter(({ op }) => op === "ack");
+    if (acks.some((one) => !itemPattern.test(keyOf(one)))) throw invalid("the ID of an item");
+    const failedAcks = mutations.flatMap((one, at) =>
+      one.op === "ack" && !this.#store.values.has(keyOf(one)) ? [at] : []
+    );
+    if (failedAcks.length > 0) {
+      const detail = "Cannot commit: the item was acknowledged, cancelled or redelivered";
+      throw refusal(409, "delivery_lost", detail, { ok: false, failedAcks });
+    }
+    /** The `id` of each live job, by queue and job ID. */
+    const live = new Map<string, Map<unknown, string>>();
+    const enqueued = { ids: [] as string[], jobIds: [] as string[], added: [] as boolean[] };
+    const writes = mutations.flatMap((mutation): Fields[] => {
+      if (mutation.op === "ack") return [{ op: "delete", key: keyOf(mutation) }];
+      if (mutation.op !== "enqueue") return [mutation];
+      const prefix = `${mutation.queue}/`;
+      const { id, jobId, write } = this.#newItem(prefix, mutation);
+      if (mutation.jobId !== undefined && !live.has(prefix)) {
+        live.set(prefix, this.#liveIds(prefix));
+      }
+      const existing = live.get(prefix)?.get(jobId);
+      live.get(prefix)?.set(jobId, existing ?? id);
+      enqueued.ids.push(existing ?? id);
+      enqueued.jobIds.push(jobId);
+      enqueued.added.push(!existing);
+      return existing ? [] : [write];
+    });
+    return { writes, ...enqueued.ids.length > 0 && { enqueued } };
   }
 
   /** Returns a function that tells whether a request is a take that still has to wait for an item. */
@@ -69,8 +89,10 @@ export class MemoryQueues {
     if (!name) return () => false;
     const endsAt = monotonicMs() + parseDuration(wait);
     const prefix = `${decodeURIComponent(name)}/`;
-    return () =>
-      monotonicMs() < endsAt && !this.#items(prefix).some(({ due }) => due <= this.#now());
+    return () => {
+      this.#expireLastAttempts(prefix);
+      return monotonicMs() < endsAt && !this.#items(prefix).some(({ due }) => due <= this.#now());
+    };
   }
 
   /** Answers a request such as `POST /v1/queue/mail/take`. @returns Undefined for any other route. */
@@ -78,11 +100,40 @@ export class MemoryQueues {
     const [, method, name, rest] = /^(\w+) \/v1\/queues?\/([^/]+)\/?(.*)/.exec(route) ?? [];
     if (!name) return undefined;
     const prefix = `${decodeURIComponent(name)}/`;
-    if (method === "GET") return this.#stats(prefix, query);
     if (method === "PUT") return this.#extend(prefix, decodeURIComponent(rest), query);
-    if (rest === "take") return this.#take(prefix, query);
     if (rest === "release") return this.#release(prefix, JSON.parse(body));
+    this.#expireLastAttempts(prefix);
+    if (rest.startsWith("jobs/")) {
+      const { item, state } = this.#job(prefix, decodeURIComponent(rest.slice("jobs/".length)));
+      if (method === "DELETE") {
+        return { cancelled: true, state, versionstamp: this.#delete([item]) };
+      }
+      const id = item.key.slice(prefix.length);
+      return { ...this.#shown(item), id, state, due: timeOf(item.due) };
+    }
+    if (method === "GET") return this.#stats(prefix, query);
+    if (rest === "take") return this.#take(prefix, query);
+    if (rest === "purge") return this.#purge(prefix, query);
     return rest === "redrive" ? this.#redrive(prefix, query) : undefined;
+  }
+
+  #newItem(prefix: string, enqueue: Fields): { id: string; jobId: string; write: Fields } {
+    const { queue: _, jobId: givenId, delay = "0s", attempts = 6, backoff, ...value } = enqueue;
+    const given = backoff === undefined
+      ? pausesMsDefault
+      : [backoff].flat().map((one) => msOf(one));
+    if (given.length < 1 || given.length > 10) throw invalid("backoff");
+    if (givenId !== undefined && prefix.endsWith(`/${dead}`)) {
+      throw refusal(400, "invalid_request", "Cannot give a job ID in a dead-letter queue");
+    }
+    const length = countOf(attempts, 99) - 1;
+    const pausesMs = Array.from({ length }, (_, at) => given[Math.min(at, given.length - 1)]);
+    const due = this.#now() + msOf(delay, 30 * dayMs) * 1_000;
+    const serial = this.#terms.size.toString(16).padStart(8, "0");
+    const id = idOf({ due, serial, tries: 0 });
+    const jobId = givenId === undefined ? id : jobIdOf(givenId);
+    this.#terms.set(serial, { pausesMs, prefix, jobId });
+    return { id, jobId, write: { ...value, op: "set", key: prefix + id } };
   }
 
   #take(prefix: string, query: Fields): Fields {
@@ -92,10 +143,8 @@ export class MemoryQueues {
     const items = ready.slice(0, countOf(query.limit ?? 1, 1_000)).map((item) => {
       const tries = item.tries + 1;
       const shown = this.#shown(item);
-      const pauseMs = this.#pausesOf(prefix, item)[item.tries];
-      const id = pauseMs === undefined
-        ? dead + idOf({ ...item, due: until, tries: 0 })
-        : idOf({ ...item, due: until + pauseMs * 1_000, tries });
+      const pauseMs = this.#pausesOf(prefix, item)[item.tries] ?? 0;
+      const id = idOf({ ...item, due: until + pauseMs * 1_000, tries });
       this.#move(item, prefix + id).isLeased = true;
       return { ...shown, id, tries, until: timeOf(until) };
     });
@@ -106,19 +155,20 @@ export class MemoryQueues {
     const item = this.#held(prefix + held);
     const until = this.#now() + msOf(query.for ?? "30s") * 1_000;
     const due = until + (this.#pausesOf(prefix, item)[item.tries - 1] ?? 0) * 1_000;
-    const id = (held.startsWith(dead) ? dead : "") + idOf({ ...item, due });
+    const id = idOf({ ...item, due });
     this.#move(item, prefix + id);
     return { id, until: timeOf(until) };
   }
 
-  #release(prefix: string, { id: held, reason, delay, dead: givesUp }: Fields): Fields {
+  #release(prefix: string, release: Fields): Fields {
+    const { id: held, reason, delay, dead: givesUp, interrupted } = release;
     const item = this.#held(prefix + held);
-    const isDead = givesUp === true || String(held).startsWith(dead);
-    const pauseMs = delay === undefined
-      ? this.#pausesOf(prefix, item)[item.tries - 1] ?? 0
-      : msOf(delay, 30 * dayMs);
+    const isDead = givesUp === true || (!interrupted && this.#isLastAttempt(prefix, item));
+    const backoffMs = interrupted ? 0 : this.#pausesOf(prefix, item)[item.tries - 1] ?? 0;
+    const pauseMs = delay === undefined ? backoffMs : msOf(delay, 30 * dayMs);
     const due = this.#now() + (isDead ? 0 : pauseMs * 1_000);
-    const id = isDead ? dead + idOf({ ...item, due, tries: 0 }) : idOf({ ...item, due });
+    const tries = isDead ? 0 : Math.max(0, item.tries - (interrupted ? 1 : 0));
+    const id = (isDead ? dead : "") + idOf({ ...item, due, tries });
     Object.assign(this.#move(item, prefix + id), { reason: reason || undefined, isLeased: false });
     return { id, dead: isDead, due: timeOf(due) };
   }
@@ -127,38 +177,94 @@ export class MemoryQueues {
     const all = this.#items(prefix + dead).filter(({ key, due }) =>
       due <= Number(before) && (id === undefined || key.endsWith(`/${id}`))
     );
-    const some = all.slice(0, countOf(limit, 1_000));
-    for (const item of some) {
-      const terms = this.#move(item, prefix + idOf({ ...item, due: this.#now(), tries: 0 }));
-      Object.assign(terms, { reason: undefined, isLeased: false });
+    const countMax = countOf(limit, 1_000);
+    const live = this.#liveIds(prefix);
+    let [redriven, skipped] = [0, 0];
+    for (const item of all) {
+      if (redriven === countMax) break;
+      const jobId = this.#jobIdOf(item);
+      if (live.has(jobId)) {
+        skipped++;
+        continue;
+      }
+      const id = idOf({ ...item, due: this.#now(), tries: 0 });
+      Object.assign(this.#move(item, prefix + id), { reason: undefined, isLeased: false });
+      live.set(jobId, id);
+      redriven++;
     }
-    return { redriven: some.length, more: all.length > some.length, before: String(before) };
+    return { redriven, skipped, more: all.length > redriven + skipped, before: String(before) };
+  }
+
+  #purge(prefix: string, { state = "dead", limit = 1_000, before = this.#now() }: Fields): Fields {
+    if (state !== "dead" && state !== "waiting") throw invalid(`the state ${state}`);
+    const all = state === "dead"
+      ? this.#items(prefix + dead).filter(({ due }) => due <= Number(before))
+      : this.#items(prefix).filter((item) => this.#stateOf(item) !== "running");
+    const some = all.slice(0, countOf(limit, 1_000));
+    this.#delete(some);
+    return { purged: some.length, more: all.length > some.length, before: String(before) };
   }
 
   #stats(prefix: string, { peek }: Fields): Fields {
-    const now = this.#now();
     const items = this.#items(prefix);
-    const ready = items.filter(({ due }) => due <= now);
-    const leased = items.filter(({ due, serial }) =>
-      due > now && this.#terms.get(serial)?.isLeased
-    );
-    const failed = this.#items(prefix + dead);
-    const lastCount = failed.filter(({ due, tries }) => due > now && tries === 0).length;
+    const states = items.map((item) => this.#stateOf(item));
+    const count = (state: JobState) => states.filter((one) => one === state).length;
     return {
-      ready: ready.length,
-      delayed: items.length - ready.length - leased.length,
-      leased: leased.length + lastCount,
-      dead: failed.length - lastCount,
-      oldestAgeMs: ready.length > 0 ? Math.floor((now - ready[0].due) / 1_000) : null,
-      items: peek &&
-        items.filter((item) => !prefix.endsWith(`/${dead}`) || item.tries > 0 || item.due <= now)
-          .slice(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
+      ready: count("ready"),
+      delayed: count("delayed"),
+      leased: count("running"),
+      dead: this.#items(prefix + dead).length,
+      oldestAgeMs: states[0] === "ready" ? Math.floor((this.#now() - items[0].due) / 1_000) : null,
+      items: peek && items.slice(0, countOf(peek, 1_000)).map((item) => this.#shown(item)),
     };
+  }
+
+  /** Returns the live job with an ID, or else the newest dead one. */
+  #job(prefix: string, jobId: string): { readonly item: Item; readonly state: JobState } {
+    jobIdOf(jobId);
+    const hasId = (item: Item) => this.#jobIdOf(item) === jobId;
+    const live = this.#items(prefix).find(hasId);
+    const item = live ?? this.#items(prefix + dead).findLast(hasId);
+    if (!item) throw refusal(404, "not_found", "The queue has no job with this ID");
+    return { item, state: live ? this.#stateOf(live) : "dead" };
+  }
+
+  /** Moves last attempts whose leases have expired to the dead-letter queue, also if that is the queue in use. */
+  #expireLastAttempts(prefix: string): void {
+    if (prefix.endsWith(`/${dead}`)) this.#expireLastAttempts(prefix.slice(0, -dead.length));
+    for (const item of this.#items(prefix)) {
+      if (!this.#isLastAttempt(prefix, item) || item.due > this.#now()) continue;
+      this.#move(item, prefix + dead + idOf({ ...item, tries: 0 })).isLeased = false;
+    }
+  }
+
+  /** Returns the `id` of each waiting or running job, by job ID. */
+  #liveIds(prefix: string): Map<unknown, string> {
+    this.#expireLastAttempts(prefix);
+    return new Map(this.#items(prefix).map((item) => [this.#jobIdOf(item), idOf(item)]));
+  }
+
+  #stateOf({ due, serial }: Item): JobState {
+    if (due <= this.#now()) return "ready";
+    return this.#terms.get(serial)?.isLeased ? "running" : "delayed";
+  }
+
+  #jobIdOf(item: Item): string {
+    return this.#terms.get(item.serial)?.jobId ?? idOf(item);
+  }
+
+  #isLastAttempt(prefix: string, item: Item): boolean {
+    return item.tries > this.#pausesOf(prefix, item).length;
   }
 
   #shown(item: Item): Fields {
     const { reason } = this.#terms.get(item.serial) ?? {};
-    return { ...this.#store.values.get(item.key), id: idOf(item), tries: item.tries, reason };
+    const stored = this.#store.values.get(item.key);
+    return { ...stored, id: idOf(item), jobId: this.#jobIdOf(item), tries: item.tries, reason };
+  }
+
+  #delete(items: readonly Item[]): string {
+    return this.#store.commit(() => items.map(({ key }) => [key, "delete"]));
   }
 
   #pausesOf(prefix: string, { serial }: Item): readonly number[] {
@@ -202,6 +308,12 @@ function itemsOf(keys: readonly string[]): Item[] {
 
 function idOf({ due, serial, tries }: Omit<Item, "key">): string {
   return `${due.toString(16).padStart(16, "0")}-${serial}-${String(tries).padStart(2, "0")}`;
+}
+
+function jobIdOf(given: unknown): string {
+  const sizeBytes = typeof given === "string" ? new TextEncoder().encode(given).length : 0;
+  if (sizeBytes >= 1 && sizeBytes <= jobIdSizeBytesMax) return given as string;
+  throw invalid("the job ID");
 }
 
 function timeOf(micros: number): string {

@@ -1,24 +1,38 @@
 /**
- * `db.queue()`, and the `enqueue` of transactions.
+ * `db.queue()`, and the `enqueue` and `ack` of transactions.
  *
  * @module
  */
 import type { CallQueue } from "./call_queue.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { QueueCalls } from "./queue_calls.ts";
-import { reasonOf, startWorker } from "./queue_worker.ts";
-import type { Call, Enqueuing, Key, LeasedItem, Queue, Retrying, Taking } from "./types.ts";
+import { checkedJobId, QueueCalls } from "./queue_calls.ts";
+import { deliveries, Delivery } from "./queue_delivery.ts";
+import { reasonOf } from "./queue_job.ts";
+import { startWorker } from "./queue_worker.ts";
+import type {
+  Call,
+  Enqueuing,
+  Key,
+  LeasedItem,
+  Purging,
+  Queue,
+  Retrying,
+  Taking,
+} from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { jsonOf, nameOf, type Operation, parse } from "./wire.ts";
 
 type Named = { readonly id: string } | string;
 
 const retryOptions = ["attempts", "backoff"];
-const enqueueOptions = ["delay", ...retryOptions];
+const enqueueOptions = ["jobId", "delay", ...retryOptions];
 
-/** The name and the defaults of each queue object, for `enqueue`. */
-const origins = new WeakMap<object, { readonly key: Key; readonly defaults: Retrying }>();
+/** What each queue object was made from, for `enqueue` and `ack`. */
+const origins = new WeakMap<
+  object,
+  { readonly key: Key; readonly defaults: Retrying; readonly requests: QueueCalls }
+>();
 
 /** Returns a queue. Its name may carry a schema, as a key does. */
 export function queueOf(
@@ -41,39 +55,45 @@ export function queueOf(
     const valid: LeasedItem[] = [];
     for (const item of await requests.take(options.limit ?? 1, options)) {
       await parse(key, item.value).then(
-        (value) => valid.push({ ...item, value }),
+        (value) => {
+          const parsed = { ...item, value };
+          deliveries.set(parsed, new Delivery(requests, parsed));
+          valid.push(parsed);
+        },
         // If this fails too, the lease expires.
         (error) => requests.release(item.id, { reason: reasonOf(error) }).catch(() => {}),
       );
     }
     return options.limit === undefined ? valid[0] : valid;
   };
+  const add = (method: string, value: unknown, options: Enqueuing & Call = {}) =>
+    during([method, ...enqueueOptions], options, () => {
+      const operation = operationOf(key, value, { defaults, options });
+      return requests.add(jsonOf(operation, connection.json), options);
+    });
   const queue: Queue = {
     name,
     get dead() {
       const dead = `${name}/dead`;
       return queueOf({ connection, calls }, typeof key === "string" ? dead : { ...key, key: dead });
     },
-    add: (value, options = {}) =>
-      during(["add", ...enqueueOptions], options, () => {
-        const operation = operationOf(key, value, { defaults, options });
-        return requests.add(jsonOf(operation, connection.json), options);
-      }),
+    add: (value, options) => add("add", value, options).then(({ id }) => id),
+    addJob: (value, options) => add("addJob", value, options),
     take: (options = {}) =>
       during(["take", "lease", "wait", "limit"], options, () => take(options)) as Promise<never>,
-    ack: (item, options = {}) => during(["ack"], options, () => requests.ack(idOf(item), options)),
+    ack: (item, options = {}) =>
+      during(["ack"], options, () => deliveryOf(requests, item).ack(options)),
     release: (item, options = {}) =>
       during(
-        ["release", "reason", "delay", "dead"],
+        ["release", "reason", "delay", "dead", "interrupted"],
         options,
-        async () => await requests.release(idOf(item), options) !== undefined,
+        () => deliveryOf(requests, item).release(options),
       ),
     extend: (item, lease, options = {}) =>
-      during(["extend"], options, async () => {
-        const kept = await requests.extend(idOf(item), lease, options);
-        if (typeof item === "object" && !Object.isFrozen(item)) Object.assign(item, kept);
-        return kept.id;
-      }),
+      during(["extend"], options, () => deliveryOf(requests, item).extend(lease, options)),
+    job: (jobId, options = {}) => during(["job"], options, () => requests.job(jobId, options)),
+    cancel: (jobId, options = {}) =>
+      during(["cancel"], options, () => requests.cancel(jobId, options)),
     peek: (options = {}) =>
       during(
         ["peek", "limit"],
@@ -88,12 +108,14 @@ export function queueOf(
       ),
     redrive: (options = {}) =>
       during(["redrive", "limit", "id"], options, () => requests.redrive(options)),
+    purge: (options = {}) =>
+      connection.during(async () => await requests.purge(checkedPurge(options))),
     work(handler, options = {}) {
       checkOnly("queue.work", options, ["concurrency", "lease", "signal", "onError"]);
       return startWorker(requests, { key, handler, options });
     },
   };
-  origins.set(queue, { key, defaults });
+  origins.set(queue, { key, defaults, requests });
   return queue;
 }
 
@@ -108,13 +130,45 @@ export function enqueueOf(
   return operationOf(key, value, { defaults, options });
 }
 
+/** Returns the delivery behind the arguments of a commit's `ack`. @throws {AnkyloError} `invalid`. */
+export function ackOf(target: object, item?: Named): Delivery {
+  const requests = origins.get(target)?.requests;
+  const delivery = requests ? item && deliveryOf(requests, item) : deliveries.get(target);
+  if (delivery) return delivery;
+  throw new AnkyloError(
+    "invalid",
+    "Cannot acknowledge: pass a handler's job, an item from take(), or a queue and an item's ID",
+  );
+}
+
+function deliveryOf(requests: QueueCalls, item: Named): Delivery {
+  if (typeof item !== "object" || item === null) return new Delivery(requests, { id: item });
+  const known = deliveries.get(item);
+  const isOwn = known?.calls.connection === requests.connection &&
+    known.calls.name === requests.name;
+  if (isOwn) return known;
+  const delivery = new Delivery(requests, item);
+  if (!known) deliveries.set(item, delivery);
+  return delivery;
+}
+
+/** Ignoring an option would delete other jobs than the caller meant. */
+function checkedPurge(options: Purging & Call): Purging & Call {
+  const known = ["state", "limit", "signal", "timeout", "onCut"];
+  const isValid = typeof options === "object" &&
+    Object.entries(options).every(([name, value]) => value === undefined || known.includes(name));
+  if (isValid) return options;
+  throw new AnkyloError("invalid", "Cannot purge: jobs are selected only by { state, limit }");
+}
+
 function operationOf(
   key: Key,
   given: unknown,
   { defaults, options }: { readonly defaults: Retrying; readonly options: Enqueuing },
 ): Operation {
   const { delay, attempts = defaults.attempts, backoff = defaults.backoff } = options;
-  return { op: "enqueue", key, queue: checkedName(key), given, delay, attempts, backoff };
+  const jobId = options.jobId === undefined ? undefined : checkedJobId(options.jobId);
+  return { op: "enqueue", key, queue: checkedName(key), given, jobId, delay, attempts, backoff };
 }
 
 function checkedName(key: Key): string {
@@ -124,8 +178,4 @@ function checkedName(key: Key): string {
     return name.replace(/\/$/, "");
   }
   throw new AnkyloError("invalid", `Cannot use ${JSON.stringify(name)} as the name of a queue`);
-}
-
-function idOf(item: Named): string {
-  return typeof item === "string" ? item : item?.id;
 }

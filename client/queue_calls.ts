@@ -7,11 +7,37 @@ import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { millisecondsOf, now } from "./time.ts";
-import type { Duration, LeasedItem, QueueItem, QueueStats, Releasing, Taking } from "./types.ts";
+import type {
+  AddedJob,
+  Duration,
+  JobState,
+  JobStatus,
+  LeasedItem,
+  Purging,
+  QueueItem,
+  QueueStats,
+  Releasing,
+  Taking,
+} from "./types.ts";
 import { pathOf, type Shown, valueOf } from "./wire.ts";
+
+/** An extension of a lease. Sending it again has no further effect. */
+export interface Extension {
+  readonly id: string;
+  readonly lease: Duration | undefined;
+  readonly idempotencyKey: string;
+}
+
+/** The part of a commit's response about its enqueues. Older servers send only `ids`. */
+export interface Enqueued {
+  readonly ids?: readonly string[];
+  readonly jobIds?: readonly string[];
+  readonly added?: readonly boolean[];
+}
 
 interface ShownItem extends Partial<Shown> {
   readonly id: string;
+  readonly jobId: string;
   readonly tries: number;
   readonly until: string;
   readonly reason?: string;
@@ -21,11 +47,11 @@ interface ShownItem extends Partial<Shown> {
 interface Addition {
   readonly json: Promise<string>;
   readonly options: Timed & { readonly endsAt: number };
-  resolve(id: string): void;
+  resolve(job: AddedJob): void;
   reject(error: unknown): void;
 }
 
-/** The server's limit for one take, peek or redrive. */
+/** The server's limit for one take, peek, redrive or purge. */
 export const itemCountMax = 1_000;
 const batchCountMax = 256;
 const batchLengthMax = 262_144;
@@ -37,11 +63,25 @@ const takePatienceMs = 4_000;
 /** The enqueues that wait, by client and queue. A queue has an entry while one of its batches is in flight. */
 const additions = new WeakMap<Connection, Map<string, Addition[]>>();
 
+/** Returns the result of each enqueue of a commit. */
+export function addedJobsOf({ ids = [], jobIds = [], added = [] }: Enqueued): AddedJob[] {
+  return ids.map((id, at) => ({ id, jobId: jobIds[at], added: added[at] ?? true }));
+}
+
+/** Returns a job ID that a URL can carry. The server checks its length. @throws {AnkyloError} `invalid`. */
+export function checkedJobId(jobId: string): string {
+  if (typeof jobId === "string" && !/^\.{0,2}$|\p{Cs}/u.test(jobId)) return jobId;
+  const shown = typeof jobId === "string"
+    ? JSON.stringify(jobId)
+    : `a value of type ${typeof jobId}`;
+  throw new AnkyloError("invalid", `Cannot use ${shown} as a job ID`);
+}
+
 /** Sends the requests of a queue. */
 export class QueueCalls {
   readonly connection: Connection;
+  readonly name: string;
   readonly #calls: CallQueue;
-  readonly #name: string;
   readonly #encoded: string;
   /** Sends all workers to one node, where they do not compete for the same items. */
   readonly #key: string;
@@ -49,13 +89,13 @@ export class QueueCalls {
   constructor(connection: Connection, calls: CallQueue, name: string) {
     this.connection = connection;
     this.#calls = calls;
-    this.#name = name;
+    this.name = name;
     this.#encoded = encodeURIComponent(name);
     this.#key = `${name}/0`;
   }
 
   /** Enqueues in order. One batch is in flight, and the calls made meanwhile form the next. */
-  add(json: Promise<string>, options: Timed): Promise<string> {
+  add(json: Promise<string>, options: Timed): Promise<AddedJob> {
     const { connection } = this;
     const queues = additions.get(connection) ?? new Map<string, Addition[]>();
     additions.set(connection, queues);
@@ -64,12 +104,12 @@ export class QueueCalls {
     return new Promise((resolve, reject) => {
       const timed = { signal: options.signal, endsAt: connection.endOf(options) };
       const addition = { json, options: timed, resolve, reject };
-      if (queues.get(this.#name)?.push(addition)) return;
+      if (queues.get(this.name)?.push(addition)) return;
       const waiting = [addition];
-      queues.set(this.#name, waiting);
+      queues.set(this.name, waiting);
       void (async () => {
         while (waiting.length > 0) await this.#sendBatch(waiting);
-        queues.delete(this.#name);
+        queues.delete(this.name);
       })();
     });
   }
@@ -97,40 +137,32 @@ export class QueueCalls {
 
   /** Acknowledgments are deletes, so that they share batches. */
   async ack(id: string, options: Timed): Promise<boolean> {
-    const key = `${this.#name}/${checkedId(id)}`;
+    const key = `${this.name}/${checkedId(id)}`;
     return (await this.#calls.add({ op: "delete", key }, options)).deleted === true;
   }
 
-  /** Returns the item's new ID; undefined if the lease was lost. */
-  async release(id: string, options: Releasing & Timed): Promise<string | undefined> {
-    const { delay, dead } = options;
-    const body = JSON.stringify({
-      id: checkedId(id),
-      reason: options.reason?.slice(0, 1_000),
-      delay,
-      dead,
+  /** Returns false if the lease was lost. */
+  async release(id: string, options: Releasing & Timed): Promise<boolean> {
+    const released = await this.#release(id, options).catch((error) => {
+      if (!(error instanceof AnkyloError) || error.problem?.field !== "interrupted") throw error;
+      // An older server counts the attempt.
+      return this.#release(id, { ...options, interrupted: false, delay: options.delay ?? "0s" });
     });
-    const path = `/v1/queues/${this.#encoded}/release`;
-    return await this.connection
-      .send<{ id: string }>({ path, body, key: this.#key, isWrite: true, options })
-      .then(({ id }) => id, (error) => isLost(error) ? undefined : Promise.reject(error));
-  }
-
-  /** Makes an item that no handler has seen available at once, even if this was its last attempt. */
-  async giveBack(id: string, options: Timed & Pick<Releasing, "reason">): Promise<void> {
-    const released = await this.release(id, { ...options, delay: "0s" });
-    if (released?.startsWith("dead/")) await this.redrive({ ...options, id: released });
+    if (options.interrupted && !options.dead && released?.startsWith("dead/")) {
+      await this.redrive({ ...options, id: released });
+    }
+    return released !== undefined;
   }
 
   async extend(
-    id: string,
-    lease: Duration | undefined,
+    { id, lease, idempotencyKey }: Extension,
     options: Timed,
   ): Promise<{ readonly id: string; readonly until: Date }> {
     const kept = await this.connection.send<ShownItem>({
       path: pathOf(`/v1/queue/${this.#encoded}/${encodeURIComponent(checkedId(id))}`, {
         for: lease,
       }),
+      headers: { "idempotency-key": idempotencyKey },
       method: "PUT",
       key: this.#key,
       isWrite: true,
@@ -151,23 +183,77 @@ export class QueueCalls {
     return { stats: { ready, delayed, leased, dead, oldestAgeMs }, items: items.map(itemOf) };
   }
 
-  async redrive(
-    options: Timed & { readonly limit?: number; readonly id?: string },
+  async job(jobId: string, options: Timed): Promise<JobStatus | undefined> {
+    const found = await this.connection.send<ShownItem & { state: JobState; due: string }>({
+      path: this.#pathOfJob(jobId),
+      key: this.#key,
+      options,
+    }).catch(undefinedIfLost);
+    return found && { ...itemOf(found), state: found.state, due: new Date(found.due) };
+  }
+
+  async cancel(jobId: string, options: Timed): Promise<JobState | undefined> {
+    const cancelled = await this.connection.send<{ state: JobState }>({
+      path: this.#pathOfJob(jobId),
+      method: "DELETE",
+      key: this.#key,
+      isWrite: true,
+      options,
+    }).catch(undefinedIfLost);
+    return cancelled?.state;
+  }
+
+  redrive(options: Timed & { readonly limit?: number; readonly id?: string }): Promise<number> {
+    return this.#inPages("redrive", { id: options.id }, options);
+  }
+
+  purge(options: Timed & Purging): Promise<number> {
+    return this.#inPages("purge", { state: options.state }, options);
+  }
+
+  #pathOfJob(jobId: string): string {
+    return `/v1/queues/${this.#encoded}/jobs/${encodeURIComponent(checkedJobId(jobId))}`;
+  }
+
+  /** Returns the item's new ID; undefined if the lease was lost. */
+  async #release(id: string, options: Releasing & Timed): Promise<string | undefined> {
+    const { delay, dead } = options;
+    const body = JSON.stringify({
+      id: checkedId(id),
+      reason: options.reason?.slice(0, 1_000),
+      delay,
+      dead,
+      // Older servers reject the field, even when false.
+      interrupted: options.interrupted || undefined,
+    });
+    const path = `/v1/queues/${this.#encoded}/release`;
+    return await this.connection
+      .send<{ id: string }>({ path, body, key: this.#key, isWrite: true, options })
+      .then(({ id }) => id, undefinedIfLost);
+  }
+
+  /** Repeats a request until it has reached `limit` items or all of them. Returns their number. */
+  async #inPages(
+    action: "redrive" | "purge",
+    selection: object,
+    options: Timed & { readonly limit?: number },
   ): Promise<number> {
-    const { limit = Infinity, id } = options;
+    const { limit = Infinity } = options;
     let count = 0;
     let before: string | undefined;
     while (count < limit) {
-      const query = { limit: Math.min(limit - count, itemCountMax), id, before };
-      const page = await this.connection.send<{ redriven: number; more: boolean; before: string }>({
-        path: pathOf(`/v1/queues/${this.#encoded}/redrive`, query),
+      const query = { limit: Math.min(limit - count, itemCountMax), ...selection, before };
+      const page = await this.connection.send<
+        { redriven?: number; purged?: number; more: boolean; before: string }
+      >({
+        path: pathOf(`/v1/queues/${this.#encoded}/${action}`, query),
         method: "POST",
         key: this.#key,
         isWrite: true,
         waitMs: takePatienceMs,
         options,
-      }).catch((error) => isLost(error) ? undefined : Promise.reject(error));
-      count += page?.redriven ?? 0;
+      }).catch(undefinedIfLost);
+      count += page?.redriven ?? page?.purged ?? 0;
       if (!page?.more) break;
       before = page.before;
     }
@@ -205,14 +291,15 @@ export class QueueCalls {
   /** Enqueues in one transaction: the retry of a partly applied batch would change the order. Never rejects. */
   async #commit(batch: readonly Addition[], texts: readonly string[]): Promise<void> {
     try {
-      const { ids } = await this.connection.send<{ ids: string[] }>({
+      const enqueued = await this.connection.send<Enqueued>({
         path: "/v1/txn",
         body: `{"mutations":[${texts}]}`,
         key: this.#key,
         isWrite: true,
         options: batch[0].options,
       });
-      batch.forEach(({ resolve }, at) => resolve(ids[at]));
+      const jobs = addedJobsOf(enqueued);
+      batch.forEach(({ resolve }, at) => resolve(jobs[at]));
     } catch (error) {
       const mayBeOfOne = error instanceof AnkyloError && /^(invalid|not_unique)$/.test(error.code);
       if (batch.length === 1 || !mayBeOfOne) return batch.forEach(({ reject }) => reject(error));
@@ -224,8 +311,8 @@ export class QueueCalls {
 }
 
 function itemOf(shown: ShownItem): QueueItem {
-  const { id, tries, reason } = shown;
-  return { id, value: valueOf(shown), tries, ...reason !== undefined && { reason } };
+  const { id, jobId, tries, reason } = shown;
+  return { id, jobId, value: valueOf(shown), tries, ...reason !== undefined && { reason } };
 }
 
 /** An acknowledgment with any other text would delete a key that is no item. */
@@ -234,7 +321,11 @@ function checkedId(id: string): string {
   throw new AnkyloError("invalid", `Cannot use ${id}: it is not the ID of a queue item`);
 }
 
-/** An older node has no route for a release or a redrive, which it reports with the same code. */
+function undefinedIfLost(error: unknown): undefined {
+  if (!isLost(error)) throw error;
+}
+
+/** An older node may lack a route, which it reports with the same code. */
 function isLost(error: unknown): error is AnkyloError {
   return error instanceof AnkyloError && error.problem?.code === "not_found" &&
     !error.message.startsWith("No such path");

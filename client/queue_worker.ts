@@ -6,22 +6,17 @@
  *
  * @module
  */
+import { onAbort } from "./abort_listeners.ts";
+import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { host } from "./host.ts";
+import { host, type Timer } from "./host.ts";
 import { itemCountMax, type QueueCalls } from "./queue_calls.ts";
-import { elapsedMs, type Instant, instant, Renewal } from "./renewal.ts";
-import { alarm, millisecondsOf, now, sleep } from "./time.ts";
-import type {
-  Duration,
-  Job,
-  Key,
-  LeasedItem,
-  QueueWorker,
-  Releasing,
-  WorkOptions,
-} from "./types.ts";
+import { type JobContext, JobRun, reasonOf } from "./queue_job.ts";
+import { type Instant, instant } from "./renewal.ts";
+import { alarm, millisecondsOf, sleep } from "./time.ts";
+import type { Duration, Job, Key, LeasedItem, QueueWorker, WorkOptions } from "./types.ts";
 import { warn } from "./warnings.ts";
-import { nameOf, parse } from "./wire.ts";
+import { nameOf } from "./wire.ts";
 
 /** What a worker does. */
 export interface Work {
@@ -34,9 +29,11 @@ export interface Work {
 const waitMsMax = 1_000;
 const leaseMsMin = 100;
 const retryMsMax = 1_000;
-/** An acknowledgment is retried for the length of the lease, within these bounds. */
-const settleMsMin = 10_000;
-const settleMsMax = 60_000;
+/** After an abort, a stop waits this long for releases and the last take. They then continue in the background. */
+const overrunMsMax = 750;
+
+/** The workers of each client. */
+const loops = new WeakMap<Connection, Set<WorkLoop>>();
 
 /** Starts a worker. @throws {AnkyloError} `invalid`. */
 export function startWorker(calls: QueueCalls, work: Work): QueueWorker {
@@ -49,33 +46,38 @@ export function startWorker(calls: QueueCalls, work: Work): QueueWorker {
     late.signal.onabort = () =>
       loop.abort(new AnkyloError("unavailable", "The worker is stopping", { code: "stopping" }));
     loop.stop();
-    await done.catch(() => {});
+    await loop.stopped;
     late.clear();
   };
   return { done, stop, [Symbol.asyncDispose]: () => stop() };
 }
 
-/** Returns an error as the reason of a release. */
-export function reasonOf(error: unknown): string {
-  try {
-    return String((error as Error | undefined)?.message || error);
-  } catch {
-    return "unknown error";
-  }
+/** Aborts the workers of a client that is about to close, while it can still release their jobs. */
+export function abortWorkers(connection: Connection, reason: unknown): void {
+  const all = [...loops.get(connection) ?? []];
+  const hasJobs = all.some((loop) => loop.hasJobs);
+  for (const loop of all) loop.abort(reason);
+  // A take in flight may receive a released job, and must release it again.
+  if (hasJobs) void connection.during(() => Promise.all(all.map((loop) => loop.stopped)));
 }
 
 class WorkLoop {
+  /** Resolves once every job is settled, and at most `overrunMsMax` after an abort. */
+  readonly stopped: Promise<void>;
+  #resolveStopped = () => {};
   readonly #calls: QueueCalls;
   readonly #work: Work;
+  readonly #context: JobContext;
   readonly #concurrency: number;
-  readonly #lease: Duration;
-  readonly #leaseMs: number;
-  /** One for each running handler. */
-  readonly #aborters = new Set<AbortController>();
-  /** Jobs that are running, or being acknowledged or released. */
+  /** Jobs whose handlers are running. */
+  readonly #running = new Set<JobRun>();
+  /** Jobs that are not yet acknowledged or released. */
   #openCount = 0;
   readonly #stopping = new AbortController();
+  /** Follows the client's signal, on which each take would otherwise add a listener. */
+  readonly #closing = new AbortController();
   #aborted: { readonly reason: unknown } | undefined;
+  #overrunTimer: Timer | undefined;
   #wake = () => {};
 
   constructor(calls: QueueCalls, work: Work) {
@@ -83,14 +85,30 @@ class WorkLoop {
     this.#calls = calls;
     this.#work = work;
     this.#concurrency = concurrency;
-    this.#lease = lease;
-    this.#leaseMs = millisecondsOf(lease);
+    this.stopped = new Promise((resolve) => this.#resolveStopped = resolve);
+    const leaseMs = millisecondsOf(lease);
+    this.#context = {
+      calls,
+      key: work.key,
+      handler: work.handler,
+      lease,
+      leaseMs,
+      report: (error, job) => this.#report(error, job),
+      onSettled: () => {
+        this.#openCount--;
+        this.#wake();
+      },
+    };
     const rule = typeof work.handler !== "function"
       ? "the handler must be a function"
       : !Number.isInteger(concurrency) || concurrency < 1
       ? "concurrency must be a positive integer"
-      : this.#leaseMs < leaseMsMin && `the lease must be at least ${leaseMsMin}ms`;
+      : leaseMs < leaseMsMin && `the lease must be at least ${leaseMsMin}ms`;
     if (rule) throw new AnkyloError("invalid", `Cannot start a worker: ${rule}`);
+  }
+
+  get hasJobs(): boolean {
+    return this.#openCount > 0;
   }
 
   stop(): void {
@@ -98,38 +116,48 @@ class WorkLoop {
     this.#wake();
   }
 
-  /** Stops, and aborts the signals of all jobs. */
+  /** Stops, and interrupts all jobs. */
   abort(reason: unknown): void {
-    this.#aborted ??= { reason };
+    if (this.#aborted) return;
+    this.#aborted = { reason };
+    this.#overrunTimer = host.setTimeout(this.#resolveStopped, overrunMsMax);
     this.stop();
-    for (const aborter of this.#aborters) aborter.abort(reason);
+    for (const run of this.#running) run.interrupt(reason);
   }
 
   async run(): Promise<void> {
-    const ending = alarm(
-      Infinity,
-      this.#work.options.signal,
-      this.#calls.connection.closing.signal,
-    );
-    const abort = () => this.abort(ending.signal.reason);
-    if (ending.signal.aborted) abort();
-    ending.signal.onabort = abort;
+    const { connection } = this.#calls;
+    const siblings = loops.get(connection) ?? new Set();
+    loops.set(connection, siblings.add(this));
+    const removers = [
+      onAbort(this.#work.options.signal, (reason) => this.abort(reason)),
+      onAbort(connection.closing.signal, (reason) => {
+        this.abort(reason);
+        this.#closing.abort(reason);
+      }),
+    ];
     try {
       await this.#takeUntilStopped();
     } finally {
       while (this.#openCount > 0) await this.#change();
-      ending.clear();
+      host.clearTimeout(this.#overrunTimer);
+      this.#resolveStopped();
+      siblings.delete(this);
+      for (const remove of removers) remove();
+      // Handlers that ignore their signals.
+      while (this.#running.size > 0) await this.#change();
     }
   }
 
   async #takeUntilStopped(): Promise<void> {
     const { signal: stopping } = this.#stopping;
-    const { signal } = this.#calls.connection.closing;
-    const wait = `${Math.ceil(Math.min(waitMsMax, this.#leaseMs / 4))}ms` as const;
+    const { signal } = this.#closing;
+    const { lease, leaseMs } = this.#context;
+    const wait = `${Math.ceil(Math.min(waitMsMax, leaseMs / 4))}ms` as const;
     for (let failureCount = 0; !stopping.aborted;) {
       // A slot is free while its item is acknowledged, unless acknowledgments fall behind.
       const freeCount = Math.min(
-        this.#concurrency - this.#aborters.size,
+        this.#concurrency - this.#running.size,
         3 * this.#concurrency - this.#openCount,
         itemCountMax,
       );
@@ -141,12 +169,7 @@ class WorkLoop {
       try {
         // Once it is stopping, a failed attempt is the last.
         const failed = () => stopping.throwIfAborted();
-        const items = await this.#calls.take(freeCount, {
-          lease: this.#lease,
-          wait,
-          signal,
-          failed,
-        });
+        const items = await this.#calls.take(freeCount, { lease, wait, signal, failed });
         for (const item of items) this.#process(item, since).catch((error) => this.#report(error));
         failureCount = 0;
       } catch (error) {
@@ -164,58 +187,15 @@ class WorkLoop {
   }
 
   /** Runs one item, and acknowledges or releases it. */
-  async #process({ id, value, tries, reason }: LeasedItem, since: Instant): Promise<void> {
-    const calls = this.#calls;
-    const aborter = new AbortController();
-    if (this.#aborted) aborter.abort(this.#aborted.reason);
-    this.#aborters.add(aborter);
+  async #process(item: LeasedItem, since: Instant): Promise<void> {
+    const run = new JobRun(this.#context, item);
+    this.#running.add(run);
     this.#openCount++;
-    const renew = async (options = {}) => ({ id } = await calls.extend(id, this.#lease, options));
-    let renewal: Renewal | undefined;
-    let job: Job | undefined;
-    let release: Releasing | undefined;
-    try {
-      // After a slow take, too little of the lease may be certain.
-      if (elapsedMs(since) > this.#leaseMs / 2) {
-        since = instant();
-        await renew();
-      }
-      const terms = { ttlMs: this.#leaseMs, since, graceMs: 0, signal: aborter.signal, renew };
-      renewal = new Renewal(calls.connection, terms);
-      const parsed = await parse(this.#work.key, value);
-      renewal.signal.throwIfAborted();
-      job = {
-        value: parsed,
-        tries,
-        reason,
-        signal: renewal.signal,
-        release: (options = {}) => void (release = options),
-      };
-      await this.#work.handler(job);
-    } catch (error) {
-      release = { reason: reasonOf(error), ...release };
-      this.#report(error, job);
-    }
-    this.#aborters.delete(aborter);
+    if (this.#aborted) run.interrupt(this.#aborted.reason);
+    await run.handle(since);
+    this.#running.delete(run);
     this.#wake();
-    // An extension in flight changes the ID.
-    await renewal?.stop();
-    const endsAt = now() + Math.max(settleMsMin, Math.min(this.#leaseMs, settleMsMax));
-    // An item that arrived after an abort has not failed.
-    const settling = job === undefined && aborter.signal.aborted
-      ? calls.giveBack(id, { reason, endsAt })
-      : this.#settle(id, release, endsAt);
-    await settling.catch((error) => this.#report(error, job));
-    this.#openCount--;
-    this.#wake();
-  }
-
-  async #settle(id: string, release: Releasing | undefined, endsAt: number): Promise<void> {
-    if (release) await this.#calls.release(id, { ...release, endsAt });
-    else if (!await this.#calls.ack(id, { endsAt })) {
-      const message = "Cannot acknowledge the item: its lease expired, and it was redelivered";
-      throw new AnkyloError("gone", message, { code: "not_found" });
-    }
+    await run.settle();
   }
 
   #report(error: unknown, job?: Job): void {

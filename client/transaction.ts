@@ -9,7 +9,7 @@ import { AnkyloError, asConflict, isConflict } from "./errors.ts";
 import { exactJson, mutated, type Mutation } from "./mutations.ts";
 import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
-import { enqueueOf } from "./queue.ts";
+import { ackOf, enqueueOf } from "./queue.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
@@ -21,6 +21,7 @@ import { entryOf, nameOf, type Operation, type Shown } from "./wire.ts";
 interface Attempt {
   readonly tx: Transaction;
   commit(): Promise<void>;
+  abandon(): void;
   /** Returns false for a conflict that would only recur, such as a failed `where`. */
   mayRetry(conflict: AnkyloError): boolean;
 }
@@ -43,12 +44,17 @@ export async function transact<T>(
   let lateConflict: AnkyloError | undefined;
   for (;;) {
     signal?.throwIfAborted();
-    const { tx, commit, mayRetry } = attempt(connection, { signal, endsAt, onCut, label }, budget);
+    const { tx, commit, abandon, mayRetry } = attempt(
+      connection,
+      { signal, endsAt, onCut, label },
+      budget,
+    );
     try {
       const result = await run(tx);
       await commit();
       return result;
     } catch (error) {
+      abandon();
       if (!isConflict(error)) throw finalError(error, lateConflict);
       if (!mayRetry(error)) throw error;
       const delayMs = budget.backoffMs();
@@ -113,6 +119,10 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
       void request.write(enqueueOf(queue, value, { owner: "tx", options }));
       return tx;
     },
+    ack(target: object, item?: Parameters<typeof ackOf>[1]) {
+      request.ack(ackOf(target, item));
+      return tx;
+    },
     check(key: Key, requirement: Parameters<Transaction["check"]>[1]) {
       request.checks.push(checkOf(key, requirement));
       return tx;
@@ -145,7 +155,12 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
       throw error;
     }
   };
-  return { tx, commit, mayRetry: (conflict) => !lasting.has(conflict) };
+  return {
+    tx,
+    commit,
+    abandon: () => request.abandon(),
+    mayRetry: (conflict) => !lasting.has(conflict),
+  };
 }
 
 /** Returns true if a commit failed on a mutation, or only on the checks that the callback added, which come first. */

@@ -12,8 +12,8 @@ function testBoth(name: string, test: (db: Client) => Promise<void>): void {
     let count = 0;
     const { fetch } = recorded(async (input, init) => {
       const answer = await inner(input, init);
-      // A lost take waits for its lease, and a lost redrive is not counted.
-      if (/\/(take|redrive)\?/.test(String(input)) || ++count % 3 > 0) return answer;
+      // A lost take waits for its lease, and a lost redrive or purge is not counted.
+      if (/\/(take|redrive|purge)\?/.test(String(input)) || ++count % 3 > 0) return answer;
       await answer.body?.cancel();
       throw new TypeError("The connection closed");
     });
@@ -102,6 +102,69 @@ testBoth("a schema checks what is added, and a take releases what fails it", asy
   ok((await queue.dead.peek())[0].reason?.includes("number"));
 });
 
+testBoth("a job ID is added once while it is live, and is kept by retries", async (db) => {
+  const queue = db.queue<number>("jobs", { attempts: 2, backoff: "0s" });
+  const jobId = "order/7 ü?";
+  const [generated, ...all] = await Promise.all([
+    queue.addJob(0, { delay: "1h" }),
+    ...[1, 2, 3].map((value) => queue.addJob(value, { jobId })),
+  ]);
+  deepEqual(generated, { id: generated.id, jobId: generated.id, added: true });
+  deepEqual(all, [true, false, false].map((added) => ({ id: all[0].id, jobId, added })));
+  deepEqual((await queue.peek()).map((one) => one.jobId), [jobId, generated.id]);
+  equal((await queue.job(generated.jobId))?.state, "delayed");
+  for (const tries of [1, 2]) {
+    equal((await queue.job(jobId))?.state, "ready");
+    const [item] = await queue.take({ limit: 1 });
+    deepEqual([item.jobId, item.value, item.tries], [jobId, 1, tries]);
+    const { jobs } = await db.atomic().enqueue(queue, 4, { jobId }).execute();
+    deepEqual([jobs?.[0].added, (await queue.job(jobId))?.state], [false, "running"]);
+    await queue.release(item, { reason: "no" });
+  }
+  const dead = await queue.job(jobId);
+  deepEqual([dead?.state, dead?.value, dead?.reason], ["dead", 1, "no"]);
+  deepEqual([(await queue.addJob(5, { jobId })).added, await queue.redrive()], [true, 0]);
+  for (const state of ["ready", "dead", undefined]) equal(await queue.cancel(jobId), state);
+  equal(await queue.job(jobId), undefined);
+  await rejects(queue.add(6, { jobId: "ü".repeat(65) }), { code: "invalid" });
+  await rejects(queue.dead.add(6, { jobId }), { code: "invalid" });
+});
+
+testBoth("an acknowledgment commits with its effects, or nothing does", async (db) => {
+  const queue = db.queue("jobs");
+  await Promise.all(["a", "b"].map((jobId) => queue.add(jobId, { jobId })));
+  const [a, b] = await queue.take({ limit: 2 });
+  const firstId = a.id;
+  await rejects(db.atomic().check("n", { where: [] }).ack(a).commit(), { code: "conflict" });
+  await queue.extend(a);
+  await rejects(db.atomic().add("n").ack(queue, firstId).commit(), { code: "gone" });
+  await Promise.all([queue.extend(a), db.atomic().add("n").ack(a).commit()]);
+  equal(await queue.cancel("b"), "running");
+  for (const item of [a, b]) {
+    let runCount = 0;
+    const error = await db.transaction((tx) => (runCount++, tx.add("n").ack(item))).catch((e) => e);
+    deepEqual(
+      [runCount, error.code, error.problem.code, error.problem.failedAcks],
+      [1, "gone", "delivery_lost", [1]],
+    );
+  }
+  deepEqual([await db.get("n"), await depthOf(queue)], [1, [0, 0, 0, 0]]);
+});
+
+testBoth("a last attempt survives purges, and an interruption does not count it", async (db) => {
+  const queue = db.queue("jobs", { attempts: 1, backoff: "1h" });
+  await Promise.all([1, 2, 3, 4, 5].map((value) => queue.add(value)));
+  await queue.add(6, { delay: "1h" });
+  const [running, ...failed] = await queue.take({ limit: 4 });
+  for (const item of failed) await queue.release(item);
+  deepEqual([await queue.purge({ limit: 1 }), await depthOf(queue)], [1, [1, 1, 1, 2]]);
+  deepEqual([await queue.purge(), await queue.purge({ state: "waiting" })], [2, 2]);
+  await db.deleteAll({ prefix: "jobs/dead/" });
+  equal(await queue.release(running, { interrupted: true }), true);
+  const again = await queue.take();
+  deepEqual([again?.jobId, again?.tries], [running.jobId, 1]);
+});
+
 Deno.test("a queue refuses bad names and IDs without a request", async () => {
   const { asked, fetch } = recorded();
   await using db = connect("http://test", { fetch });
@@ -110,5 +173,13 @@ Deno.test("a queue refuses bad names and IDs without a request", async () => {
   }
   await rejects(db.queue("user").ack("1"), { code: "invalid" });
   throws(() => db.queue("jobs").work(() => {}, { concurrency: 0 }), { code: "invalid" });
+  for (const jobId of ["", "..", "\ud800", 7, null] as string[]) {
+    await rejects(db.queue("jobs").add(1, { jobId }), { code: "invalid" });
+    await rejects(db.queue("jobs").cancel(jobId), { code: "invalid" });
+  }
+  for (const options of ["waiting", { jobId: "a" }]) {
+    await rejects(db.queue("jobs").purge(options as object), { code: "invalid" });
+  }
+  throws(() => db.atomic().ack({ id: "a" } as never), { code: "invalid" });
   equal(asked.length, 0);
 });

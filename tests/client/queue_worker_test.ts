@@ -1,14 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import type { AnkyloError } from "../../client/mod.ts";
+import { getEventListeners } from "node:events";
+import type { AnkyloError, Job } from "../../client/mod.ts";
 import { sleep } from "../../client/time.ts";
-import { abortOf, inVirtualWorld, unreachable } from "./virtual_world.ts";
-
-async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  for (let count = 0; !await isSo(); count++) {
-    ok(count < 1_000, "it never happens");
-    await sleep(100);
-  }
-}
+import { abortOf, inVirtualWorld, unreachable, until } from "./virtual_world.ts";
 
 Deno.test("a worker runs up to its concurrency, and extends jobs that outlast their lease", () =>
   inVirtualWorld(async ({ join }) => {
@@ -64,22 +58,19 @@ Deno.test("a partitioned worker's signal aborts before the redelivery, and it re
     member.network = store;
     await other.add("b");
     await until(() => seen.length > 1);
-    deepEqual([seen, errors.sort()], [["a", "b"], ["unavailable", "unknown"]]);
+    deepEqual([seen, errors.sort()], [["a", "b"], ["unavailable", "unavailable", "unavailable"]]);
   }));
 
 Deno.test("a stop finishes the running jobs and takes no others, and its grace aborts them", () =>
   inVirtualWorld(async ({ join }) => {
     const queue = join().db.queue<number>("jobs");
     await Promise.all([1_000, 3_600_000, 1].map((value) => queue.add(value)));
-    const worker = queue.work(({ value, signal }) => sleep(value, signal), {
-      concurrency: 2,
-      onError() {},
-    });
+    const worker = queue.work(({ value, signal }) => sleep(value, signal), { concurrency: 2 });
     await sleep(100);
     await worker.stop({ grace: "5s" });
     deepEqual((await queue.peek()).map(({ value, tries, reason }) => [value, tries, reason]), [
       [1, 0, undefined],
-      [3_600_000, 1, "The worker is stopping"],
+      [3_600_000, 0, undefined],
     ]);
   }));
 
@@ -125,4 +116,98 @@ Deno.test("an item that arrives after a worker's abort is neither dead nor delay
       await done;
       deepEqual([seen, (await queue.take())?.value], [[], "a"]);
     }
+  }));
+
+const endings: Record<string, (job: Job) => unknown> = {
+  returns: ({ signal }) => abortOf(signal),
+  throws: ({ signal }) => sleep(60_000, signal),
+  "gives up": ({ signal, release }) => abortOf(signal).then(() => release({ dead: true })),
+  "ignores the signal": () => sleep(60_000),
+};
+
+for (const [ending, handler] of Object.entries(endings)) {
+  Deno.test(`an aborted job keeps its attempt if its handler ${ending}`, () =>
+    inVirtualWorld(async ({ join }) => {
+      for (const cause of ["grace", "signal", "close"]) {
+        const [{ db, asked }, other] = [join(), join().db.queue(cause)];
+        await other.add("a", { attempts: 1, backoff: "1h" });
+        const aborter = new AbortController();
+        const errors: unknown[] = [];
+        const worker = db.queue(cause).work(handler, {
+          concurrency: 2,
+          signal: aborter.signal,
+          onError: (error) => errors.push(error),
+        });
+        await sleep(100);
+        const startMs = performance.now();
+        if (cause === "signal") aborter.abort();
+        await (cause === "close" ? db[Symbol.asyncDispose]() : worker.stop({ grace: "200ms" }));
+        ok(performance.now() - startMs < 1_200);
+        const requestCount = asked.length;
+        equal((await other.take({ lease: "1h" }))?.tries, 1);
+        await worker.done;
+        deepEqual([errors, asked.length, (await other.stats()).leased], [[], requestCount, 1]);
+      }
+    }));
+}
+
+Deno.test("a stop returns on time during an outage, and releases the job after it", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    const queue = member.db.queue("jobs");
+    await queue.add("a");
+    const worker = queue.work(() => sleep(60_000));
+    await sleep(9_000);
+    member.network = unreachable;
+    await worker.stop({ grace: "2s" });
+    await worker[Symbol.asyncDispose]();
+    ok(performance.now() < 12_000);
+    member.network = store;
+    equal((await queue.take({ wait: "2s" }))?.tries, 1);
+    await worker.done;
+    ok(performance.now() >= 60_000);
+  }));
+
+Deno.test("a handler that returns because its lease was not extended is not acknowledged", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    for (const readsSignal of [true, false]) {
+      const member = join();
+      const queue = member.db.queue(`jobs-${readsSignal}`, { backoff: "1h" });
+      await queue.add("a");
+      const worker = queue.work(async (job) => {
+        member.network = unreachable;
+        await (readsSignal ? abortOf(job.signal) : sleep(2_800));
+        member.network = store;
+      }, { lease: "3s", onError() {} });
+      await sleep(100);
+      await worker.stop();
+      equal((await queue.stats()).delayed, readsSignal ? 1 : 0);
+    }
+  }));
+
+Deno.test("an aborted last attempt is requeued on a server that lacks interrupted releases", () =>
+  inVirtualWorld(async ({ join, store }) => {
+    const member = join();
+    const refusal = { code: "invalid_request", field: "interrupted" };
+    member.network = (input, init) =>
+      String(init?.body).includes("interrupted")
+        ? Promise.resolve(Response.json(refusal, { status: 400 }))
+        : store(input, init);
+    const queue = member.db.queue("jobs", { attempts: 1 });
+    await queue.add("a");
+    const worker = queue.work(({ signal }) => abortOf(signal));
+    await sleep(100);
+    await worker.stop({ grace: "1ms" });
+    equal((await queue.take())?.value, "a");
+  }));
+
+Deno.test("workers that share a signal add one listener to it", () =>
+  inVirtualWorld(async ({ join }) => {
+    const queue = join().db.queue("jobs");
+    const aborter = new AbortController();
+    const { signal } = aborter;
+    const workers = Array.from({ length: 12 }, () => queue.work(() => {}, { signal }));
+    equal(getEventListeners(signal, "abort").length, 1);
+    aborter.abort();
+    await Promise.all(workers.map(({ done }) => done));
   }));

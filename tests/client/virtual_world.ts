@@ -3,8 +3,10 @@
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { type Client, connect } from "../../client/mod.ts";
+import { sleep } from "../../client/time.ts";
 import { recorded, virtualTime } from "./stand_ins.ts";
 
 /** A client whose network a test controls. */
@@ -46,6 +48,14 @@ export async function inVirtualWorld(test: (world: World) => Promise<void>): Pro
     );
   } finally {
     Date.now = now;
+  }
+}
+
+/** Lets virtual time pass until a condition holds. */
+export async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
+  for (let count = 0; !await isSo(); count++) {
+    ok(count < 1_000, "it never happens");
+    await sleep(100);
   }
 }
 

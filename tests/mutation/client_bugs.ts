@@ -148,4 +148,25 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "found",
     tests: ["tests/client/transaction_ranges_test.ts"],
   },
+  {
+    name: "a commit does not wait for an extension in flight",
+    file: "client/queue_delivery.ts",
+    find: "if (earlier.length > 0) await",
+    replace: "if (false) await",
+    tests: ["tests/client/queue_delivery_test.ts"],
+  },
+  {
+    name: "a commit ignores an extension with an unknown outcome",
+    file: "client/queue_delivery.ts",
+    find: "all.filter((one) => one.#extension)",
+    replace: "all.slice(0, 0)",
+    tests: ["tests/client/queue_delivery_test.ts"],
+  },
+  {
+    name: "a worker counts the attempt of a job that it aborted",
+    file: "client/queue_job.ts",
+    find: "{ interrupted: true, reason,",
+    replace: "{ reason,",
+    tests: ["tests/client/queue_worker_test.ts"],
+  },
 ];

@@ -1,0 +1,194 @@
+/**
+ * A worker's run of one job: it calls the handler, extends the lease meanwhile, and then settles the delivery.
+ *
+ * The first rule that applies decides:
+ *
+ * 1. A commit of the handler has acknowledged the job: nothing is left to do.
+ * 2. The worker has aborted the job: it is released without counting the attempt.
+ * 3. The handler threw, called `release`, or may have returned with its work undone: the job is released.
+ * 4. The job is acknowledged.
+ *
+ * @module
+ */
+import type { Timed } from "./connection.ts";
+import { AnkyloError } from "./errors.ts";
+import type { QueueCalls } from "./queue_calls.ts";
+import { deliveries, Delivery, type DeliveryObserver } from "./queue_delivery.ts";
+import { elapsedMs, type Instant, instant, Renewal } from "./renewal.ts";
+import { now, sleep } from "./time.ts";
+import type { Duration, Job, Key, LeasedItem, Releasing } from "./types.ts";
+import { parse } from "./wire.ts";
+
+/** What the jobs of one worker share. */
+export interface JobContext {
+  readonly calls: QueueCalls;
+  /** The queue's name and schema. */
+  readonly key: Key;
+  readonly handler: (job: Job) => unknown;
+  readonly lease: Duration;
+  readonly leaseMs: number;
+  report(error: unknown, job?: Job): void;
+  /** Called once for each job, when the worker has no further request to send for it. */
+  onSettled(): void;
+}
+
+/** An acknowledgment is retried for the length of the lease, within these bounds. */
+const settleMsMin = 10_000;
+const settleMsMax = 60_000;
+/** Time for an aborted handler to end before other workers can get its job. */
+const cleanupMs = 250;
+/** Time for the release of an aborted job. Closing the client waits for it. */
+const giveBackMs = 5_000;
+
+/** Returns an error as the reason of a release. */
+export function reasonOf(error: unknown): string {
+  try {
+    return String((error as Error | undefined)?.message || error);
+  } catch {
+    return "unknown error";
+  }
+}
+
+/** Call `handle` and then `settle`. `interrupt` may come before or during `handle`. */
+export class JobRun implements DeliveryObserver {
+  readonly #context: JobContext;
+  readonly #item: LeasedItem;
+  readonly #delivery: Delivery;
+  #renewal: Renewal | undefined;
+  /** Cancels the latest extension. */
+  #extending: AbortController | undefined;
+  /** Ends the wait for an aborted handler. */
+  #cleanup: AbortController | undefined;
+  #job: Job | undefined;
+  #release: Releasing | undefined;
+  /** A handler that never obtained its signal cannot have been cut short by it. */
+  #hasReadSignal = false;
+  #hasEnded = false;
+
+  constructor(context: JobContext, item: LeasedItem) {
+    this.#context = context;
+    this.#item = item;
+    this.#delivery = new Delivery(context.calls, item, this);
+  }
+
+  /** Runs the handler. Never rejects. @param since When the take was sent. */
+  async handle(since: Instant): Promise<void> {
+    const { calls, key, handler, leaseMs } = this.#context;
+    const delivery = this.#delivery;
+    try {
+      // After a slow take, too little of the lease may be certain.
+      if (!delivery.isInterrupted && elapsedMs(since) > leaseMs / 2) {
+        since = instant();
+        await this.#extend({});
+      }
+      if (delivery.isInterrupted) return;
+      const renew = (options: Timed) => this.#extend(options);
+      this.#renewal = new Renewal(calls.connection, { ttlMs: leaseMs, since, graceMs: 0, renew });
+      const { signal } = this.#renewal;
+      const value = await parse(key, this.#item.value);
+      signal.throwIfAborted();
+      await handler(this.#job = this.#jobOf(value, signal));
+      if (!delivery.isInterrupted && !delivery.isAcknowledged) this.#checkFinished(signal);
+    } catch (error) {
+      this.#release = { reason: reasonOf(error), ...this.#release };
+      if (!this.#isInterruption(error)) this.#context.report(error, this.#job);
+    } finally {
+      this.#hasEnded = true;
+      this.#cleanup?.abort();
+      void this.#renewal?.stop();
+    }
+  }
+
+  /** Acknowledges or releases the delivery, unless `interrupt` does. Never rejects. */
+  async settle(): Promise<void> {
+    const delivery = this.#delivery;
+    if (delivery.isInterrupted) return;
+    const endsAt = now() + Math.max(settleMsMin, Math.min(this.#context.leaseMs, settleMsMax));
+    try {
+      if (delivery.isAcknowledged) return;
+      if (this.#release) await delivery.release({ ...this.#release, endsAt });
+      else if (delivery.hasUnresolvedCommit) await this.#releaseUncommitted(endsAt);
+      else if (!await delivery.ack({ endsAt })) {
+        const message = "Cannot acknowledge the item: it was redelivered or cancelled";
+        throw new AnkyloError("gone", message, { code: "not_found" });
+      }
+    } catch (error) {
+      this.#context.report(error, this.#job);
+    } finally {
+      this.#context.onSettled();
+    }
+  }
+
+  /** Aborts the handler's signal, stops extending, and releases the job even if the handler continues. */
+  interrupt(reason: unknown): void {
+    if (this.#hasEnded || this.#delivery.isInterrupted) return;
+    this.#delivery.isInterrupted = true;
+    this.#extending?.abort(reason);
+    this.#renewal?.lose(reason);
+    const { calls, report, onSettled } = this.#context;
+    calls.connection.during(() => this.#giveBack())
+      .catch((error) => report(error, this.#job)).finally(onSettled);
+  }
+
+  onAcknowledged(): void {
+    void this.#renewal?.stop();
+  }
+
+  onLost(error: AnkyloError): void {
+    this.#renewal?.lose(error);
+  }
+
+  #jobOf(value: unknown, signal: AbortSignal): Job {
+    const { jobId, tries, reason } = this.#item;
+    const onRead = () => this.#hasReadSignal = true;
+    const job: Job = {
+      jobId,
+      value,
+      tries,
+      reason,
+      get signal() {
+        onRead();
+        return signal;
+      },
+      release: (options = {}) => void (this.#release = options),
+    };
+    deliveries.set(job, this.#delivery);
+    return job;
+  }
+
+  #extend(options: Timed): Promise<string> {
+    const { signal } = this.#extending = new AbortController();
+    return this.#delivery.extend(this.#context.lease, { ...options, signal });
+  }
+
+  /** Throws if the handler may have returned early because its lease was not renewed. */
+  #checkFinished(signal: AbortSignal): void {
+    // Unlike `aborted`, `reason` does not check the deadline, so it tells what the handler can have seen.
+    if (this.#hasReadSignal && !this.#release && signal.reason !== undefined) throw signal.reason;
+  }
+
+  /** Returns true for an error that only passes on the worker's own abort. */
+  #isInterruption(error: unknown): boolean {
+    if (!this.#delivery.isInterrupted) return false;
+    const reason = this.#renewal?.signal.reason;
+    return !this.#job || error === reason || (error as Error | undefined)?.cause === reason;
+  }
+
+  /** A plain acknowledgment could end the job without the effects of its commit. */
+  async #releaseUncommitted(endsAt: number): Promise<void> {
+    const reason = "The handler returned before its commit had succeeded";
+    if (await this.#delivery.release({ reason, endsAt })) {
+      throw new AnkyloError("unavailable", reason, { code: "not_committed" });
+    }
+  }
+
+  /** A commit in flight ends first, and leaves nothing to release if it succeeds. */
+  async #giveBack(): Promise<void> {
+    if (this.#renewal) {
+      this.#cleanup = new AbortController();
+      await sleep(cleanupMs, this.#cleanup.signal).catch(() => {});
+    }
+    const { reason } = this.#item;
+    await this.#delivery.release({ interrupted: true, reason, endsAt: now() + giveBackMs });
+  }
+}
