@@ -247,6 +247,8 @@ class MemoryStore {
   }
 
   #transact({ checks = [], reads = [], mutations = [], label }: Record<string, Fields[]>): Fields {
+    // A lost delivery is reported before failed checks.
+    const { writes, enqueued } = this.queues.expand(mutations);
     const failedChecks = checks.flatMap((check, at) => this.#holds(check) ? [] : [at]);
     if (failedChecks.length > 0) {
       const detail = `Cannot commit: ${failedChecks.length} of the checks failed`;
@@ -257,7 +259,6 @@ class MemoryStore {
       return value === undefined ? null : { key, ...value };
     });
     const results: unknown[] = [];
-    const { writes, enqueued } = this.queues.expand(mutations);
     const versionstamp = this.#commit((version) => {
       const after = new Map<string, Change[1]>();
       for (const mutation of writes) {

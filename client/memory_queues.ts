@@ -73,7 +73,8 @@ export class MemoryQueues {
       if (mutation.jobId !== undefined && !live.has(prefix)) {
         live.set(prefix, this.#liveIds(prefix));
       }
-      const existing = live.get(prefix)?.get(jobId);
+      const holder = live.get(prefix)?.get(jobId);
+      const existing = acks.some((one) => keyOf(one) === prefix + holder) ? undefined : holder;
       live.get(prefix)?.set(jobId, existing ?? id);
       enqueued.ids.push(existing ?? id);
       enqueued.jobIds.push(jobId);
@@ -163,13 +164,15 @@ export class MemoryQueues {
   #release(prefix: string, release: Fields): Fields {
     const { id: held, reason, delay, dead: givesUp, interrupted } = release;
     const item = this.#held(prefix + held);
-    const isDead = givesUp === true || (!interrupted && this.#isLastAttempt(prefix, item));
+    const isDead = !interrupted && (givesUp === true || this.#isLastAttempt(prefix, item));
     const backoffMs = interrupted ? 0 : this.#pausesOf(prefix, item)[item.tries - 1] ?? 0;
     const pauseMs = delay === undefined ? backoffMs : msOf(delay, 30 * dayMs);
     const due = this.#now() + (isDead ? 0 : pauseMs * 1_000);
     const tries = isDead ? 0 : Math.max(0, item.tries - (interrupted ? 1 : 0));
     const id = (isDead ? dead : "") + idOf({ ...item, due, tries });
-    Object.assign(this.#move(item, prefix + id), { reason: reason || undefined, isLeased: false });
+    const terms = this.#move(item, prefix + id);
+    terms.isLeased = false;
+    if (!interrupted || reason !== undefined) terms.reason = reason as string || undefined;
     return { id, dead: isDead, due: timeOf(due) };
   }
 

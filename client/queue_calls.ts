@@ -148,7 +148,7 @@ export class QueueCalls {
       // An older server counts the attempt.
       return this.#release(id, { ...options, interrupted: false, delay: options.delay ?? "0s" });
     });
-    if (options.interrupted && !options.dead && released?.startsWith("dead/")) {
+    if (options.interrupted && released?.startsWith("dead/")) {
       await this.redrive({ ...options, id: released });
     }
     return released !== undefined;

@@ -718,7 +718,7 @@ export interface Releasing {
   readonly delay?: Duration;
   /** Moves the item to the dead-letter queue, whatever attempts it has left. */
   readonly dead?: boolean;
-  /** Does not count the attempt, and skips the backoff. */
+  /** Does not count the attempt, and skips the backoff. Overrides `dead`. */
   readonly interrupted?: boolean;
 }
 

@@ -151,6 +151,18 @@ testBoth("an acknowledgment commits with its effects, or nothing does", async (d
   deepEqual([await db.get("n"), await depthOf(queue)], [1, [0, 0, 0, 0]]);
 });
 
+testBoth(
+  "a commit can acknowledge a job and enqueue its successor with the same ID",
+  async (db) => {
+    const queue = db.queue("jobs");
+    await queue.add(1, { jobId: "a" });
+    const [item] = await queue.take({ limit: 1 });
+    const { jobs } = await db.atomic().enqueue(queue, 2, { jobId: "a" }).ack(item).execute();
+    deepEqual([jobs?.[0].added, (await queue.job("a"))?.value], [true, 2]);
+    await rejects(db.atomic().check("n", { where: [] }).ack(item).commit(), { code: "gone" });
+  },
+);
+
 testBoth("a last attempt survives purges, and an interruption does not count it", async (db) => {
   const queue = db.queue("jobs", { attempts: 1, backoff: "1h" });
   await Promise.all([1, 2, 3, 4, 5].map((value) => queue.add(value)));
