@@ -127,7 +127,7 @@ export class JobRun implements DeliveryObserver {
     this.#renewal?.lose(reason);
     const { calls, report, onSettled } = this.#context;
     calls.connection.during(() => this.#giveBack())
-      .catch((error) => report(error, this.#job)).finally(onSettled);
+      .finally(onSettled).catch((error) => report(error, this.#job));
   }
 
   onAcknowledged(): void {
