@@ -6,11 +6,13 @@
  *   answer  varint length, head as JSON | body
  * head      [method, path and query, headers, id of the body, rank of the audit, id of the request]
  *   answer  [status, headers, id of the body, subject for the audit]
- * http_cancel  the id of a request whose client has disconnected, as decimal digits
+ * http_cancel  the id of a request whose response nobody awaits any more, as decimal digits
  * ```
  *
  * A small body follows its head. A large one, and one without an end, has an id by which the other
  * side reads it piece by piece (`passed_bodies.ts`).
+ *
+ * A request is aborted when its sender cancels it or disconnects. Otherwise a long poll would lease a job to nobody.
  *
  * The same application answers a passed request as one of its own clients: the path is the bytes that
  * the client sent, never a parsed URL, and the query is normalized (`query_encoding.ts`).
@@ -89,7 +91,7 @@ export class PassedRequests {
   readonly #peers: PeerChannel;
   readonly #bodies: PassedBodies;
   /** Requests of other nodes that are being answered, by source and id. */
-  readonly #running = new Map<string, AbortController>();
+  readonly #running = new Map<NodeId, Map<unknown, AbortController>>();
   #lastId = 0;
 
   constructor(config: PassedRequestsConfig) {
@@ -100,8 +102,16 @@ export class PassedRequests {
     this.#bodies = new PassedBodies({ peers, clock, timeouts, idleMs: 2 * streamIdleMs });
     peers.handle(kind, (source, message) => this.#answer(source, message));
     peers.handle(cancelKind, (source, id) => {
-      this.#running.get(`${source} ${decoder.decode(id)}`)?.abort();
+      this.#running.get(source)?.get(Number(decoder.decode(id)))?.abort();
       return Promise.resolve(new Uint8Array(0));
+    });
+    peers.onPeer({
+      down: (source) => {
+        const lost = this.#running.get(source);
+        // The next process of that node uses the same ids again.
+        this.#running.delete(source);
+        lost?.forEach((request) => request.abort());
+      },
     });
   }
 
@@ -109,6 +119,7 @@ export class PassedRequests {
    * Sends a request once. Resolves as soon as the answer begins.
    *
    * @param options.name That under which a write is remembered.
+   * @param options.signal Cancels the request, in place of the client's signal. The response is still returned.
    * @param options.onEnd Called once the answer has ended.
    * @throws As `PeerChannel.call` does. `onEnd` is not called then.
    */
@@ -119,6 +130,7 @@ export class PassedRequests {
       readonly body?: Uint8Array<ArrayBuffer> | null;
       readonly name?: string;
       readonly isInDoubt?: boolean;
+      readonly signal?: AbortSignal;
       onEnd?(): void;
     } = {},
   ): Promise<Response> {
@@ -140,26 +152,42 @@ export class PassedRequests {
     const id = ++this.#lastId;
     const head = [request.method, target, [...headers], bodyId, exchange.auditRank, id] as const;
     const message = encode(head, isWhole ? body : null);
-    const unwatch = this.#cancelOnDisconnect(nodeId, id, request);
+    const unwatch = options.signal === undefined
+      ? this.#cancelOnDisconnect(nodeId, id, request)
+      : this.#cancelOnAbort(nodeId, id, options.signal);
     try {
       const deadlineMs = clock.monotonicMs() + leftMs + graceMs;
       const answer = await this.#peers.call(nodeId, kind, message, { deadlineMs });
       return this.#response(nodeId, answer, { exchange, onEnd });
+    } catch (error) {
+      // The loss of the bulk connection fails a call without disconnecting the nodes.
+      if (this.#peers.isConnected(nodeId)) this.#cancel(nodeId, id);
+      throw error;
     } finally {
       unwatch();
       if (bodyId !== 0) this.#bodies.end(bodyId);
     }
   }
 
+  #cancel(nodeId: NodeId, id: number): void {
+    const deadlineMs = this.#config.context.clock.monotonicMs() + graceMs;
+    this.#peers.call(nodeId, cancelKind, encoder.encode(`${id}`), { deadlineMs })
+      .catch(() => undefined);
+  }
+
+  /** Cancels a request when a signal aborts, until the returned function is called. */
+  #cancelOnAbort(nodeId: NodeId, id: number, signal: AbortSignal): () => void {
+    const cancel = (): void => this.#cancel(nodeId, id);
+    // The cancellation must follow the request.
+    if (signal.aborted) queueMicrotask(cancel);
+    else signal.addEventListener("abort", cancel);
+    return () => signal.removeEventListener("abort", cancel);
+  }
+
   /** Tells the other node if the client disconnects, until the returned function is called. */
   #cancelOnDisconnect(nodeId: NodeId, id: number, request: Request): () => void {
-    const { timeouts, context: { clock } } = this.#config;
-    const cancel = (): void => {
-      const deadlineMs = clock.monotonicMs() + graceMs;
-      this.#peers.call(nodeId, cancelKind, encoder.encode(`${id}`), { deadlineMs }).catch(() =>
-        undefined
-      );
-    };
+    const { timeouts } = this.#config;
+    const cancel = (): void => this.#cancel(nodeId, id);
     let signal: AbortSignal | undefined;
     // A signal is costly, so only a request that lasts until the next tick is watched.
     const watching: TimeLimited = {
@@ -227,10 +255,14 @@ export class PassedRequests {
         : this.#bodies.receive(source, bodyId as number, { endsAtClosing: false }),
     });
     request.auditRank = auditRank as number;
-    const key = `${source} ${requestId}`;
-    this.#running.set(key, cancelled);
+    let running = this.#running.get(source);
+    if (running === undefined) this.#running.set(source, running = new Map());
+    // An older node sends no id.
+    const key = requestId ?? cancelled;
+    running.set(key, cancelled);
+    if (!this.#peers.isConnected(source)) cancelled.abort();
     const response = await Promise.try(() => this.#config.answer(request))
-      .finally(() => this.#running.delete(key));
+      .finally(() => running.delete(key));
     const { status } = response;
     const answerHeaders = passedHeaders(response.headers);
     const sizeBytes = response.headers.get("content-length");

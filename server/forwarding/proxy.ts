@@ -16,6 +16,7 @@
  *  1. A request is passed on once: the node that gets it answers it or refuses it.
  *  2. A request is answered once, and a write without an `Idempotency-Key` reaches one node.
  *  3. Once an attempt may have been applied, no refusal of a later one reaches the client.
+ *  4. A long poll is cancelled on the other node as soon as this node stops waiting for it.
  *
  * @module
  */
@@ -190,7 +191,7 @@ export class Proxy {
     }
     passed.isLeaderless = false;
     try {
-      return await this.#attempt(passed);
+      return await this.#attemptCancellable(passed);
     } catch (error) {
       const nowMs = clock.monotonicMs();
       // A node that held the request until it stopped or was lost has served it until now.
@@ -200,8 +201,31 @@ export class Proxy {
     }
   }
 
+  /** Asks one node, and cancels the poll if the attempt fails, the client or its token goes, or this node stops. */
+  async #attemptCancellable(passed: Passed): Promise<Response | undefined> {
+    const { timeouts, caller, request: { signal } } = passed.exchange;
+    const { closing } = this.#config.context;
+    const cancellation = new AbortController();
+    const cancel = (): void => cancellation.abort();
+    const waiting: TimeLimited = { kind: "passed stream", endsAtMs: Infinity, onTimeout: cancel };
+    timeouts.add(waiting, caller);
+    signal.addEventListener("abort", cancel);
+    if (signal.aborted) cancel();
+    try {
+      // A job that was leased before the cancellation arrived still reaches its worker.
+      const response = await this.#attempt(passed, cancellation.signal);
+      const isEmpty = response?.status === 204 || response?.status === 304;
+      if (!isEmpty || !closing.aborted) return response;
+      throw new RequestError("stopping", "Cannot wait for a change: the server is stopping");
+    } finally {
+      cancel();
+      timeouts.remove(waiting);
+      signal.removeEventListener("abort", cancel);
+    }
+  }
+
   /** Asks one node. @returns `undefined` if that is this node. */
-  async #attempt(passed: Passed): Promise<Response | undefined> {
+  async #attempt(passed: Passed, signal?: AbortSignal): Promise<Response | undefined> {
     const { traits, exchange, body, name, effect, troubles, isInDoubt } = passed;
     const { context: { cluster, clock, config: { nodeName } }, requests } = this.#config;
     const shard = traits.hasKeyInPath && cluster.shardMap.count > 1
@@ -219,7 +243,8 @@ export class Proxy {
     if (node.name === nodeName) return undefined;
     const onEnd = this.#nodes.begin(node);
     const sentAtMs = clock.monotonicMs();
-    const answering = requests.send(node.nodeId, exchange, { body, name, isInDoubt, onEnd });
+    const options = { body, name, isInDoubt, signal, onEnd };
+    const answering = requests.send(node.nodeId, exchange, options);
     try {
       const isReplaceable = leader !== undefined && shard === undefined && effect !== "once";
       const answer =

@@ -144,6 +144,7 @@ export async function inTime<Result>(
   };
   signal.addEventListener("abort", end);
   timeouts.add(waiting, caller);
+  if (signal.aborted) end();
   try {
     return await Promise.race([waited, ended]);
   } finally {

@@ -26,6 +26,7 @@ export interface Sent {
   readonly target: string;
   readonly headers: Headers;
   readonly body: string;
+  readonly signal: AbortSignal;
 }
 
 /** Answers for another node. */
@@ -57,9 +58,10 @@ export class Forwarding {
         context: { peers: this.channels[id - 1], clock: this.clock, config: appConfig() },
         timeouts: this.#timeouts,
         answer: async (request) => {
-          const { method, url, headers } = request;
+          const { method, url, headers, signal } = request;
           const target = url.slice("http://peer".length);
-          const sent = { to: `node${id}`, method, target, headers, body: await request.text() };
+          const body = await request.text();
+          const sent = { to: `node${id}`, method, target, headers, body, signal };
           this.sent.push(sent);
           return await answer(sent, this.sent.length);
         },

@@ -15,7 +15,7 @@ import { Forwarding } from "./forwarding_fixture.ts";
 async function openPair() {
   const clock = new FlowingClock();
   const hub = new MemoryHub(clock);
-  const closing = new AbortController();
+  const closings = [new AbortController(), new AbortController()];
   const database = new MemoryDatabase(clock);
   const open = async (nodeId: number, holdsData: boolean) => {
     const peers: PeerChannel = channelOver(hub.transport(`n${nodeId}`), clock);
@@ -34,7 +34,7 @@ async function openPair() {
       clock,
       logger: silentLogger,
       config: appConfig({ nodeName: `node${nodeId}` }),
-      closing: closing.signal,
+      closing: closings[nodeId - 1].signal,
       onFatal(error) {
         throw error;
       },
@@ -50,8 +50,10 @@ async function openPair() {
     clusters: { router: router.cluster, data: data.cluster },
     database,
     clock,
+    routerPeers: router.peers,
+    stopRouter: () => closings[0].abort(),
     async [Symbol.asyncDispose]() {
-      closing.abort();
+      for (const closing of closings) closing.abort();
       await Promise.all([router.peers.close(), data.peers.close()]);
       await clock.halt();
     },
@@ -232,4 +234,58 @@ Deno.test("a forwarded request ends once the router's client disconnects", async
   client.abort();
   await polling;
   equal(pair.clock.monotonicMs() - startMs < 100_000, true);
+});
+
+type Pair = Awaited<ReturnType<typeof openPair>>;
+
+const pollEndings: Record<string, (pair: Pair) => unknown> = {
+  "loses its connection": (pair) => pair.routerPeers.close(),
+  "begins to stop": (pair) => pair.stopRouter(),
+};
+
+for (const [event, cause] of Object.entries(pollEndings)) {
+  Deno.test(`no job is leased to the poll of a router that ${event}`, async () => {
+    await using pair = await openPair();
+    const polling = pair.router.fetch(raw("/v1/queue/q/take?wait=200s", { method: "POST" }));
+    await pair.clock.sleep(100);
+    await cause(pair);
+    await pair.clock.sleep(100);
+    await pair.data.fetch(raw("/v1/queue/q", { method: "POST", body: "job" }));
+    await pair.clock.sleep(100);
+    equal((await (await pair.data.fetch(raw("/v1/queue/q"))).json()).ready, 1);
+    equal((await polling).ok, false);
+  });
+}
+
+Deno.test("a router that stops refuses the reads that wait through it", async () => {
+  await using pair = await openPair();
+  const polling = pair.router.fetch(raw("/v1/kv/absent?wait=200s"));
+  await pair.clock.sleep(100);
+  pair.stopRouter();
+  await problem(await polling, 503, "stopping");
+});
+
+Deno.test("a poll whose client has gone before it waits takes no later job", async () => {
+  await using pair = await openPair();
+  const init = { method: "POST", signal: AbortSignal.abort() };
+  const polling = pair.data.fetch(raw("/v1/queue/q/take?wait=200s", init));
+  await pair.clock.sleep(100);
+  await pair.data.fetch(raw("/v1/queue/q", { method: "POST", body: "job" }));
+  equal((await polling).status, 204);
+});
+
+Deno.test("a poll is cancelled on a former leader when it is sent to the new one", async () => {
+  await using forwarding = await Forwarding.open(async ({ to, signal }) => {
+    if (to === "node2") await new Promise((resolve) => signal.addEventListener("abort", resolve));
+    return new Response(null, { status: 204 });
+  });
+  const polling = forwarding.app.fetch(raw("/v1/kv/k?wait=200s"));
+  await forwarding.clock.sleep(100);
+  forwarding.cluster.lead(3);
+  equal((await polling).status, 204);
+  await forwarding.clock.sleep(100);
+  deepEqual(
+    forwarding.sent.map(({ to, signal }) => [to, signal.aborted]),
+    [["node2", true], ["node3", false]],
+  );
 });
