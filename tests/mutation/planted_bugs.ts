@@ -638,7 +638,7 @@ export const nodeBugs: readonly PlantedBug[] = [
   },
   {
     name: "one Ctrl-C, which comes twice, cuts the stop short",
-    file: "server/cli/cluster/serve_verb.ts",
+    file: "server/cli/support/signals.ts",
     find: "nowMs - this.#firstMs <= sameSignalMsMax",
     replace: "nowMs === this.#firstMs",
     tests: ["tests/server/cli/cluster/serve_verb_test.ts"],

@@ -17,6 +17,7 @@ import type { CliIo } from "../cli_io.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { printJson } from "../support/output.ts";
 import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
+import { onSignals } from "../support/signals.ts";
 import { clientOf, duration, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 import { printNotRestored } from "./restore_into_cluster.ts";
 
@@ -106,11 +107,8 @@ async function run(io: CliIo, options: SwitchoverOptions): Promise<void> {
     });
   }
   if (options.yes !== true && progress !== "done") confirm(io, successor);
-  const interrupt = (): void => interruption.abort();
-  for (const signal of signals) Deno.addSignalListener(signal, interrupt);
-  const result = await procedure.switchOver(plan).finally(() => {
-    for (const signal of signals) Deno.removeSignalListener(signal, interrupt);
-  });
+  const listeners = onSignals(signals, () => interruption.abort());
+  const result = await procedure.switchOver(plan).finally(() => listeners[Symbol.dispose]());
   for (const warning of result.warnings) io.writeError(`warning: ${warning}\n`);
   const { pauseMs = null, notRestored } = result;
   printNotRestored(io, notRestored);

@@ -11,6 +11,7 @@ import { fileURLToPath } from "node:url";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
+import { onSignals } from "../support/signals.ts";
 import { wholeNumber, withExamples } from "../support/verb_options.ts";
 import { settingBounds, settingDefault } from "../../config/settings.ts";
 import { defaultPort } from "../../config/values.ts";
@@ -176,16 +177,8 @@ function stopOnSignal(nodes: readonly LocalNode[]): Stopping {
     resolve();
     stopAll(nodes);
   };
-  Deno.addSignalListener("SIGINT", stop);
-  Deno.addSignalListener("SIGTERM", stop);
-  return {
-    asked: promise,
-    isAsked: () => isAsked,
-    release: () => {
-      Deno.removeSignalListener("SIGINT", stop);
-      Deno.removeSignalListener("SIGTERM", stop);
-    },
-  };
+  const listeners = onSignals(["SIGINT", "SIGTERM"], stop);
+  return { asked: promise, isAsked: () => isAsked, release: () => listeners[Symbol.dispose]() };
 }
 
 function stopAll(nodes: readonly LocalNode[]): void {

@@ -29,6 +29,7 @@ import { createServer, type HostParts, type Server } from "../../mod.ts";
 import { CliError, exitCodes, oneLine } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { type OutputForm, printJson, printTable } from "../support/output.ts";
+import { StopPatience } from "../support/signals.ts";
 import { withExamples, withOutput } from "../support/verb_options.ts";
 
 /** Options of `runServer`. */
@@ -188,22 +189,6 @@ export async function runServer(options: RunOptions): Promise<number> {
     for (const [signal, listener] of listeners) Deno.removeSignalListener(signal, listener);
     globalThis.removeEventListener("unhandledrejection", onRejection);
     globalThis.removeEventListener("error", onError);
-  }
-}
-
-const sameSignalMsMax = 1_000;
-
-/**
- * Tells a user who does not want to wait from one Ctrl-C that comes twice: the terminal sends it to all its
- * processes, and `deno task` passes it on.
- */
-export class StopPatience {
-  #firstMs: number | undefined;
-
-  /** Takes a signal to stop. @returns `false` if the process should end at once. */
-  lasts(nowMs: number): boolean {
-    this.#firstMs ??= nowMs;
-    return nowMs - this.#firstMs <= sameSignalMsMax;
   }
 }
 

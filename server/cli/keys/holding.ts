@@ -3,32 +3,78 @@
  *
  * @module
  */
-import { type Client, connect, type Holding } from "../../../client/mod.ts";
+import type { Command } from "commander";
+import { type Client, connect, type Duration, type Holding } from "../../../client/mod.ts";
 import { trustingFetch } from "../../wire/trusting_fetch.ts";
 import type { CliIo } from "../cli_io.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
-import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";
+import { onSignals, StopPatience } from "../support/signals.ts";
+import { clientOf, duration, type ServerVerbOptions } from "../support/verb_options.ts";
+import type { Interruption } from "./supervised_command.ts";
 
-const signals: readonly Deno.Signal[] = ["SIGINT", "SIGTERM", "SIGHUP"];
+/** Options of the commands that supervise a command. */
+export interface StopOptions {
+  readonly stopTimeout?: Duration;
+}
 
-/** Runs with a client, and a signal that aborts when this process is asked to end. */
+/** The signal for acquiring a lock or a lease. */
+export interface Acquisition extends Disposable {
+  readonly signal: AbortSignal;
+  /** Stops following the interruption, so that the signal of the lock or lease reports only its loss. */
+  detach(): void;
+}
+
+/** Adds `--stop-timeout`. */
+export function withStopTimeout(command: Command): Command {
+  return command.option(
+    "--stop-timeout <duration>",
+    "time that the command gets to exit after SIGTERM or Ctrl-C (default: no limit)",
+    duration,
+  );
+}
+
+/** Runs with a client, and the requests to end this process. */
 export async function withClient(
   io: CliIo,
   options: ServerVerbOptions,
-  run: (db: Client, signal: AbortSignal) => Promise<number>,
+  run: (db: Client, interruption: Interruption) => Promise<number>,
 ): Promise<number> {
   const { urls, token, ca } = clientOf(io, options);
   const { fetch: send, close } = trustingFetch(ca);
   const ending = new AbortController();
+  const interruption = { signal: ending.signal, isRepeated: false };
+  const patience = new StopPatience();
   const end = () =>
     ending.abort(new CliError("interrupted", "", { exitCode: exitCodes.interrupted }));
-  for (const signal of signals) Deno.addSignalListener(signal, end);
   try {
+    using _requests = onSignals(["SIGINT", "SIGTERM"], () => {
+      interruption.isRepeated = !patience.lasts(performance.now());
+      end();
+    });
+    using _hangUp = onSignals(["SIGHUP"], end);
     await using db = connect(urls, { token, fetch: (url, init = {}) => send(String(url), init) });
-    return await run(db, ending.signal);
+    return await run(db, interruption);
   } finally {
-    for (const signal of signals) Deno.removeSignalListener(signal, end);
     close();
+  }
+}
+
+/** Returns a signal that aborts with an interruption, until it is detached. */
+export function beginAcquisition({ signal }: Interruption): Acquisition {
+  const acquisition = new AbortController();
+  const abort = (): void => acquisition.abort(signal.reason);
+  const detach = (): void => signal.removeEventListener("abort", abort);
+  signal.addEventListener("abort", abort);
+  if (signal.aborted) abort();
+  return { signal: acquisition.signal, detach, [Symbol.dispose]: detach };
+}
+
+/** Tells the user why this process has not exited yet. */
+export function reportSlowShutdown(io: CliIo, [program]: readonly string[]): void {
+  try {
+    io.writeError(`waiting for ${program} and its children to exit; signal again to kill them\n`);
+  } catch {
+    // The terminal may be closed.
   }
 }
 

@@ -17,12 +17,20 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-import { endWith, lossOf, withClient } from "./holding.ts";
+import {
+  beginAcquisition,
+  endWith,
+  lossOf,
+  reportSlowShutdown,
+  type StopOptions,
+  withClient,
+  withStopTimeout,
+} from "./holding.ts";
 import { graceOf, runSupervised } from "./supervised_command.ts";
 
 type Pair = readonly [key: string, value: string];
 
-interface RunOptions extends ServerVerbOptions {
+interface RunOptions extends ServerVerbOptions, StopOptions {
   readonly ttl: Duration;
   readonly put?: readonly Pair[];
   readonly json?: boolean;
@@ -81,12 +89,12 @@ export function addLease(program: Command, io: CliIo): void {
       const lease = await clientOf(io, options).json(pathOf(id), { method: "DELETE" });
       await (options.output === "json" ? printJson(io, lease) : io.write("revoked\n"));
     });
-  subcommand(
+  withStopTimeout(subcommand(
     "run",
     "--put service/web/1=10.0.0.7:80 -- ./web.sh",
     "run a command while holding a lease, and revoke it afterwards. Exits with the command's " +
       "exit code, and terminates the command and its children if the lease is lost",
-  )
+  ))
     .argument("<command...>", "command to run, after --; it receives the ID in ANKYLO_LEASE")
     .option("--ttl <duration>", "time for which the lease lasts without a renewal", leaseTtl, "10s")
     .option("--put <key=value>", "register this key under the lease; may be repeated", addPair)
@@ -148,7 +156,7 @@ async function runList(io: CliIo, options: ServerVerbOptions): Promise<void> {
 }
 
 async function runKeepAlive(io: CliIo, id: string, options: ServerVerbOptions): Promise<void> {
-  await withClient(io, options, async (db, signal) => {
+  await withClient(io, options, async (db, { signal }) => {
     const lease = await db.lease({ id: givenLease(id) }, { signal });
     await lossOf(untilEnded(lease, signal));
     if (signal.aborted) return exitCodes.done;
@@ -159,15 +167,23 @@ async function runKeepAlive(io: CliIo, id: string, options: ServerVerbOptions): 
 async function runCommand(io: CliIo, command: string[], options: RunOptions): Promise<void> {
   const { ttl, put = [] } = options;
   const entries = put.map((pair) => [pair[0], options.json ? jsonOf(pair) : pair[1]] as const);
-  const exitCode = await withClient(io, options, async (db, signal) => {
+  const exitCode = await withClient(io, options, async (db, interruption) => {
+    using acquisition = beginAcquisition(interruption);
+    const { signal } = acquisition;
     await using lease = await db.lease(ttl, { grace: graceOf(ttl), signal });
     const registration = db.atomic();
     for (const [key, value] of entries) registration.set(key, value, { lease });
     if (entries.length > 0) await registration.commit({ signal: lease.signal });
-    const env = { ANKYLO_LEASE: lease.id };
+    acquisition.detach();
     const held = options.outlastOutages ? untilEnded(lease, signal) : lease;
-    const { code, wasStopped } = await runSupervised(command, held, { ttl, env });
-    if (!wasStopped || signal.aborted) return code;
+    const { code, wasStopped } = await runSupervised(command, held, {
+      ttl,
+      env: { ANKYLO_LEASE: lease.id },
+      interruption,
+      stopTimeout: options.stopTimeout,
+      onSlowShutdown: () => reportSlowShutdown(io, command),
+    });
+    if (!wasStopped) return code;
     throw new CliError(
       "lease_lost",
       `Terminated ${command[0]}: ${lossText(lease.id, held.signal.reason)}`,

@@ -11,8 +11,16 @@ import { AnkyloError, type Duration, type HeldLock } from "../../../client/mod.t
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { CliError, exitCodes } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { endWith, lossOf, withClient } from "./holding.ts";
-import { graceOf, type Outcome, runSupervised } from "./supervised_command.ts";
+import {
+  beginAcquisition,
+  endWith,
+  lossOf,
+  reportSlowShutdown,
+  type StopOptions,
+  withClient,
+  withStopTimeout,
+} from "./holding.ts";
+import { graceOf, type Interruption, type Outcome, runSupervised } from "./supervised_command.ts";
 import { holderOf, ownHolderName } from "./lock_holders.ts";
 import { printJson, visible } from "../support/output.ts";
 import {
@@ -22,7 +30,7 @@ import {
   withServer,
 } from "../support/verb_options.ts";
 
-interface LockOptions extends ServerVerbOptions {
+interface LockOptions extends ServerVerbOptions, StopOptions {
   readonly lease: Duration;
   readonly wait?: Duration;
   readonly prefix: string;
@@ -34,7 +42,7 @@ const retryMs = 1_000;
 /** Adds `lock` and `elect`. */
 export function addLockVerbs(program: Command, io: CliIo): void {
   const withLease = (command: Command) =>
-    withServer(command).option(
+    withStopTimeout(withServer(command)).option(
       "--lease <duration>",
       "time until the lock is released if its holder stops renewing it",
       duration,
@@ -86,15 +94,18 @@ interface LockRequest {
 
 async function runLock(io: CliIo, { name, command, options }: LockRequest): Promise<void> {
   const { lease, wait, prefix, holder = ownHolderName(io) } = options;
-  const exitCode = await withClient(io, options, async (db, signal) => {
+  const exitCode = await withClient(io, options, async (db, interruption) => {
+    using acquisition = beginAcquisition(interruption);
+    const { signal } = acquisition;
     const otherHolder = async () =>
       holderOf(await db.get(prefix + name, { signal }).catch(() => undefined));
     const awaited = io.isErrorTerminal ? await otherHolder() : undefined;
     if (awaited !== undefined) io.writeError(`waiting for the lock, held by ${visible(awaited)}\n`);
     try {
       return await db.lock(name, async (lock) => {
-        const { code, wasStopped } = await runCommand(command, lock, lease);
-        if (!wasStopped || signal.aborted) return code;
+        acquisition.detach();
+        const { code, wasStopped } = await runCommand(io, lock, { command, options, interruption });
+        if (!wasStopped) return code;
         const message = `Terminated ${command[0]}: the lock ${name} was lost`;
         throw new CliError("lock_lost", message);
       }, { lease, grace: graceOf(lease), wait, prefix, holder, signal });
@@ -121,9 +132,11 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
     if (output === "json") await printJson(io, { leading: token !== null, token });
     else await io.write(token === null ? "not leading\n" : `leading ${token}\n`);
   };
-  const exitCode = await withClient(io, options, async (db, signal) => {
+  const exitCode = await withClient(io, options, async (db, interruption) => {
+    const { signal } = interruption;
     while (!signal.aborted) {
       await tell(null);
+      using acquisition = beginAcquisition(interruption);
       try {
         const code = await db.lock(name, async (lock) => {
           await tell(lock.token);
@@ -133,14 +146,15 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
             if (!signal.aborted) await tell(null);
             return undefined;
           }
-          const { code, wasStopped } = await runCommand(command, lock, lease);
-          return wasStopped ? undefined : code;
+          acquisition.detach();
+          const outcome = await runCommand(io, lock, { command, options, interruption });
+          return outcome.wasStopped || signal.aborted ? undefined : outcome.code;
         }, {
           lease,
           grace: command.length > 0 ? graceOf(lease) : undefined,
           prefix,
           holder,
-          signal,
+          signal: acquisition.signal,
         });
         if (code !== undefined) return code;
       } catch (error) {
@@ -156,6 +170,18 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
   endWith(exitCode);
 }
 
-function runCommand(command: readonly string[], lock: HeldLock, ttl: Duration): Promise<Outcome> {
-  return runSupervised(command, lock, { ttl, env: { ANKYLO_LOCK_TOKEN: lock.token } });
+function runCommand(
+  io: CliIo,
+  lock: HeldLock,
+  { command, options, interruption }: Omit<LockRequest, "name"> & {
+    readonly interruption: Interruption;
+  },
+): Promise<Outcome> {
+  return runSupervised(command, lock, {
+    ttl: options.lease,
+    env: { ANKYLO_LOCK_TOKEN: lock.token },
+    interruption,
+    stopTimeout: options.stopTimeout,
+    onSlowShutdown: () => reportSlowShutdown(io, command),
+  });
 }

@@ -7,6 +7,7 @@ import type { Commit } from "../../../client/mod.ts";
 import { CliError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { entryKey, shownKey, storedBytes } from "../support/entry_text.ts";
+import { withInheritedHangUp } from "../support/hang_up.ts";
 
 /**
  * Runs a command to its end, with the value on stdin.
@@ -45,8 +46,9 @@ export async function runForEvent(
 }
 
 function spawn(program: string, options: Deno.CommandOptions): Deno.ChildProcess {
+  const [launcher, ...args] = withInheritedHangUp([program, ...options.args ?? []]);
   try {
-    return new Deno.Command(program, options).spawn();
+    return new Deno.Command(launcher, { ...options, args }).spawn();
   } catch (cause) {
     if (!(cause instanceof Deno.errors.NotFound)) throw cause;
     const message = `Cannot find the program ${

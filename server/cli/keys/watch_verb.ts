@@ -14,6 +14,7 @@ import { shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { type OutputForm, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
+import { onSignals } from "../support/signals.ts";
 import {
   moment,
   rangeClientOf,
@@ -125,23 +126,19 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     onCut: (reason) => io.writeError(`reconnecting: ${reason}\n`),
   });
   let left = options.count ?? Infinity;
-  Deno.addSignalListener("SIGINT", stop);
-  try {
-    for await (const { events } of commits) {
-      const shown = events.slice(0, left);
-      left -= shown.length;
-      if (options.exec === undefined) {
-        await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
-      } else {
-        for (const event of shown) {
-          if (stopping.signal.aborted) return;
-          await runForEvent(io, options.exec, { event, signal: stopping.signal });
-        }
+  using _signals = onSignals(["SIGINT"], stop);
+  for await (const { events } of commits) {
+    const shown = events.slice(0, left);
+    left -= shown.length;
+    if (options.exec === undefined) {
+      await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
+    } else {
+      for (const event of shown) {
+        if (stopping.signal.aborted) return;
+        await runForEvent(io, options.exec, { event, signal: stopping.signal });
       }
-      if (left === 0) break;
     }
-  } finally {
-    Deno.removeSignalListener("SIGINT", stop);
+    if (left === 0) break;
   }
 }
 

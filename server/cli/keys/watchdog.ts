@@ -10,8 +10,9 @@
 
 /**
  * Arguments: the variable, and the seconds between SIGTERM and SIGKILL. Input: the command's process ID, then lines of
- * `in SECONDS` (stop unless another line comes by then), `stop SECONDS` or `leave`. The end of input means stop, and
- * SIGUSR2 means kill. It exits with 3 if it has stopped the command without a line of `stop`.
+ * `in SECONDS` (stop unless another such line comes by then), `term` (only send SIGTERM), `check` (exit if no process
+ * is left, or else print a line), `stop SECONDS` or `leave`. The end of input means stop, and SIGUSR2 means kill.
+ * It exits with 3 if it has stopped the command without a line of `stop`.
  */
 const script = String.raw`
 mark=$1 grace=$2 timer= code=3
@@ -47,7 +48,7 @@ scan() {
 cancel() { while [ -n "$timer" ] && kill $timer; do sleep 0.01; done; timer=; }
 after() {
   cancel
-  (sleep $1 & trap 'kill -KILL $!; wait; exit' TERM; wait $! && kill -$2 $$) &
+  (sleep $1 & trap 'kill -KILL $!; wait; exit' TERM; wait $! && kill -$2 $$) >/dev/null &
   timer=$!
 }
 stop() {
@@ -66,13 +67,15 @@ stop() {
 }
 finish() { trap '' USR1; cancel; kill -TERM -$$; exit $1; }
 late=
-trap : TERM INT HUP
+trap : TERM INT HUP PIPE
 trap 'late=1' USR2
 read -r pids || { pids=; stop; }
 trap stop USR1
 while read -r order seconds; do
   case $order in
     in) after $seconds USR1 ;;
+    term) scan; kill -TERM $pids; kill -CONT $pids ;;
+    check) scan; [ -n "$pids" ] || finish 0; echo ;;
     stop) grace=$seconds code=0; break ;;
     leave) finish 0 ;;
   esac
@@ -91,6 +94,7 @@ export class Watchdog {
   readonly exited: Promise<boolean>;
   readonly #process: Deno.ChildProcess;
   readonly #input: WritableStreamDefaultWriter<Uint8Array>;
+  #isChecking = false;
 
   private constructor(graceMs: number) {
     // The name is unique, so that nested commands carry the marks of all their watchdogs.
@@ -99,13 +103,15 @@ export class Watchdog {
     this.#process = new Deno.Command("sh", {
       args: ["-c", script, "ankylo-watchdog", mark, secondsOf(graceMs)],
       stdin: "piped",
-      stdout: "null",
+      stdout: "piped",
       stderr: "null",
       // Signals for the terminal's foreground group must not reach it.
       detached: true,
     }).spawn();
     this.#input = this.#process.stdin.getWriter();
-    this.exited = this.#process.status.then(({ code }) => code === stoppedCode);
+    const replies = new WritableStream({ write: () => void (this.#isChecking = false) });
+    this.exited = Promise.all([this.#process.status, this.#process.stdout.pipeTo(replies)])
+      .then(([{ code }]) => code === stoppedCode);
   }
 
   /** Starts a watchdog, or returns undefined without a shell or the permission to run it. */
@@ -128,6 +134,18 @@ export class Watchdog {
   /** Stops the command after a delay, unless this is called again before. */
   stopIn(delayMs: number): void {
     this.#send(`in ${secondsOf(delayMs)}`);
+  }
+
+  /** Sends SIGTERM to the command and its descendants, without a time limit. `stopIn` still applies. */
+  terminate(): void {
+    this.#send("term");
+  }
+
+  /** Makes the watchdog exit if the command and its descendants have. */
+  check(): void {
+    // A backlog of checks would delay `stopIn`.
+    if (!this.#isChecking) this.#send("check");
+    this.#isChecking = true;
   }
 
   /** Sends SIGTERM to the command and its descendants, and SIGKILL to those that remain after a time. */

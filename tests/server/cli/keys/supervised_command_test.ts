@@ -84,6 +84,83 @@ Deno.test("a command that the watchdog stops by its own timer counts as stopped"
   });
 });
 
+/** Supervises a `family` that has been interrupted, and whose child still ignores SIGTERM. */
+async function interrupted(tree: ReturnType<typeof family>, stopTimeout?: "1ms") {
+  const [loss, request] = [new AbortController(), new AbortController()];
+  const held = { signal: loss.signal, remainingMs: 600_000 };
+  const interruption = { signal: request.signal, isRepeated: false };
+  const slowness = Promise.withResolvers<void>();
+  const options = { ttl: "1h", env: {}, interruption, stopTimeout } as const;
+  const running = runSupervised(tree.command, held, {
+    ...options,
+    onSlowShutdown: slowness.resolve,
+  });
+  await tree.started();
+  request.abort();
+  await untilPasses(() => ok(tree.living().length <= 1));
+  return { running, held, loss, interruption, isSlow: slowness.promise };
+}
+
+Deno.test(
+  "an interrupted command's children may take their time under a healthy lock",
+  slow,
+  async () => {
+    using tree = family();
+    const { running, isSlow } = await interrupted(tree);
+    // By now, the command of a lost lock would have been killed.
+    await Promise.race([running, isSlow]);
+    equal(tree.living().length, 1);
+    Deno.kill(tree.living()[0], "SIGKILL");
+    deepEqual(await running, { code: 143, wasStopped: false });
+  },
+);
+
+// Guarantee: LCK-2
+Deno.test("a command that loses its lock while it shuts down is killed", slow, async () => {
+  using tree = family();
+  const { running, held, loss } = await interrupted(tree);
+  held.remainingMs = 0;
+  loss.abort();
+  deepEqual(await running, { code: 143, wasStopped: true });
+  deepEqual(tree.living(), []);
+});
+
+Deno.test("a second signal bounds the shutdown of a command", slow, async () => {
+  using tree = family();
+  const { running, interruption } = await interrupted(tree);
+  interruption.isRepeated = true;
+  deepEqual(await running, { code: 143, wasStopped: false });
+  deepEqual(tree.living(), []);
+});
+
+Deno.test("a stop timeout bounds the shutdown of a command", slow, async () => {
+  using tree = family();
+  const { running } = await interrupted(tree, "1ms");
+  deepEqual(await running, { code: 143, wasStopped: false });
+  deepEqual(tree.living(), []);
+});
+
+const verbs = [["lock", "a"], ["elect", "a"], ["lease", "run"], ["watch", "k", "--count", "1"]];
+
+for (const verb of verbs) {
+  Deno.test(
+    `under nohup, ankylo ${verb[0]} and its command ignore SIGHUP`,
+    slow,
+    () =>
+      withNode(async (run, { url }) => {
+        const { versionstamp } = JSON.parse((await run(["put", "k", "1", "-o", "json"])).stdout);
+        await run(["put", "k", "2"]);
+        const start = verb[0] === "watch" ? ["--from", versionstamp, "--exec"] : [];
+        const command = ["sh", "-c", "kill -HUP $PPID $$; sleep 0.3; echo finished"];
+        const args = [...verb, "--url", url, ...start, "--", ...command];
+        const { code, stdout } = await new Deno.Command("nohup", {
+          args: [Deno.execPath(), "run", "-A", main, ...args],
+        }).output();
+        deepEqual([code, new TextDecoder().decode(stdout)], [0, "finished\n"]);
+      }),
+  );
+}
+
 const namespace = ["--pid", "--fork", "--kill-child"];
 const canUnshare = isLinux && spawnSync("unshare", [...namespace, "true"]).status === 0;
 
@@ -153,7 +230,8 @@ for (const signal of ["SIGKILL", "SIGSTOP", "SIGINT"] as const) {
           "--allow-run=sh",
           "--no-prompt",
         ];
-        const args = ["lock", "a", "--url", url, "--lease", "6s", "--", ...tree.command];
+        const times = ["--lease", "6s", "--stop-timeout", "2s"];
+        const args = ["lock", "a", "--url", url, ...times, "--", ...tree.command];
         await using ankylo = new RunningProcess(["run", ...flags, main, ...args]);
         try {
           await tree.started();

@@ -1,0 +1,34 @@
+/**
+ * Signal listeners of long-running commands.
+ *
+ * @module
+ */
+import { isHangUpIgnored } from "./hang_up.ts";
+
+const sameSignalMsMax = 1_000;
+
+/** Listens for signals until the result is disposed. Under `nohup`, SIGHUP stays ignored, even if it is listed. */
+export function onSignals(signals: readonly Deno.Signal[], listener: () => void): Disposable {
+  const listeners = new Map(signals.map((signal) => [signal, listener]));
+  if (isHangUpIgnored()) listeners.set("SIGHUP", () => {});
+  for (const [signal, listen] of listeners) Deno.addSignalListener(signal, listen);
+  return {
+    [Symbol.dispose](): void {
+      for (const [signal, listen] of listeners) Deno.removeSignalListener(signal, listen);
+    },
+  };
+}
+
+/**
+ * Tells a user who does not want to wait from one Ctrl-C that comes twice: the terminal sends it to all its
+ * processes, and `deno task` passes it on.
+ */
+export class StopPatience {
+  #firstMs: number | undefined;
+
+  /** Takes a signal to stop. @returns `false` if the process should end at once. */
+  lasts(nowMs: number): boolean {
+    this.#firstMs ??= nowMs;
+    return nowMs - this.#firstMs <= sameSignalMsMax;
+  }
+}
