@@ -3,18 +3,15 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { durationText } from "../../wire/durations.ts";
 import { queueItemCountMax } from "../../wire/limits.ts";
-import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
-import { isOnLastAttempt, itemType, openItem, parseItemName } from "../../wire/queue_item.ts";
-import { parseVersionstamp, timeText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { type EntryFields, shownValue, storedBytes } from "../support/entry_text.ts";
-import { keyBytes, percentEncode, queryOf } from "../support/key_argument.ts";
-import { printJson, printTable } from "../support/output.ts";
+import { shownValue, storedBytes } from "../support/entry_text.ts";
+import { queryOf } from "../support/key_argument.ts";
+import { printJson, printTable, visible } from "../support/output.ts";
 import { givenValue, type ValueOptions, withValue } from "../support/value_argument.ts";
 import {
   clientOf,
@@ -25,6 +22,9 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
+import { givenJobId, type PurgeOptions, runCancel, runInspect, runPurge } from "./queue_jobs.ts";
+import { type ListedJob, listJobs } from "./queue_listing.ts";
+import { actionPathOf, bareName, pathOf } from "./queue_paths.ts";
 
 interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly delay?: string;
@@ -35,21 +35,15 @@ interface QueueOptions extends ServerVerbOptions, ValueOptions {
   readonly backoff?: string;
   readonly reason?: string;
   readonly dead?: boolean;
+  readonly interrupted?: boolean;
   readonly id?: string;
+  readonly jobId?: string;
   readonly prefix?: string;
-}
-
-type Payload = EntryFields & { readonly reason?: string };
-
-interface ListedItem extends Payload {
-  readonly id: string;
-  readonly tries: number;
-  readonly due?: string;
-  readonly until?: string;
 }
 
 const leaseHelp = "time until the item is redelivered (default 30s)";
 const idHelp = "item ID, as printed by the last take or extend";
+const jobIdHelp = "job ID, as printed by add or list";
 
 /** Adds `queue` and its subcommands. */
 export function addQueue(program: Command, io: CliIo): void {
@@ -64,19 +58,22 @@ export function addQueue(program: Command, io: CliIo): void {
     );
 
   withValue(subcommand("add", "mail hello --delay 5m"))
-    .description("enqueue an item and print its ID")
+    .description("enqueue a job and print its job ID")
+    .option("--job-id <id>", "add nothing if a job with this ID is waiting or running", givenJobId)
     .option("--delay <duration>", "time before the item becomes available", duration)
     .option("--attempts <n>", "deliveries before it is dead-lettered (default 6)", wholeNumber(1))
     .option("--backoff <durations>", "delays between attempts, such as 1s,1m; the last repeats")
     .action(async (queue: string, value: string | undefined, options: QueueOptions) => {
       const { body, contentType } = await givenValue(io, value, options);
       const request = { method: "POST", headers: { "content-type": contentType }, body };
-      const { delay, attempts, backoff } = options;
+      const { delay, attempts, backoff, jobId } = options;
       const added = await clientOf(io, options).json(
-        pathOf(queue) + queryOf({ delay, attempts: attempts?.toString(), backoff }),
+        pathOf(queue) + queryOf({ delay, attempts: attempts?.toString(), backoff, job_id: jobId }),
         request,
       );
-      await (options.output === "json" ? printJson(io, added) : io.write(`${added.id}\n`));
+      if (options.output === "json") return await printJson(io, added);
+      if (added.added === false) io.writeError("not added: this job is waiting or running\n");
+      await io.write(`${visible(String(added.jobId ?? added.id))}\n`);
     });
   subcommand("take", "mail --wait 10s --lease 1m")
     .description(
@@ -116,12 +113,13 @@ export function addQueue(program: Command, io: CliIo): void {
     .option("--reason <text>", "shown on the next take and on the dead item")
     .option("--delay <duration>", "time before the retry, instead of the backoff", duration)
     .option("--dead", "move it to the dead-letter queue now")
+    .option("--interrupted", "do not count the attempt, and make the job available at once")
     .action(async (queue: string, id: string, options: QueueOptions) => {
-      const { reason, delay, dead } = options;
+      const { reason, delay, dead, interrupted } = options;
       const released = await clientOf(io, options).json(actionPathOf(queue, "release"), {
         method: "POST",
         headers: { "content-type": "application/json" },
-        body: JSON.stringify({ id, reason, delay, dead }),
+        body: JSON.stringify({ id, reason, delay, dead, interrupted }),
       });
       const text = released.dead ? "moved to the dead-letter queue" : `due at ${released.due}`;
       await (options.output === "json" ? printJson(io, released) : io.write(`${text}\n`));
@@ -131,32 +129,36 @@ export function addQueue(program: Command, io: CliIo): void {
     .option("-l, --limit <n>", "move only the oldest", wholeNumber(1))
     .option("--id <id>", "move only this item of the dead-letter queue")
     .action((queue: string, options: QueueOptions) => runRedrive(io, queue, options));
+  subcommand("inspect", "mail welcome-42")
+    .description("show the state of a job without leasing it")
+    .argument("<job-id>", jobIdHelp, givenJobId)
+    .action((queue: string, jobId: string, options: QueueOptions) =>
+      runInspect(io, { queue, jobId }, options)
+    );
+  subcommand("cancel", "mail welcome-42")
+    .description("delete a job in any state. A worker that runs it loses its lease")
+    .argument("<job-id>", jobIdHelp, givenJobId)
+    .action((queue: string, jobId: string, options: QueueOptions) =>
+      runCancel(io, { queue, jobId }, options)
+    );
+  subcommand("purge", "mail --state waiting --yes")
+    .description("delete the dead or the waiting jobs of a queue, but never running ones")
+    .addOption(
+      new Option("--state <state>", "jobs to delete").choices(["dead", "waiting"]).default("dead"),
+    )
+    .option("-l, --limit <n>", "delete only the oldest", wholeNumber(1))
+    .option("-y, --yes", "skip the confirmation prompt")
+    .action((queue: string, options: PurgeOptions) => runPurge(io, queue, options));
   withServer(group.command("stats"), ["queue stats", "queue stats mail"])
     .description("show the depth and the oldest age of one queue, or of all")
     .argument("[queue]", "name of the queue")
     .option("--prefix <prefix>", "only queues whose name starts with this")
     .action((queue: string | undefined, options: QueueOptions) => runStats(io, queue, options));
   subcommand("list", "mail/dead")
+    .alias("peek")
     .description("list items in delivery order without leasing them")
     .option("-l, --limit <n>", "maximum number of items", wholeNumber(1), 100)
     .action((queue: string, options: QueueOptions) => runList(io, bareName(queue), options));
-}
-
-/** Slashes are escaped, so that adding to the queue `a/take` does not take from `a`. */
-function pathOf(...segments: string[]): string {
-  const encoded = segments.map((text) =>
-    percentEncode(keyBytes(text, false)).replaceAll("/", "%2F")
-  );
-  return `/v1/queue/${encoded.join("/")}`;
-}
-
-/** The server reads `mail/` as `mail`, except in the key of an item. */
-function bareName(queue: string): string {
-  return queue.replace(/\/$/, "");
-}
-
-function actionPathOf(queue: string, action: string): string {
-  return pathOf(queue, action).replace("/queue/", "/queues/");
 }
 
 async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise<void> {
@@ -172,50 +174,48 @@ async function runTake(io: CliIo, queue: string, options: QueueOptions): Promise
   }
   if (isJson) return await io.write(`${json.trimEnd()}\n`);
   if (limit !== undefined) {
-    return await printItems(io, (parseExactJson(json) as { items: ListedItem[] }).items, "until");
+    return await printItems(io, (parseExactJson(json) as { items: ListedJob[] }).items, "until");
   }
   const item = JSON.parse(json);
   if (item.reason !== undefined) {
     io.writeError(`last released with ${JSON.stringify(item.reason)}\n`);
   }
+  // Scripts read the item ID and the value from stdout, and the job ID from JSON output.
+  if (item.jobId !== undefined && io.isErrorTerminal) io.writeError(`job ${visible(item.jobId)}\n`);
   await io.write(`${item.id}\n`);
   await io.write(storedBytes(json, item));
   if (io.isOutputTerminal) await io.write("\n");
 }
 
 async function runList(io: CliIo, queue: string, options: QueueOptions): Promise<void> {
-  const query = queryOf({ prefix: `${queue}/0`, limit: String(options.limit) });
-  const page = await rangeClientOf(io, options).json(`/v1/kv${query}`);
-  const now = Math.max(parseVersionstamp(String(page.versionstamp)) ?? 0, Date.now() * 1_000);
-  const items = (page.entries as EntryFields[]).flatMap((entry) => {
-    const id = entry.key?.slice(queue.length + 1) ?? "";
-    const name = parseItemName(id);
-    return name === undefined || isOnLastAttempt(`${queue}/`, name, now)
-      ? []
-      : { id, ...payloadOf(entry), tries: name.tryCount, due: timeText(name.due) };
-  });
-  if (page.cursor !== null) io.writeError("more results are available: raise --limit\n");
+  const client = rangeClientOf(io, options);
+  const { jobs: items, hasMore } = await listJobs(client, { queue, limit: Number(options.limit) });
+  if (hasMore) io.writeError("more results are available: raise --limit\n");
   if (options.output === "json") return await printJson(io, { items });
   await printItems(io, items, "due");
 }
 
 async function printItems(
   io: CliIo,
-  items: readonly ListedItem[],
+  items: readonly ListedJob[],
   time: "due" | "until",
 ): Promise<void> {
   const hasReason = items.some(({ reason }) => reason !== undefined);
+  const hasJobId = items.some(({ jobId }) => jobId !== undefined);
   const rows = items.map((item) => [
     ...[item.id, shownValue(item), String(item.tries), item[time] ?? ""],
     ...hasReason ? [item.reason === undefined ? "" : JSON.stringify(item.reason)] : [],
+    ...hasJobId ? [item.jobId ?? ""] : [],
   ]);
-  await printTable(io, ["id", "value", "tries", time, ...hasReason ? ["reason"] : []], rows);
+  const optional = [...hasReason ? ["reason"] : [], ...hasJobId ? ["job"] : []];
+  await printTable(io, ["id", "value", "tries", time, ...optional], rows);
 }
 
 async function runRedrive(io: CliIo, queue: string, options: QueueOptions): Promise<void> {
   const { limit = Infinity, id } = options;
   const client = clientOf(io, options);
   let redriven = 0;
+  let skipped = 0;
   let before: string | undefined;
   while (redriven < limit) {
     const query = queryOf({
@@ -225,9 +225,11 @@ async function runRedrive(io: CliIo, queue: string, options: QueueOptions): Prom
     });
     const page = await client.json(actionPathOf(queue, "redrive") + query, { method: "POST" });
     redriven += Number(page.redriven);
+    skipped += Number(page.skipped ?? 0);
     if (page.more !== true) break;
     before = String(page.before);
   }
+  if (skipped > 0) io.writeError("some jobs stay dead: their job IDs are in use again\n");
   await (options.output === "json"
     ? printJson(io, { redriven })
     : io.write(`redriven: ${redriven}\n`));
@@ -262,14 +264,4 @@ async function runStats(io: CliIo, name: string | undefined, options: QueueOptio
 
 function ageText(ageMs: number): string {
   return durationText(ageMs < 1_000 ? ageMs : ageMs - ageMs % 1_000);
-}
-
-/** Unwraps an item that has its own retry schedule. */
-function payloadOf({ value, valueBase64, contentType }: EntryFields): Payload {
-  if (contentType !== itemType) return { value, valueBase64, contentType };
-  const item = openItem({ bytes: Uint8Array.fromBase64(valueBase64 ?? ""), contentType });
-  const content = parseExactJson(
-    `{${contentJson({ ...item.value, version: 0, expiresAt: undefined })}}`,
-  ) as EntryFields;
-  return { ...content, reason: item.terms.reason };
 }

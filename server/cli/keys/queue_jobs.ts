@@ -1,0 +1,102 @@
+/**
+ * `ankylo queue inspect`, `cancel` and `purge`.
+ *
+ * @module
+ */
+import { InvalidArgumentError } from "commander";
+import { parseExactJson } from "../../wire/exact_json.ts";
+import { queueItemCountMax } from "../../wire/limits.ts";
+import type { CliIo } from "../cli_io.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
+import { type EntryFields, shownValue } from "../support/entry_text.ts";
+import { queryOf } from "../support/key_argument.ts";
+import { counted, printJson, printPairs, visible } from "../support/output.ts";
+import { clientOf, type ServerVerbOptions } from "../support/verb_options.ts";
+import { actionPathOf, pathOf } from "./queue_paths.ts";
+
+/** Options of `queue purge`. */
+export interface PurgeOptions extends ServerVerbOptions {
+  readonly state: "dead" | "waiting";
+  readonly limit?: number;
+  readonly yes?: boolean;
+}
+
+interface JobName {
+  readonly queue: string;
+  readonly jobId: string;
+}
+
+type Job = EntryFields & Readonly<Record<string, unknown>>;
+
+/** Rejects an empty ID, which is what an unset shell variable gives. */
+export function givenJobId(text: string): string {
+  if (text === "") throw new InvalidArgumentError("The job ID is empty");
+  if (/^\.\.?$/.test(text)) throw new InvalidArgumentError("A URL cannot contain this job ID");
+  return text;
+}
+
+/** Prints a job. */
+export async function runInspect(
+  io: CliIo,
+  { queue, jobId }: JobName,
+  options: ServerVerbOptions,
+): Promise<void> {
+  const request = { headers: { accept: "application/json" } };
+  const response = await clientOf(io, options).send(actionPathOf(queue, "jobs", jobId), request);
+  const json = await response.text();
+  if (options.output === "json") return await io.write(`${json.trimEnd()}\n`);
+  const job = parseExactJson(json) as Job;
+  await printPairs(io, [
+    ["job", job.jobId],
+    ["state", job.state],
+    ["id", job.id],
+    ["tries", String(job.tries)],
+    ["due", job.due],
+    ...job.reason === undefined ? [] : [["reason", JSON.stringify(job.reason)] as const],
+    ["type", job.contentType],
+    ["value", shownValue(job, { lengthMax: 1_000 })],
+  ]);
+}
+
+/** Deletes a job, and prints the state that it had. */
+export async function runCancel(
+  io: CliIo,
+  { queue, jobId }: JobName,
+  options: ServerVerbOptions,
+): Promise<void> {
+  const path = actionPathOf(queue, "jobs", jobId);
+  const cancelled = await clientOf(io, options).json(path, { method: "DELETE" });
+  if (options.output === "json") return await printJson(io, cancelled);
+  await io.write(`cancelled a ${cancelled.state} job\n`);
+}
+
+/** Deletes the jobs of one state, page by page. */
+export async function runPurge(io: CliIo, queue: string, options: PurgeOptions): Promise<void> {
+  const { state, limit = Infinity } = options;
+  const client = clientOf(io, options);
+  if (options.yes !== true) {
+    const { ready, delayed, dead } = await client.json(`${pathOf(queue)}?fresh`);
+    const count = state === "dead" ? Number(dead) : Number(ready) + Number(delayed);
+    confirmPurge(io, `${counted(Math.min(count, limit), `${state} job`)} of ${visible(queue)}`);
+  }
+  let purged = 0;
+  let before: string | undefined;
+  while (purged < limit) {
+    const pageLimit = String(Math.min(limit - purged, queueItemCountMax));
+    const query = queryOf({ state, limit: pageLimit, before });
+    const page = await client.json(actionPathOf(queue, "purge") + query, { method: "POST" });
+    purged += Number(page.purged);
+    if (page.more !== true) break;
+    before = String(page.before);
+  }
+  await (options.output === "json" ? printJson(io, { purged }) : io.write(`purged: ${purged}\n`));
+}
+
+function confirmPurge(io: CliIo, jobs: string): void {
+  if (!io.isInputTerminal) {
+    throw usageError(
+      `Deleting ${jobs} requires confirmation and stdin is not a terminal: use --yes`,
+    );
+  }
+  if (!io.confirm(`Delete ${jobs}?`)) throw new CliError("cancelled", "Purge cancelled");
+}

@@ -1,0 +1,86 @@
+/**
+ * Reads the jobs of a queue from its keys. Unlike a peek, this works with every release and for a whole page of keys.
+ *
+ * @module
+ */
+import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
+import { contentJson } from "../../wire/entries.ts";
+import { parseExactJson } from "../../wire/exact_json.ts";
+import { parseRecord, recordKey } from "../../wire/job_keys.ts";
+import { isOnLastAttempt, openItem, parseItemName } from "../../wire/queue_item.ts";
+import { parseVersionstamp, timeText } from "../../wire/times.ts";
+import type { EntryFields } from "../support/entry_text.ts";
+import { keyBytes, queryOf } from "../support/key_argument.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
+
+/** A job as a take or a listing shows it. */
+export interface ListedJob extends EntryFields {
+  readonly id: string;
+  readonly jobId?: string;
+  readonly tries: number;
+  readonly reason?: string;
+  readonly due?: string;
+  readonly until?: string;
+}
+
+interface StoredJob {
+  readonly job: ListedJob;
+  /** The key of its record, if it has one. */
+  readonly recordKey?: string;
+}
+
+const decoder = new TextDecoder();
+
+/** Returns the first jobs of a queue, in delivery order. */
+export async function listJobs(
+  client: ServerCalls,
+  { queue, limit }: { readonly queue: string; readonly limit: number },
+): Promise<{ readonly jobs: readonly ListedJob[]; readonly hasMore: boolean }> {
+  // Records and markers follow the items, whose names start with hex digits.
+  const query = queryOf({ start: `${queue}/0`, end: `${queue}/0g`, limit: String(limit) });
+  const page = await client.json(`/v1/kv${query}`);
+  const now = Math.max(parseVersionstamp(String(page.versionstamp)) ?? 0, Date.now() * 1_000);
+  const stored = (page.entries as EntryFields[]).flatMap((entry) => jobOf(entry, queue, now) ?? []);
+  const reasons = await readReasons(client, stored.flatMap((one) => one.recordKey ?? []));
+  const jobs = stored.map(({ job }) => ({ ...job, reason: reasons.get(job.id) ?? job.reason }));
+  return { jobs, hasMore: page.cursor !== null };
+}
+
+function jobOf(entry: EntryFields, queue: string, now: number): StoredJob | undefined {
+  const id = entry.key?.slice(queue.length + 1) ?? "";
+  const name = parseItemName(id);
+  if (name === undefined || isOnLastAttempt(`${queue}/`, name, now)) return undefined;
+  const { value: payload, terms: { jobId, reason } } = openItem(valueOf(entry));
+  const content = entry.valueBase64 === undefined
+    ? { value: entry.value, contentType: payload.contentType }
+    : parseExactJson(
+      `{${contentJson({ ...payload, version: 0, expiresAt: undefined })}}`,
+    ) as EntryFields;
+  const job = { id, ...content, reason, tries: name.tryCount, due: timeText(name.due) };
+  // Until its first delivery, a job without a given ID is named by its item.
+  if (jobId === undefined) return { job: name.tryCount === 0 ? { ...job, jobId: id } : job };
+  const prefix = keyBytes(`${queue}/`, false);
+  return {
+    job: { ...job, jobId: decoder.decode(latin1Bytes(jobId)) },
+    recordKey: recordKey(latin1Decode(prefix, 0, prefix.length), jobId, name.serial),
+  };
+}
+
+/** Returns the failure reasons in job records, by item ID. */
+async function readReasons(
+  client: ServerCalls,
+  keys: readonly string[],
+): Promise<ReadonlyMap<string, string | undefined>> {
+  if (keys.length === 0) return new Map();
+  const operations = keys.map((key) => ({ op: "get", keyBase64: latin1Bytes(key).toBase64() }));
+  const request = { method: "POST", json: { operations }, isReadOnly: true };
+  const { results } = await client.json("/v1/batch", request);
+  const records = (results as EntryFields[]).flatMap((entry) => parseRecord(valueOf(entry)) ?? []);
+  return new Map(records.map(({ id, reason }) => [id, reason]));
+}
+
+/** The bytes are empty if the server has decoded the value. */
+function valueOf(entry: EntryFields): { bytes: Uint8Array<ArrayBuffer>; contentType: string } {
+  const { valueBase64 = "", contentType } = entry;
+  return { bytes: Uint8Array.fromBase64(valueBase64), contentType: contentType ?? "" };
+}
