@@ -30,6 +30,7 @@ export { default as "parts/field.js" } from "./parts/field.js" with { type: "tex
 export { default as "parts/heading.js" } from "./parts/heading.js" with { type: "text" };
 export { default as "parts/help.js" } from "./parts/help.js" with { type: "text" };
 export { default as "parts/icons.js" } from "./parts/icons.js" with { type: "text" };
+export { default as "parts/jobs.js" } from "./parts/jobs.js" with { type: "text" };
 export { default as "parts/key_forms.js" } from "./parts/key_forms.js" with { type: "text" };
 export { default as "parts/key_search.js" } from "./parts/key_search.js" with { type: "text" };
 export { default as "parts/key_tree.js" } from "./parts/key_tree.js" with { type: "text" };

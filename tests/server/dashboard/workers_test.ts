@@ -115,6 +115,27 @@ Deno.test({
         await sees(page, "p", "No dead items");
         equal((await api("GET", `queue/${name}`)).ready, 3);
       });
+      await test.step("a job is found by its ID, and cancelled after a confirmation", async () => {
+        const jobId = `order/7 ${markup}`;
+        await api("POST", `queue/${name}?job_id=${encodeURIComponent(jobId)}&delay=1h`, "pay");
+        await page.getByLabel("Job ID").fill(jobId);
+        await page.keyboard.press("Enter");
+        await sees(page, "tr", /order\/7 <img src=x>\s*"pay".*delayed/s);
+        await inspect(page, "jobs");
+        page.once("dialog", (dialog) => void dialog.accept());
+        await page.getByRole("button", { name: "Cancel" }).first().click();
+        await sees(page, ".toast", "A delayed job was cancelled");
+        await page.locator("td", { hasText: jobId }).first().waitFor({ state: "detached" });
+      });
+      await test.step("waiting jobs are purged only after a confirmation", async () => {
+        for (const isAccepted of [false, true]) {
+          equal((await api("GET", `queue/${name}`)).ready, 3);
+          page.once("dialog", (dialog) => void (isAccepted ? dialog.accept() : dialog.dismiss()));
+          await page.getByRole("button", { name: "Purge waiting" }).click();
+        }
+        await sees(page, ".toast", "3 jobs deleted");
+        await sees(page, "p", "No jobs");
+      });
       await test.step("an edit leaves a key attached to its lease", async () => {
         const key = `service/${markup}/1`;
         await page.getByRole("link", { name: key }).click();

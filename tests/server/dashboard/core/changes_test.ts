@@ -6,6 +6,8 @@ import {
   summarise,
   toLines,
 } from "../../../../server/dashboard/core/changes.js";
+import { recordValue } from "../../../../server/wire/job_keys.ts";
+import { termsDefault, withTerms } from "../../../../server/wire/queue_item.ts";
 
 const json = (value: unknown) => ({ op: "set", contentType: "application/json", value });
 const text = (value: string) => ({ op: "set", contentType: "text/plain", value });
@@ -69,4 +71,16 @@ Deno.test("summarise() takes a field with a name that every object inherits", ()
     summarise({ op: "set", value: {} }, { op: "set", value: { constructor: 1 } }),
     "+ constructor",
   );
+});
+
+Deno.test("toLines() shows the payload of a wrapped job, and a job record, as read-only text", () => {
+  const payload = { bytes: new TextEncoder().encode("hello"), contentType: "text/plain" };
+  const wrapped = withTerms(payload, { ...termsDefault, reason: "long ".repeat(40) });
+  const record = recordValue({ id: "a" });
+  for (
+    const [{ bytes, contentType }, line] of [[wrapped, "hello"], [record, '{"id":"a"}']] as const
+  ) {
+    const version = { op: "set", contentType, valueBase64: bytes.toBase64() };
+    deepEqual([toLines(version), isEditable(version)], [[line], false]);
+  }
 });
