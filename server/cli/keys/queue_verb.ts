@@ -155,7 +155,6 @@ export function addQueue(program: Command, io: CliIo): void {
     .option("--prefix <prefix>", "only queues whose name starts with this")
     .action((queue: string | undefined, options: QueueOptions) => runStats(io, queue, options));
   subcommand("list", "mail/dead")
-    .alias("peek")
     .description("list items in delivery order without leasing them")
     .option("-l, --limit <n>", "maximum number of items", wholeNumber(1), 100)
     .action((queue: string, options: QueueOptions) => runList(io, bareName(queue), options));

@@ -43,7 +43,7 @@ Deno.test(
       match((await run(["queue", "inspect", queue, jobId])).stdout, /running[^]*pay/);
       deepEqual(await json("purge", "--yes"), { purged: 0 });
       await json("release", taken.id, "--interrupted");
-      const listed = await json("peek", "--limit", "1");
+      const listed = await json("list", "--limit", "1");
       deepEqual(listed.items.map(({ jobId }: { jobId: string }) => jobId), [jobId]);
 
       await json("release", (await json("take", "--lease", "1h")).id, "--reason", "declined");
