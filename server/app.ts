@@ -33,6 +33,7 @@ import { hotRoutes } from "./routes/monitoring/hot.ts";
 import { indexRoutes } from "./routes/admin/indexes.ts";
 import { jobRoutes, Jobs } from "./routes/admin/jobs.ts";
 import { keyRoutes } from "./routes/keys/key.ts";
+import { routeAdvice } from "./routes/keys/mistyped_queues.ts";
 import { patchRoutes } from "./routes/keys/patch.ts";
 import { linkRoutes } from "./routes/admin/links.ts";
 import { overviewRoutes } from "./routes/monitoring/overview.ts";
@@ -130,14 +131,17 @@ export function buildApp(context: AppContext, server = new RequestServer(context
 /** Answers a request without a route: another method, or no such path. */
 function answerUnknown(exchange: Exchange, samePath: readonly Route[]): Response {
   const { method } = exchange.request;
+  const advice = routeAdvice(exchange);
   if (samePath.length === 0) {
-    throw new RequestError("not_found", `No such path for ${method}`);
+    throw new RequestError("not_found", `No such path for ${method}${advice}`);
   }
   const methods = samePath.flatMap(({ method }) => method === "GET" ? ["GET", "HEAD"] : method);
   const allowed = [...methods, "OPTIONS"];
   const response = method === "OPTIONS"
     ? exchange.response.empty(204)
-    : exchange.problem("method_not_allowed", `This path does not support ${method}`, { allowed });
+    : exchange.problem("method_not_allowed", `This path does not support ${method}${advice}`, {
+      allowed,
+    });
   response.headers.append("allow", allowed.join(", "));
   if (methods.includes("PATCH")) response.headers.append("accept-patch", acceptPatch);
   return response;

@@ -18,6 +18,7 @@ export const warningCodes = [
   "former_primary",
   "lease_detached",
   "expiry_dropped",
+  "mistyped_queue",
 ] as const;
 
 /** The code of a warning. */

@@ -8,6 +8,7 @@ import type { CliIo } from "../cli_io.ts";
 import { keyBytes } from "../support/key_argument.ts";
 import { grouped, printJson, Progress, shellWord, visible } from "../support/output.ts";
 import { countRange } from "../support/range_reads.ts";
+import { onSignals } from "../support/signals.ts";
 import { clientOf, rangeClientOf } from "../support/verb_options.ts";
 import type { InputRecord } from "./changes.ts";
 import { openEtcdServer } from "./etcd_server.ts";
@@ -218,7 +219,8 @@ async function transfer(
       stop.abort();
     },
   });
-  using _signals = onSignals(() => {
+  const termination = Deno.build.os === "windows" ? "SIGBREAK" : "SIGTERM";
+  using _signals = onSignals(["SIGINT", termination], () => {
     bar.stop();
     if (stop.signal.aborted) {
       io.writeError(`${report.finalText()}ankylo: interrupted: The import was aborted${hint()}\n`);
@@ -263,14 +265,4 @@ async function transfer(
     cause: fatal,
     exitCode: known?.exitCode,
   });
-}
-
-function onSignals(listener: () => void): Disposable {
-  const signals: Deno.Signal[] = ["SIGINT", Deno.build.os === "windows" ? "SIGBREAK" : "SIGTERM"];
-  for (const signal of signals) Deno.addSignalListener(signal, listener);
-  return {
-    [Symbol.dispose]() {
-      for (const signal of signals) Deno.removeSignalListener(signal, listener);
-    },
-  };
 }

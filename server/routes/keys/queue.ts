@@ -46,6 +46,12 @@ import { percentDecode } from "../../wire/url.ts";
 import { committedOf, runCommand } from "./commands.ts";
 import { identityOfWrite, readNewValue } from "./key.ts";
 import { inTime } from "./key_wait.ts";
+import {
+  answerEnqueueProblem,
+  checkEnqueuePath,
+  routeAdvice,
+  warnOfMistypedPath,
+} from "./mistyped_queues.ts";
 import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
 import { enqueuedFields, itemFields, newJob, runEnqueue } from "./queue_enqueue.ts";
 import { queueJobRoutes } from "./queue_jobs.ts";
@@ -120,10 +126,12 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
         versionstamp,
       }),
       problems: [...keyWriteProblems, "key_too_large", "not_unique"],
+      answerProblem: answerEnqueueProblem,
       async handle(exchange, query) {
         const prefix = prefixInPath(exchange);
         const given = await readNewValue(exchange);
         const { bytes: body, contentType } = given;
+        checkEnqueuePath(exchange, body);
         const request = identityOfWrite(exchange, { pathPrefix, key: prefix, contentType, body });
         const job = newJob(exchange, { prefix, value: given }, { ...query, jobId: query.job_id });
         const enqueued = await runEnqueue(exchange, job, request);
@@ -258,8 +266,10 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
         const committed = result.outcome === "check_failed"
           ? await runCommand(exchange, { kind: "delete", key }, { key })
           : committedOf(exchange, command, result, key);
+        const isDeleted = isAcknowledged(committed);
+        if (!isDeleted) warnOfMistypedPath(exchange);
         const versionstamp = versionstampText(committed.version);
-        return exchange.answerObject({ deleted: isAcknowledged(committed), versionstamp });
+        return exchange.answerObject({ deleted: isDeleted, versionstamp });
       },
     }),
     // Below `/v1/queue/`, these paths would be those that enqueue to `QUEUE/release` and `QUEUE/redrive`.
@@ -366,9 +376,11 @@ function queueOfKey(key: string): string {
 }
 
 /** Returns the key of the item that a path names. @throws {RequestError} `forbidden`, `not_found`, `key_too_large`. */
-function itemKeyOf({ path, caller }: Exchange): string {
+function itemKeyOf(exchange: Exchange): string {
+  const { path, caller } = exchange;
   const key = checkKey(percentDecode(path.slice(pathPrefix.length), "the item"));
   caller.rights.checkKey("write", key);
   if (parseItemName(key.slice(key.lastIndexOf("/") + 1)) !== undefined) return key;
-  throw new RequestError("not_found", "Cannot find the item: the path does not end in an id");
+  const message = "Cannot find the item: the path does not end in an id";
+  throw new RequestError("not_found", message + routeAdvice(exchange));
 }

@@ -26,6 +26,7 @@ import { pageSizeBytesMax, queueItemCountMax } from "../../wire/limits.ts";
 import { trackedPrefixLengthMax } from "../../wire/job_keys.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { timeText } from "../../wire/times.ts";
+import { warnOfMistypedPath } from "./mistyped_queues.ts";
 import { explainOutage } from "./queue_outage.ts";
 import {
   answerItems,
@@ -91,6 +92,7 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
         const head = await statsOf(exchange, prefix, isFresh).catch(
           explainOutage(exchange, prefix),
         );
+        if (head.ready + head.delayed + head.leased + head.dead === 0) warnOfMistypedPath(exchange);
         if (limit === undefined) return exchange.answerObject(head);
         exchange.resources.admitAnswer();
         return await exchange.resources.inTurn(
