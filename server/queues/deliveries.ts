@@ -155,6 +155,19 @@ export async function release(
   return moved && { id: moved.id, version: moved.version, due: moved.told };
 }
 
+/** Releases jobs that no worker will hear of, without counting the attempt. If that fails, their leases expire. */
+export async function giveBack(
+  store: QueueStore,
+  prefix: string,
+  deliveries: readonly Delivery[],
+): Promise<void> {
+  await Promise.allSettled(
+    deliveries.map(({ id }) =>
+      release(store, { prefix, id, request: undefined }, { isInterrupted: true })
+    ),
+  );
+}
+
 /** Reads the job whose item has a key. */
 export function readItem(
   store: QueueStore,

@@ -8,6 +8,7 @@ export { buryAround, redrive } from "./dead_letters.ts";
 export {
   type Delivery,
   extend,
+  giveBack,
   isAcknowledged,
   planAcknowledgement,
   release,

@@ -7,6 +7,7 @@ import { submit } from "../../access/gate.ts";
 import {
   type Delivery,
   extend,
+  giveBack,
   isAcknowledged,
   planAcknowledgement,
   QueueLine,
@@ -183,13 +184,21 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
           ? line.untilDeadline(taker, take())
           : exchange.resources.wait(async () => {
             const endsAtMs = exchange.startedAtMs + waitMs;
-            try {
-              await inTime(exchange, endsAtMs, take());
-            } finally {
-              line.leave(taker);
-            }
+            const failure = await inTime(exchange, endsAtMs, take()).then(
+              () => {},
+              (error) => ({ error }),
+            );
+            line.leave(taker);
             // It may have got an item just now.
-            return await promise;
+            const items = await promise;
+            if (failure === undefined && !exchange.request.signal.aborted) {
+              return items;
+            }
+            await giveBack(store, prefix, items);
+            if (failure !== undefined) {
+              throw failure.error;
+            }
+            return [];
           })).catch(explainOutage(exchange, prefix));
         exchange.resources.chargeOperations(items.length);
         if (items.length === 0) {

@@ -409,3 +409,12 @@ Deno.test("the moves of a job stay in one shard", async () => {
   equal(spans.length, 100);
   ok(spans.filter((count) => count > 1).length <= 3, `${spans}`);
 });
+
+Deno.test("a job that is leased to a poll whose client has just left costs no attempt", async () => {
+  const h = harness();
+  await add(h, "a", "?attempts=1");
+  const client = new AbortController();
+  beforeNextCommit(h, () => Promise.resolve(client.abort()));
+  await h.send("POST", "/v1/queue/jobs/take?wait=1m", { signal: client.signal });
+  equal((await take(h))?.tries, 1);
+});
