@@ -4,7 +4,13 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
+import { segmentsIn } from "../../../consensus/log/recovery.ts";
+import { openSegment } from "../../../consensus/log/segment.ts";
+import { logDirectory } from "../../../sharding/cluster/directory/data_folder.ts";
+import { FrameReader } from "../../../storage/log/mod.ts";
 import type { Scheduler } from "../scheduler.ts";
+import { SimDisk } from "../sim_disk.ts";
+import { dataDirectory } from "../single_node.ts";
 import { keyPerShard } from "./lasting_faults.ts";
 import type { SimMember } from "./sim_member.ts";
 
@@ -42,12 +48,7 @@ export async function judgeLogSizes(
     await scheduler.until(write(keys[0], true), settledMsMax);
   }
   await scheduler.until(write(keys[0], false), settledMsMax);
-  const oversized = () =>
-    members.flatMap((member) => {
-      const sizeBytes = member.node?.statistics().log.sizeBytes ?? 0;
-      const bytesMax = allowedBytes(member);
-      return sizeBytes > bytesMax ? [`${member.name} has ${sizeBytes} of ${bytesMax} bytes`] : [];
-    });
+  const oversized = (): string[] => oversizedLogs(members);
   const waitWhile = async (isWaiting: () => boolean, waitMsMax: number): Promise<void> => {
     const endMs = scheduler.nowMs + waitMsMax;
     while (isWaiting() && scheduler.nowMs < endMs) await scheduler.run(200);
@@ -63,6 +64,35 @@ export async function judgeLogSizes(
   ok(abandonedCount() > countBefore, `Logs exceed their bound: ${late.join(", ")}`);
   await waitWhile(() => oversized().length > 0, settledMsMax);
   deepEqual(oversized(), [], `Logs exceed their bound: ${oversized().join(", ")}`);
+}
+
+/** Describes each log that is larger than its bound allows and has a segment that it could remove. */
+export function oversizedLogs(members: readonly SimMember[]): string[] {
+  return members.flatMap((member) => {
+    const sizeBytes = member.node?.statistics().log.sizeBytes ?? 0;
+    const bytesMax = allowedBytes(member);
+    if (sizeBytes <= bytesMax || hasOnlyCurrentAndSpare(member, sizeBytes)) return [];
+    return [`${member.name} has ${sizeBytes} of ${bytesMax} bytes`];
+  });
+}
+
+/**
+ * Returns whether a log consists of the current segment and an unwritten one that was allocated in advance. Neither
+ * can be removed, and both may have the size of an earlier start for as long as the member writes little.
+ */
+function hasOnlyCurrentAndSpare(member: SimMember, sizeBytes: number): boolean {
+  if (member.disk === undefined || sizeBytes > 2 * member.segmentSizeBytesMax) return false;
+  // Reading a copy leaves the member's disk and its injected faults untouched.
+  const disk = new SimDisk(member.disk.image.fork());
+  const directory = logDirectory(dataDirectory);
+  const numbers = segmentsIn({ disk, directory });
+  if (numbers.length !== 2) return false;
+  const { file, number, start } = openSegment(disk, directory, Math.max(...numbers));
+  try {
+    return new FrameReader(file, { fileNumber: number }).frameAt(start) === undefined;
+  } finally {
+    file.close();
+  }
 }
 
 /**
