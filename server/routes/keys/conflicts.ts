@@ -9,6 +9,7 @@
  */
 import {
   changedPolicies,
+  type Condition,
   type Conflict,
   type ConflictName,
   type ConflictPolicy,
@@ -63,6 +64,7 @@ import {
 } from "../../wire/schemas.ts";
 import { durationText, timeText, versionstampText } from "../../wire/times.ts";
 import { refusalOf, runCommand } from "./commands.ts";
+import { belongsToJob, checkLostDeletion, mayBelongToJob, prepareLostJob } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, readCondition } from "./key.ts";
 
 const pathPrefix = "/v1/conflicts/";
@@ -180,7 +182,7 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Decision", ...schemaOf(decisionFields) },
     answer: written,
-    problems: [...writeProblems, "not_found", "not_home"],
+    problems: [...writeProblems, "not_found", "not_home", "refused"],
     async handle(exchange) {
       const id = exchange.path.slice(pathPrefix.length);
       let condition = readCondition(exchange);
@@ -197,6 +199,9 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
         body: bytes,
       });
       condition ??= await dateCondition(exchange, named.key);
+      if (take === "lost" && mayBelongToJob(named.key)) {
+        condition = await guardJob(exchange, named, condition);
+      }
       const command = { kind: "resolve", ...named, take, condition } as const;
       const { version, numbers } = await runCommand(exchange, command, { key: named.key, request });
       return answerWritten(exchange, Number(numbers?.[0] ?? version));
@@ -262,6 +267,31 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
       changePolicy(exchange, { prefix, kind: "none", isForced }),
   }),
 ]);
+
+/** Returns the condition under which a lost write of a job's key may be taken. @throws {RequestError} `refused`. */
+async function guardJob(
+  exchange: Exchange,
+  { key, name }: ConflictName,
+  condition: Condition | undefined,
+): Promise<Condition | undefined> {
+  exchange.caller.rights.checkKey("write", key);
+  const range = { start: key, end: `${key}\0` };
+  let after: ConflictName | undefined;
+  for (;;) {
+    const { conflicts, hasMore } = await readsOf(exchange).read(
+      "conflicts",
+      { range, after, limit: conflictCountMax, sizeBytesMax: pageSizeBytesMax },
+      { deadlineMs: exchange.deadlineMs },
+    );
+    const { lost, shown } = conflicts.find((one) => one.name === name) ?? {};
+    if (lost?.value !== undefined && belongsToJob(key, lost.value.contentType)) {
+      return await prepareLostJob(exchange, { key, value: lost.value, condition });
+    }
+    if (lost && !lost.value && shown?.value) checkLostDeletion(exchange, key, shown.value);
+    if (lost !== undefined || !hasMore) return condition;
+    after = { key, name: conflicts[conflicts.length - 1].name };
+  }
+}
 
 async function linksNow({ context: { database }, deadlineMs }: Exchange) {
   return linksOf(await database.catalog({ deadlineMs }), database.abandoned);

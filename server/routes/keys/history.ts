@@ -3,7 +3,14 @@
  *
  * @module
  */
-import { type KeyHistory, type KeyVersion, ShardError, type StoredValue } from "../../node/mod.ts";
+import {
+  type Command,
+  type Condition,
+  type KeyHistory,
+  type KeyVersion,
+  ShardError,
+  type StoredValue,
+} from "../../node/mod.ts";
 import { latin1Bytes, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../../middleware/large_messages.ts";
@@ -58,6 +65,7 @@ import {
 } from "../../wire/schemas.ts";
 import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "../../wire/times.ts";
 import { runCommand } from "./commands.ts";
+import { belongsToJob, revertJob } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 
 const pathPrefix = "/v1/history/";
@@ -156,6 +164,7 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
       "key_not_found",
       "version_vacuumed",
       "not_unique",
+      "refused",
     ],
     async handle(exchange) {
       const key = keyOfPath(exchange, pathPrefix, "write");
@@ -170,16 +179,27 @@ export const historyRoutes: readonly Route[] = tagged("Keys", [
       // The `revert` command always detaches. Old versions never change, so a put of this one is as atomic.
       const attached = keepLease && old?.lease !== undefined &&
         { bytes: old.bytes, contentType: old.contentType, ttlMicros, lease: old.lease };
-      const { version } = await runCommand(
-        exchange,
+      const command = (condition: Condition | undefined): Command =>
         attached
           ? { kind: "put", key, value: attached, condition }
-          : { kind: "revert", key, toVersion, condition, ttlMicros },
-        {
+          : { kind: "revert", key, toVersion, condition, ttlMicros };
+      const request = identityOfWrite(exchange, {
+        pathPrefix,
+        key,
+        contentType: form,
+        body: bytes,
+      });
+      const version = old !== undefined && belongsToJob(key, old.contentType)
+        ? await revertJob(exchange, {
           key,
-          request: identityOfWrite(exchange, { pathPrefix, key, contentType: form, body: bytes }),
-        },
-      );
+          value: attached || { bytes: old.bytes, contentType: old.contentType, ttlMicros },
+          condition,
+          request,
+        }, {
+          command,
+          oldValueOf: (other) => valueAt(exchange, other, { at: toVersion, isRequired: false }),
+        })
+        : (await runCommand(exchange, command(condition), { key, request })).version;
       if (old?.lease !== undefined && keepLease === undefined) {
         exchange.warn(
           "lease_detached",
