@@ -7,12 +7,12 @@
  * snapshot now ─┘
  * ```
  *
- * Both sides come in the order of the keys, so no more than a pair is in memory. A difference that fits one
+ * Both sides come in the order of the keys, so no more than a pair is in memory. Jobs are then decided in a second pass
+ * over the file (`restore_jobs.ts`). A difference that fits one
  * transaction is written as one. A larger one becomes a row of them, which leaves half of the time to others.
  *
  * @module
  */
-import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { keyDetails } from "../../wire/keys.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../../wire/limits.ts";
 import { durationText, timeText } from "../../wire/times.ts";
@@ -20,12 +20,19 @@ import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { shownKey } from "../support/entry_text.ts";
 import { type KeyFormOptions, prefixText, queryOf } from "../support/key_argument.ts";
-import { isLockEntry } from "../support/lock_entry.ts";
 import { counted, grouped, printJson, printTable, Progress, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { type KeyOptions, rangeClientOf, type ServerVerbOptions } from "../support/verb_options.ts";
-import { exactEntries, type ExactEntry } from "./exact_entries.ts";
+import {
+  type ChangeKind,
+  type Difference,
+  differences,
+  type SkipReason,
+  skipReasons,
+} from "./differences.ts";
+import { exactEntries } from "./exact_entries.ts";
 import { linesOf, type PastKeys, rangeOf, writeLines } from "./past_keys.ts";
+import { JobRestore } from "./restore_jobs.ts";
 
 /** Options of a restore into the running cluster. */
 export interface PrefixOptions extends KeyOptions, ServerVerbOptions, KeyFormOptions {
@@ -39,53 +46,20 @@ export interface PrefixOptions extends KeyOptions, ServerVerbOptions, KeyFormOpt
   readonly yes?: boolean;
 }
 
-/** Ways in which a key now is not what it was. */
-const changeTexts = {
+const changeTexts: Readonly<Record<ChangeKind, string>> = {
   deleted: "deleted since",
   changed: "changed since",
   new: "new since",
   expired: "expired since",
-} as const;
-
-type ChangeKind = keyof typeof changeTexts;
-
-/** A key that is not what it was. On one line of the file. */
-interface Difference {
-  readonly kind: ChangeKind;
-  readonly keyBase64: string;
-  /** Versionstamps of the value then and now; null for none. */
-  readonly then: string | null;
-  readonly now: string | null;
-  /** The value then; absent if the key had none. */
-  readonly value?: { readonly valueBase64: string; readonly contentType: string };
-  /** The version at which the value expires, or does again. */
-  readonly expiresAt?: number;
-  /** Set if the key is left as it is. */
-  readonly skipped?: SkipReason;
-  /** Set if the value then was a held lock. */
-  readonly wasLock?: boolean;
-}
-
-/**
- * Why a key that differs is left as it is:
- *
- * - `leased`: it was or is attached to a lease. It belongs to the holder, and a restored copy would stay forever.
- * - `locked`: it is a held lock. An earlier expiry would admit a second holder before the present one notices.
- * - `extended`: it has the same value, and only expires later.
- */
-type SkipReason = "leased" | "locked" | "extended";
+};
 
 /** The numbers of differences, of skipped keys, and of the locks that the restore writes. */
 type Counts = Record<ChangeKind | SkipReason | "restoredLocks", number>;
 
 const shownCountMax = 50;
-/** A value that was brought back lives a moment longer than it did. */
-const lifeMicrosMin = 60_000_000;
 /** A transaction takes 16 MiB, and base64 is longer than bytes. */
 const stepLengthMax = 8 * 1_048_576;
 const exactMsMax = 999_999_999;
-/** Above every key, which has one character a byte. */
-const behindAll = "\u0100";
 
 /**
  * Shows how a prefix has changed since a moment and, unless `--diff` is given, brings it back.
@@ -100,7 +74,8 @@ export async function restorePrefix(
   const client = rangeClientOf(io, options).retryOverload(io);
   const path = `${folder}/differences`;
   const found = await writeDifferences(path, { past, client, options });
-  const { leased, locked, extended, restoredLocks: _, ...counts } = found;
+  const { deleted, changed, expired } = found;
+  const counts = { deleted, changed, new: found.new, expired };
   await showDifferences(io, path, { counts, options, origin: past.origin });
   for (const notice of noticesOf(found)) io.writeError(`${notice}\n`);
   const wanted: ReadonlySet<ChangeKind> = new Set<ChangeKind>([
@@ -124,11 +99,9 @@ export async function restorePrefix(
     label: `restore to ${timeText(past.version)}`,
   });
   if (options.output === "json") {
-    const skipped = {
-      ...leased > 0 && { leased },
-      ...locked > 0 && { locked },
-      ...extended > 0 && { extended },
-    };
+    const skipped = Object.fromEntries(
+      skipReasons.filter((reason) => found[reason] > 0).map((reason) => [reason, found[reason]]),
+    );
     return await printJson(io, { restored: writtenCount, left, versionstamp, ...skipped });
   }
   await io.write(`restored ${counted(writtenCount, "key")}\n`);
@@ -145,11 +118,19 @@ export function leasedText(count: number): string {
 }
 
 /** Describes the keys that will not be as they were. */
-function noticesOf({ leased, locked, extended, restoredLocks }: Counts): string[] {
+function noticesOf(counts: Counts): string[] {
+  const { leased, locked, extended, existingJobs, runningJobs, undecidedJobs, restoredLocks } =
+    counts;
   return [
     leased > 0 && leasedText(leased),
     locked > 0 && `skipped ${counted(locked, "lock")} held at present`,
     extended > 0 && `kept the longer TTL of ${counted(extended, "key")} with an unchanged value`,
+    existingJobs > 0 && `skipped ${counted(existingJobs, "job")} still in a queue`,
+    runningJobs > 0 && `kept ${counted(runningJobs, "new job")} that workers have at present`,
+    undecidedJobs > 0 &&
+    `kept ${
+      counted(undecidedJobs, "job")
+    } that may only have moved; restore the whole queue, or purge it`,
     restoredLocks > 0 &&
     `${
       counted(restoredLocks, "lock")
@@ -179,103 +160,54 @@ async function writeDifferences(
     leased: 0,
     locked: 0,
     extended: 0,
+    existingJobs: 0,
+    runningJobs: 0,
+    undecidedJobs: 0,
     restoredLocks: 0,
   };
   const query = queryOf({ ...rangeOf(target, isExactKey), exact: "true" });
   const openNow = () => exactEntries(client.lines(`/v1/kv${query}`));
   const moved = { prefix, target, to: past.version, renews: options.renewTtl === true };
   const then = past.entries();
-  const lines = async function* () {
-    for await (const difference of differences(then, openNow, moved)) {
+  using jobs = new JobRestore(client, {
+    covers: (queue) => isExactKey !== true && queue.startsWith(target),
+    deletesNew: options.deleteNew === true,
+  });
+  const count = ({ kind, skipped, wasLock }: Difference): void => {
+    counts[skipped ?? kind]++;
+    if (skipped !== undefined) return;
+    if (wasLock && (kind !== "expired" || moved.renews)) counts.restoredLocks++;
+  };
+  const compared = async function* () {
+    for await (const found of differences(then, openNow, moved)) {
       // This byte continues the last part of a tuple; see `tupleEnd`.
-      if (options.keyFormat === "tuple" && atob(difference.keyBase64)[target.length] === "\xff") {
+      if (options.keyFormat === "tuple" && atob(found.keyBase64)[target.length] === "\xff") {
         continue;
       }
-      const { kind, skipped, wasLock } = difference;
-      counts[skipped ?? kind]++;
-      if (skipped !== undefined) continue;
-      if (wasLock && (kind !== "expired" || moved.renews)) counts.restoredLocks++;
-      yield JSON.stringify(difference);
+      const difference = jobs.note(found);
+      if (difference === undefined) continue;
+      if (difference.job === undefined) count(difference);
+      if (difference.skipped === undefined) {
+        yield JSON.stringify({ ...difference, present: undefined });
+      }
     }
   };
   try {
-    await writeLines(path, lines());
+    await writeLines(path, compared());
   } finally {
     await then.return();
   }
-  return counts;
-}
-
-/** Yields the differences of two sides that come in the order of their keys. */
-async function* differences(
-  then: AsyncIterator<ExactEntry, void>,
-  openNow: () => AsyncIterator<ExactEntry, void>,
-  { prefix, target, to, renews }: {
-    readonly prefix: string;
-    readonly target: string;
-    readonly to: number;
-    readonly renews: boolean;
-  },
-): AsyncGenerator<Difference, void, undefined> {
-  const nowVersion = Date.now() * 1_000;
-  const next = async <Entry>(side: AsyncIterator<Entry, void>) => {
-    const { done, value } = await side.next();
-    return done === true ? undefined : value;
-  };
-  // The archive is read first: a node cuts a stream off that nobody reads.
-  let old = await next(then);
-  const now = openNow();
-  let current = await next(now);
-  for (;;) {
-    const oldKey = old === undefined ? behindAll : target + old.key.slice(prefix.length);
-    const currentKey = current?.key ?? behindAll;
-    const key = oldKey < currentKey ? oldKey : currentKey;
-    if (key === behindAll) return;
-    const isOld = key === oldKey;
-    const isCurrent = key === currentKey;
-    const found = compared(isOld ? old : undefined, isCurrent ? current : undefined, nowVersion);
-    if (found !== undefined) {
-      const keyBase64 = latin1Bytes(key).toBase64();
-      const { expiresAt } = found;
-      const isRenewed = renews && expiresAt !== undefined;
-      yield { ...found, keyBase64, expiresAt: isRenewed ? nowVersion + expiresAt - to : expiresAt };
+  if (!jobs.hasJobs) return counts;
+  const undecided = `${path}.undecided`;
+  await Deno.rename(path, undecided);
+  const decided = async function* () {
+    for await (const difference of jobs.decide(differencesIn(undecided))) {
+      if (difference.job !== undefined) count(difference);
+      if (difference.skipped === undefined) yield JSON.stringify({ ...difference, job: undefined });
     }
-    if (isOld) old = await next(then);
-    if (isCurrent) current = await next(now);
-  }
-}
-
-/** Returns the difference of a key; undefined if it has the same value, for as long as then. */
-function compared(
-  old: ExactEntry | undefined,
-  current: ExactEntry | undefined,
-  nowVersion: number,
-): Omit<Difference, "keyBase64"> | undefined {
-  const isLeased = old?.isLeased || current?.isLeased;
-  const isLocked = current !== undefined && isLockEntry(current);
-  const skipped = isLeased ? "leased" : isLocked ? "locked" : undefined;
-  const now = current?.versionstamp ?? null;
-  if (old === undefined) return { kind: "new", then: null, now, skipped };
-  // Equal versions prove nothing: under another prefix it is another key, perhaps of the same commit.
-  const { versionstamp: then, valueBase64, contentType, expiresAt } = old;
-  const isSame = current?.valueBase64 === valueBase64 && current.contentType === contentType &&
-    current.isLeased === old.isLeased &&
-    (current.expiresAt ?? Infinity) + lifeMicrosMin >= (expiresAt ?? Infinity);
-  if (isSame) {
-    const isExtended = (current.expiresAt ?? Infinity) > (expiresAt ?? Infinity) + lifeMicrosMin;
-    return isExtended ? { kind: "changed", then, now, skipped: skipped ?? "extended" } : undefined;
-  }
-  const isExpired = expiresAt !== undefined && expiresAt <= nowVersion;
-  const kind = isExpired ? "expired" : current === undefined ? "deleted" : "changed";
-  return {
-    kind,
-    then,
-    now,
-    value: { valueBase64, contentType },
-    expiresAt,
-    skipped,
-    wasLock: isLockEntry(old),
   };
+  await writeLines(path, decided());
+  return counts;
 }
 
 /** Prints the numbers of the differences, and the first of them; as JSON all of them. */
@@ -328,6 +260,7 @@ async function writeBack(
   let versionstamp: string | null = null;
   let step: Difference[] = [];
   let length = 0;
+  let checkCount = 0;
   let tookMs = 0;
   const commit = async () => {
     if (step.length === 0) return;
@@ -341,17 +274,21 @@ async function writeBack(
     left.push(...done.left);
     progress.update(writtenCount + left.length);
     step = [];
-    length = 0;
+    length = checkCount = 0;
   };
   try {
     for await (const difference of differencesIn(path)) {
       if (!wanted.has(difference.kind)) continue;
-      const added = (difference.value?.valueBase64.length ?? 0) + difference.keyBase64.length;
-      if (step.length === transactionCheckCountMax || length + added > stepLengthMax) {
+      const { value, keyBase64, writes } = difference;
+      const added = (value?.valueBase64.length ?? 0) + keyBase64.length +
+        (writes === undefined ? 0 : JSON.stringify(writes).length);
+      const addedChecks = 1 + (writes?.checks.length ?? 0);
+      if (checkCount + addedChecks > transactionCheckCountMax || length + added > stepLengthMax) {
         await commit();
       }
       step.push(difference);
       length += added;
+      checkCount += addedChecks;
     }
     await commit();
   } catch (error) {
@@ -377,7 +314,15 @@ async function commitStep(
   let rest = step;
   while (rest.length > 0) {
     const checks = rest.map(({ keyBase64, now }) => ({ keyBase64, versionstamp: now }));
+    /** The position in `rest` that each check belongs to. */
+    const owners = [...rest.keys()];
     const mutations = rest.map(mutationOf);
+    for (const [at, { writes }] of rest.entries()) {
+      if (writes === undefined) continue;
+      checks.push(...writes.checks);
+      owners.push(...writes.checks.map(() => at));
+      mutations.push(...writes.mutations);
+    }
     const answer = await client.json("/v1/txn", {
       method: "POST",
       json: { checks, mutations, label },
@@ -391,7 +336,7 @@ async function commitStep(
     if (answer.ok === true) {
       return { writtenCount: rest.length, left, versionstamp: String(answer.versionstamp) };
     }
-    const failed = new Set(answer.failedChecks as readonly number[] | undefined);
+    const failed = new Set((answer.failedChecks as number[] | undefined)?.map((at) => owners[at]));
     if (failed.size === 0) throw new CliError(String(answer.code), String(answer.detail));
     left.push(
       ...rest.filter((_, at) => failed.has(at)).map(({ keyBase64 }) => shownKey({ keyBase64 })),

@@ -6,6 +6,7 @@
 import { Buffer } from "node:buffer";
 import { formatTuple } from "../../wire/tuples.js";
 import { utf8Text } from "../../node/mod.ts";
+import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
 import type { ExportedEntry, ImportOperation } from "./import_line.ts";
@@ -23,6 +24,8 @@ export interface Change {
   readonly line: number | undefined;
   /** Whether the record has expired, so that its operation must not be applied. */
   readonly isExpired?: boolean;
+  /** Set on the deletion of a key whose later record has expired. */
+  readonly isExpiry?: boolean;
   readonly expiresAtMs?: number;
   /** Whether the value is base64 as a file spelled it, which may be invalid. */
   readonly hasGivenBase64?: boolean;
@@ -63,6 +66,7 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
   }
   if (keyPrefix !== "") {
     id = byteString(keyPrefix) + id;
+    if (operation.op === "set" && isCompanion(id, operation.contentType)) id = renamedCompanion(id);
     operation = { ...operation, key: undefined, keyBase64: btoa(id) };
   }
   if (id.length > keySizeBytesMax) {

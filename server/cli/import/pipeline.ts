@@ -112,7 +112,9 @@ export class ImportPipeline {
   #resolveExpiry(change: Change): Change | undefined {
     const { id, line, isExpired } = change;
     if (isExpired) this.#options.report.expiredCount++;
-    if (this.#track(change)) return { id, line, operation: { op: "delete", keyBase64: btoa(id) } };
+    if (this.#track(change)) {
+      return { id, line, isExpiry: true, operation: { op: "delete", keyBase64: btoa(id) } };
+    }
     if (!isExpired) return change;
     if (this.#seen !== this.#options.seen) {
       this.#options.report.note(

@@ -52,7 +52,8 @@ export async function runImport(
   names: readonly string[],
   options: ImportOptions,
 ): Promise<void> {
-  const sender = new ImportSender(clientOf(io, options).retryOverload(io));
+  const client = clientOf(io, options).retryOverload(io);
+  const sender = new ImportSender(client);
   const report = new ImportReport();
   const run = { io, options, report, stop: new AbortController() };
   const source = await openSource(names, run);
@@ -66,7 +67,7 @@ export async function runImport(
       })
       : options.verify === true
       ? (await import("./verify.ts")).verifyingTarget(sender, report, () => countKeys(run))
-      : writingTarget(sender, report);
+      : writingTarget(sender, { report, client });
     const fatal = await transfer(source, target, run);
     if (fatal === undefined && options.resume === undefined && !options.skipLines) {
       await target.complete?.();

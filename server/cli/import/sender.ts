@@ -20,6 +20,7 @@ export interface OperationResult {
   readonly valueBase64?: string;
   readonly contentType?: string;
   readonly expiresAt?: string | null;
+  readonly versionstamp?: string;
 }
 
 interface Batch {

@@ -5,12 +5,16 @@
  */
 import { Buffer } from "node:buffer";
 import { contentTypeV8, jsonOfV8, utf8Text } from "../../node/mod.ts";
+import { isItemKey } from "../../wire/queue_item.ts";
 import type { CliError } from "../support/cli_error.ts";
 import { grouped, shorten, visible } from "../support/output.ts";
+import type { ServerCalls } from "../support/server_calls.ts";
 import { type Change, keyLabel } from "./changes.ts";
 import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
+import { isJobChange, type JobChange, JobImport } from "./job_import.ts";
+import { applyUnlessLocked, mayConcernLock } from "./lock_guard.ts";
 import type { ImportReport } from "./report.ts";
-import type { ImportSender } from "./sender.ts";
+import type { ImportSender, OperationResult } from "./sender.ts";
 
 export interface ImportTarget {
   apply(changes: readonly Change[]): Promise<void>;
@@ -23,24 +27,67 @@ export interface ImportTarget {
 const previewCountMax = 10;
 const previewLengthMax = 200;
 
-/** Returns a target that writes to the cluster. */
-export function writingTarget(sender: ImportSender, report: ImportReport): ImportTarget {
+/** Returns a target that writes to the cluster. It leaves held locks and existing jobs alone. */
+export function writingTarget(
+  sender: ImportSender,
+  { report, client }: { readonly report: ImportReport; readonly client: ServerCalls },
+): ImportTarget {
+  let jobImport: JobImport | undefined;
+  const skipped = { locked: 0, existingJobs: 0 };
+  const count = ({ id, line, operation }: Change, result: OperationResult): void => {
+    const { status, code = "refused", detail = "" } = result;
+    if (status >= 300) report.fail({ line, key: keyLabel(id), reason: `${code}: ${detail}` });
+    else if (operation.op === "set") report.doneCount++;
+    else report.deletedCount++;
+  };
+  const write = async (changes: readonly Change[]): Promise<void> => {
+    const results = await sender.send(changes.map(({ operation }) => operation));
+    results.forEach((result, index) => count(changes[index], result));
+  };
+  const writeLocks = async (changes: readonly Change[]): Promise<void> => {
+    for (const [change, result] of await applyUnlessLocked(sender, changes)) {
+      if (result === undefined) skipped.locked++;
+      else count(change, result);
+    }
+  };
+  const writeJobs = async (changes: readonly JobChange[]): Promise<void> => {
+    if (changes.length === 0) return;
+    jobImport ??= new JobImport(client, sender);
+    for (const [change, result] of await jobImport.apply(changes)) {
+      if (result !== undefined) count(change, result);
+      else if (isItemKey(change.id)) skipped.existingJobs++;
+    }
+  };
   return {
     async apply(changes) {
-      const results = await sender.send(changes.map(({ operation }) => operation));
-      results.forEach(({ status, code = "refused", detail = "" }, index) => {
-        const { id, line, operation } = changes[index];
-        if (status >= 300) report.fail({ line, key: keyLabel(id), reason: `${code}: ${detail}` });
-        else if (operation.op === "set") report.doneCount++;
-        else report.deletedCount++;
-      });
+      const [ordinary, locks, jobs]: [Change[], Change[], JobChange[]] = [[], [], []];
+      for (const change of changes) {
+        if (isJobChange(change)) jobs.push(change);
+        else (mayConcernLock(change) ? locks : ordinary).push(change);
+      }
+      // Nothing may still run when the import reports a failure.
+      const outcomes = await Promise.allSettled([
+        write(ordinary),
+        writeLocks(locks),
+        writeJobs(jobs),
+      ]);
+      for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
     },
     finish() {
+      jobImport?.close();
       const { doneCount, deletedCount } = report;
+      const { locked, existingJobs } = skipped;
+      report.note("skipped locks that are held at present", locked);
+      report.note("skipped jobs that still exist", existingJobs);
       const deleted = deletedCount === 0 ? "" : `, deleted ${grouped(deletedCount)}`;
       return {
         text: `imported ${grouped(doneCount)} entries${deleted}`,
-        json: { imported: doneCount, deleted: deletedCount || undefined },
+        json: {
+          imported: doneCount,
+          deleted: deletedCount || undefined,
+          locked: locked || undefined,
+          existingJobs: existingJobs || undefined,
+        },
       };
     },
   };

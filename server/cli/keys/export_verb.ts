@@ -121,7 +121,7 @@ async function runExport(
   if (source.locks.count > 0 && columns === undefined) {
     io.writeError(
       `included ${counted(source.locks.count, "lock", "locks")}; an imported lock has no holder, ` +
-        "replaces any lock of its name, and blocks others until it expires\n",
+        "and blocks others until it expires\n",
     );
   }
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);

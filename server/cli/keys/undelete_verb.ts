@@ -6,11 +6,15 @@
  * 2. The server writes the old value again as a new commit, but only if the key has not changed since
  *    (`If-None-Match: *` or `If-Match`). A concurrent write wins, and the verb reports that.
  *
+ * A lock that is held at present is not replaced, and the server refuses an old key of a job that still exists.
+ *
  * A version that had a lease is attached to it again. Only `--ttl` or `--no-ttl` restores it without that lease.
  *
  * @module
  */
 import type { Command } from "commander";
+import { latin1Decode } from "../../../storage/env/mod.ts";
+import { isItemKey } from "../../wire/queue_item.ts";
 import { parseVersionstamp, versionstampText } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -18,6 +22,7 @@ import { shownKey } from "../support/entry_text.ts";
 import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
 import { historyPages, historyPath } from "./history_verb.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
+import { isLockResult } from "../support/lock_entry.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, moment, ttl, withServer } from "../support/verb_options.ts";
@@ -56,12 +61,18 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
   const key = keyBytes(given, options.keyBase64 === true);
   const text = shownKey({ keyBase64: key.toBase64() });
   const client = clientOf(io, options);
-  const current = await currentTag(client, key);
+  const current = await currentValue(client, key);
   if (current !== undefined && options.to === undefined) {
     throw new CliError(
       "key_exists",
       `Cannot undelete ${JSON.stringify(text)}: the key exists; use --to to revert ` +
         "it to an earlier version",
+    );
+  }
+  if (current?.isLock) {
+    throw new CliError(
+      "lock_held",
+      `Cannot undelete ${JSON.stringify(text)}: it is a lock that is held at present`,
     );
   }
   const revertTo = options.to ?? await versionBeforeEnd(client, key, text);
@@ -80,7 +91,7 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
     headers: {
       "content-type": "application/json",
       "idempotency-key": crypto.randomUUID(),
-      ...(current === undefined ? { "if-none-match": "*" } : { "if-match": current }),
+      ...(current === undefined ? { "if-none-match": "*" } : { "if-match": current.tag }),
     },
     body: JSON.stringify({ revertTo, ttl, keepLease: lease === undefined ? undefined : true }),
   }).catch((error) => {
@@ -90,6 +101,10 @@ async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): 
     io.writeError(
       "that version had expired, so the key now has no TTL; set one with `ankylo touch`\n",
     );
+  }
+  // An acknowledgement looks like any other deletion.
+  if (current === undefined && isItemKey(latin1Decode(key, 0, key.length))) {
+    io.writeError("the key is a job, which is back in its queue even if it had been completed\n");
   }
   if (lease !== undefined) io.writeError(`the key is attached to lease ${lease} again\n`);
   if (options.output === "json") return await printJson(io, { ...answer, revertedTo: revertTo });
@@ -114,11 +129,26 @@ function leaseError(
   return new CliError(error.code, message, { cause: error });
 }
 
-/** Returns the entity tag of a key's value, if it has one. */
-async function currentTag(client: ServerCalls, key: Uint8Array): Promise<string | undefined> {
-  const response = await client.send(keyPath(key), { method: "HEAD", accepted: [404] });
+/** Returns the entity tag of a key's value, if it has one, and whether that is a held lock. */
+async function currentValue(
+  client: ServerCalls,
+  key: Uint8Array,
+): Promise<{ readonly tag: string; readonly isLock: boolean } | undefined> {
+  let response = await client.send(keyPath(key), { method: "HEAD", accepted: [404] });
+  // Only a value with a TTL can be a lock.
+  if (response.headers.has("ankylo-expires-at")) {
+    response = await client.send(keyPath(key), { accepted: [404] });
+  }
+  const { ok, headers } = response;
   // A compressing proxy weakens the tag.
-  return response.ok ? response.headers.get("etag")?.replace("W/", "") ?? undefined : undefined;
+  const tag = ok ? headers.get("etag")?.replace("W/", "") : undefined;
+  if (tag === undefined) return undefined;
+  const isLock = isLockResult({
+    value: await response.text(),
+    contentType: headers.get("content-type") ?? "",
+    expiresAt: headers.get("ankylo-expires-at"),
+  });
+  return { tag, isLock };
 }
 
 /**

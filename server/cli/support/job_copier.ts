@@ -1,0 +1,207 @@
+/**
+ * Decides which jobs an import or a live restore writes into a running cluster, and with which other keys.
+ *
+ * A job that the cluster has under any key is left alone. Each queue is read once, from one snapshot, when the first of
+ * its jobs arrives; a job that is absent then cannot reappear by itself. Only a given ID can be enqueued again, which a
+ * check of its record detects. Records and markers are derived from the items, and written with them.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
+import type { NewValue } from "../../node/mod.ts";
+import {
+  companionsOf,
+  firstKeyOf,
+  itemRangesOf,
+  type JobCopy,
+  jobCopyOf,
+  parseItemKey,
+  recordKeyOf,
+} from "../../wire/job_copy.ts";
+import { type JobRecord, parseRecord } from "../../wire/job_keys.ts";
+import { CliError } from "./cli_error.ts";
+import { type EntryFields, storedBytes } from "./entry_text.ts";
+import { JobLedger } from "./job_ledger.ts";
+import { prefixText, queryOf } from "./key_argument.ts";
+import type { ServerCalls } from "./server_calls.ts";
+
+/** A value as the API accepts it. */
+export interface EncodedValue {
+  readonly valueBase64: string;
+  readonly contentType: string;
+}
+
+/** What a transaction needs beside the check and the mutation of an item. */
+export interface JobWrites {
+  readonly checks: readonly { readonly keyBase64: string; readonly versionstamp: string | null }[];
+  readonly mutations: readonly object[];
+}
+
+/** A record or a marker in the cluster. */
+export interface FoundCompanion {
+  readonly versionstamp: string;
+  readonly record: JobRecord | undefined;
+}
+
+/** The result of a batch's `get`. */
+interface Found extends Partial<EncodedValue> {
+  readonly status: number;
+  readonly code?: string;
+  readonly detail?: string;
+  readonly versionstamp?: string;
+}
+
+/** Most checks of one job in a transaction, that of its item included. */
+export const jobCheckCountMax = 3;
+
+/** Returns the job in an entry; undefined for any other key. */
+export function jobIn(key: string, value: EncodedValue): JobCopy | undefined {
+  const item = parseItemKey(key);
+  return item && jobCopyOf(item, decoded(value));
+}
+
+/** Returns the content of a record; undefined for any other value. */
+export function recordIn(value: EncodedValue): JobRecord | undefined {
+  return parseRecord(decoded(value));
+}
+
+/** Its calls must not overlap. */
+export class JobCopier {
+  readonly #client: ServerCalls;
+  readonly #ledger = new JobLedger();
+
+  constructor(client: ServerCalls) {
+    this.#client = client;
+  }
+
+  /** Remembers a record of the source, so that its job keeps the reason of its last failure. */
+  noteRecord(key: string, record: JobRecord): void {
+    if (record.reason) this.#ledger.setNote(["reason", key, record.id], record.reason);
+  }
+
+  /** Remembers a job of the source. */
+  noteJob(job: JobCopy): void {
+    this.#ledger.add("source", job);
+  }
+
+  /** Tells whether a job of the cluster is one that was given to `noteJob`. */
+  isInSource(job: JobCopy): boolean {
+    return this.#ledger.has("source", job);
+  }
+
+  /** Returns the writes for each job; undefined if it exists, or an earlier call or entry has the same job. */
+  async planCopies(jobs: readonly JobCopy[]): Promise<(JobWrites | undefined)[]> {
+    const ledger = this.#ledger;
+    const absent = new Set<JobCopy>();
+    for (const job of jobs) {
+      await this.#readQueue(job.queue);
+      if (ledger.has("cluster", job) || ledger.has("copied", job)) continue;
+      ledger.add("copied", job);
+      absent.add(job);
+    }
+    const records = await this.#readRecords([...absent]);
+    const named = [...records].flatMap(([job, { record }]) =>
+      record === undefined ? [] : { job, key: job.prefix + record.id }
+    );
+    const items = await this.#get(named.map(({ key }) => key));
+    named.forEach(({ job }, at) => items[at] !== undefined && absent.delete(job));
+    return jobs.map((job) => absent.has(job) ? this.#copyOf(job, records.get(job)) : undefined);
+  }
+
+  /** Returns the deletions of each job's record and marker. A move changes the item too, so they need no checks. */
+  async planDeletions(jobs: readonly JobCopy[]): Promise<JobWrites[]> {
+    const records = await this.#readRecords(jobs);
+    return jobs.map((job) => {
+      const isOwn = records.get(job)?.record?.id === job.id;
+      const mutations = companionsOf(job).slice(isOwn ? 0 : 1)
+        .map(({ key }) => ({ op: "delete", keyBase64: btoa(key) }));
+      return { checks: [], mutations };
+    });
+  }
+
+  /** Reads records and markers. */
+  async readCompanions(keys: readonly string[]): Promise<(FoundCompanion | undefined)[]> {
+    return (await this.#get(keys)).map((found) => {
+      if (found === undefined) return undefined;
+      const { versionstamp = "", valueBase64 = "", contentType = "" } = found;
+      return { versionstamp, record: recordIn({ valueBase64, contentType }) };
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#ledger.close();
+  }
+
+  #copyOf(job: JobCopy, stale: FoundCompanion | undefined): JobWrites {
+    if (job.jobId === undefined) return { checks: [], mutations: [] };
+    const [key, firstKey] = [recordKeyOf(job), firstKeyOf(job)];
+    const reason = this.#ledger.note(["reason", key, job.id]) ??
+      (stale?.record?.id === job.id ? stale.record.reason : undefined);
+    return {
+      checks: [
+        { keyBase64: btoa(key), versionstamp: stale?.versionstamp ?? null },
+        ...firstKey === undefined ? [] : [{ keyBase64: btoa(firstKey), versionstamp: null }],
+      ],
+      mutations: companionsOf(job, reason).map(({ key, value: { bytes, contentType } }) => (
+        { op: "set", keyBase64: btoa(key), valueBase64: bytes.toBase64(), contentType }
+      )),
+    };
+  }
+
+  async #readRecords(jobs: readonly JobCopy[]): Promise<Map<JobCopy, FoundCompanion>> {
+    const tracked = jobs.filter(({ jobId }) => jobId !== undefined);
+    const found = await this.readCompanions(tracked.map(recordKeyOf));
+    return new Map(found.flatMap((record, at) => record ? [[tracked[at], record] as const] : []));
+  }
+
+  async #get(keys: readonly string[]): Promise<(Found | undefined)[]> {
+    if (keys.length === 0) return [];
+    const { results } = await this.#client.json("/v1/batch", {
+      method: "POST",
+      isReadOnly: true,
+      json: { operations: keys.map((key) => ({ op: "get", keyBase64: btoa(key) })) },
+    });
+    return (results as Found[]).map((found) => {
+      if (found.status === 200) return found;
+      if (found.code === "key_not_found") return undefined;
+      throw new CliError(String(found.code), `Cannot read a job: ${found.detail}`);
+    });
+  }
+
+  async #readQueue(queue: string): Promise<void> {
+    if (this.#ledger.note(["read", queue]) !== undefined) return;
+    const first = queryOf({ prefix: latin1Bytes(queue), limit: "1", keys_only: "true" });
+    // A stream, because the cursor of a page would pin the version for another minute.
+    const headers = { accept: "application/x-ndjson" };
+    const response = await this.#client.send(`/v1/kv${first}`, { headers });
+    const isEmpty = await response.text() === "";
+    if (response.headers.has("ankylo-cut")) {
+      const message = "Cannot tell which jobs exist: the token can read only part of their queue";
+      throw new CliError("forbidden", message);
+    }
+    // A job could otherwise move from one range to another between their reads.
+    const at = response.headers.get("ankylo-session") ?? undefined;
+    for (const { start, end } of isEmpty ? [] : itemRangesOf(queue)) {
+      const query = queryOf({
+        start: latin1Bytes(start),
+        end: latin1Bytes(end),
+        at,
+        exact: "true",
+      });
+      for await (const line of this.#client.lines(`/v1/kv${query}`)) {
+        const entry: EntryFields = JSON.parse(line);
+        const { key, keyBase64 } = entry;
+        const item = parseItemKey(prefixText(key ?? keyBase64, key === undefined));
+        if (item?.queue !== queue) continue;
+        const value = { bytes: storedBytes(line, entry), contentType: entry.contentType ?? "" };
+        this.#ledger.add("cluster", jobCopyOf(item, value));
+      }
+    }
+    this.#ledger.setNote(["read", queue], "");
+  }
+}
+
+function decoded({ valueBase64, contentType }: EncodedValue): NewValue {
+  return { bytes: Buffer.from(valueBase64, "base64"), contentType };
+}
