@@ -46,6 +46,7 @@ export function jobs(cell: Cell): Record<JobKind, Cell> {
   return {
     delayed: cell,
     ready: cell,
+    named: cell,
     running: cell,
     lastAttempt: cell,
     retrying: cell,

@@ -8,11 +8,13 @@ import { historyEvents } from "./history_events.ts";
 import { limitEvents } from "./limit_events.ts";
 import { linkEvents } from "./link_events.ts";
 import { mutationEvents, optionEvents } from "./mutation_events.ts";
+import { queueEvents } from "./queue_events.ts";
 import type { Event } from "./scene.ts";
 
 const all = {
   ...mutationEvents,
   ...optionEvents,
+  ...queueEvents,
   ...historyEvents,
   ...clusterEvents,
   ...linkEvents,

@@ -4,7 +4,15 @@
  * @module
  */
 import { type Caller, escaped } from "./caller.ts";
-import { initialState, isJob, type Kind, kinds, lockValue, type ValueForm } from "./kinds.ts";
+import {
+  failureReason,
+  initialState,
+  isJob,
+  type Kind,
+  kinds,
+  lockValue,
+  type ValueForm,
+} from "./kinds.ts";
 
 /** The TTL that events set. It is far from the original one, however slowly the test runs. */
 export const newTtl = "5h";
@@ -17,6 +25,8 @@ export interface Item {
   readonly prefix: string;
   /** A job's key is its prefix and its ID, and changes with its state. */
   key: string;
+  /** The ID that a job keeps in every state. */
+  jobId?: string;
   /** The versionstamp of the owner's last write. */
   version: string;
   /** When its original TTL ends. */
@@ -78,8 +88,8 @@ export function queueOf({ prefix }: Item): string {
   return prefix.slice(0, -1);
 }
 
-/** Returns the ID under which a job's owner knows it. */
-export function jobIdOf({ prefix, key }: Item): string {
+/** Returns the ID of a job's item, which changes with its state. */
+export function itemIdOf({ prefix, key }: Item): string {
   return key.slice(prefix.length);
 }
 
@@ -112,6 +122,7 @@ const creators: Record<Kind, (creation: Creation) => Promise<unknown>> = {
   },
   delayed: (creation) => enqueue(creation, { delay: "1h" }),
   ready: (creation) => enqueue(creation, {}),
+  named: (creation) => enqueue(creation, { jobId: "order/7 ü" }),
   running: (creation) => start(creation, {}),
   lastAttempt: (creation) => start(creation, { attempts: 1 }),
   retrying: (creation) => fail(creation, { delay: "1h" }),
@@ -129,8 +140,9 @@ function set({ root, item: { key }, value }: Creation, fields: object): Promise<
   return root.batch({ op: "set", key, ...value, ...fields });
 }
 
-function enqueue({ root, item, value }: Creation, fields: object): Promise<unknown> {
-  return root.batch({ op: "enqueue", queue: queueOf(item), ...value, ...fields });
+async function enqueue({ root, item, value }: Creation, fields: object): Promise<void> {
+  const operation = { op: "enqueue", queue: queueOf(item), ...value, ...fields };
+  item.jobId = (await root.batch(operation)).jobId;
 }
 
 /** Enqueues a job and takes it. Returns its ID. */
@@ -142,6 +154,6 @@ async function start(creation: Creation, fields: object): Promise<string> {
 
 async function fail(creation: Creation, fields: object): Promise<void> {
   const { root, item } = creation;
-  const body = { id: await start(creation, {}), reason: "it failed", ...fields };
+  const body = { id: await start(creation, {}), reason: failureReason, ...fields };
   await root.http(`POST /v1/queues/${escaped(queueOf(item))}/release`, { body });
 }

@@ -49,6 +49,18 @@ export const historyEvents = {
     title: "`undelete` after the owner finished",
     ways: { cli: undelete((scene) => scene.prepare(finish.http), []) },
   },
+  undeleteInUse: {
+    title: "`undelete --to` of keys used since",
+    ways: {
+      async cli(scene) {
+        const before = structuredClone(scene.fixture.items);
+        await useAndHandOverLock(scene);
+        await scene.each(({ kind }, caller) =>
+          caller.cli(["undelete", before[kind].key, "--to", before[kind].version])
+        );
+      },
+    },
+  },
 
   exportAndImport: {
     title: "`export`, then `import`",
@@ -75,6 +87,10 @@ export const historyEvents = {
   liveRestoreInUse: {
     title: "Live `restore --prefix` of keys used since",
     ways: { cli: restoreAfter(useAndHandOverLock) },
+  },
+  liveRestoreInUseDeletingNew: {
+    title: "Live `restore --delete-new` of keys used since",
+    ways: { cli: restoreAfter(useAndHandOverLock, ["--delete-new"]) },
   },
   liveRestoreBeforeCreation: {
     title: "Live `restore --delete-new` of new keys",
@@ -133,11 +149,11 @@ function reimport(format: string, change: Way = deletePrefix): Way {
     });
 }
 
-function restoreAfter(change: Way): Way {
+function restoreAfter(change: Way, flags: readonly string[] = []): Way {
   return async (scene) => {
     const to = await presentVersion(scene.node.root);
     await change(scene);
-    const args = ["restore", "--to", to, "--prefix", scene.fixture.prefix];
+    const args = ["restore", "--to", to, "--prefix", scene.fixture.prefix, ...flags];
     await scene.all((caller) => caller.cli(args));
   };
 }

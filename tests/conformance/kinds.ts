@@ -4,10 +4,11 @@
  * @module
  */
 
-/** A job in each of its states. A last attempt is stored differently from the earlier ones. */
+/** A job in each of its states. `named` is a ready job with a given ID. */
 const jobKinds = [
   "delayed",
   "ready",
+  "named",
   "running",
   "lastAttempt",
   "retrying",
@@ -19,7 +20,7 @@ export const kinds = ["plain", "expiring", "leased", "indexed", ...jobKinds, "lo
 
 export type Kind = typeof kinds[number];
 export type JobKind = typeof jobKinds[number];
-export type JobState = Exclude<JobKind, "lastAttempt">;
+export type JobState = Exclude<JobKind, "named">;
 
 /** The type of the initial values, which an event chooses so that its operation applies to them. */
 export type ValueForm = "document" | "number" | "u64";
@@ -43,6 +44,9 @@ export interface State {
 /** The value of the lock, as the client writes it. */
 export const lockValue = "held by ada";
 
+/** Why the retrying and the dead job have failed. */
+export const failureReason = "it failed";
+
 export function isJob(kind: Kind): kind is JobKind {
   return jobKinds.some((job) => job === kind);
 }
@@ -58,8 +62,9 @@ export function initialState(kind: Kind, form: ValueForm): State {
     indexed: { ...plain, value: { n: 5 }, index: [5] },
     delayed: { ...plain, job: ["delayed"] },
     ready: { ...plain, job: ["ready"] },
+    named: { ...plain, job: ["ready"] },
     running: { ...plain, job: ["running"] },
-    lastAttempt: { ...plain, job: ["running"] },
+    lastAttempt: { ...plain, job: ["lastAttempt"] },
     retrying: { ...plain, job: ["retrying"] },
     dead: { ...plain, job: ["dead"] },
     lock: { ...plain, value: lockValue, ttl: "original", lock: "held" },

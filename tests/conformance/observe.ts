@@ -7,10 +7,11 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { openItem } from "../../server/wire/queue_item.ts";
+import { isItemKey, openItem } from "../../server/wire/queue_item.ts";
 import { type Caller, errorOf, escaped, type Json, until } from "./caller.ts";
-import { type Fixture, type Item, jobIdOf, queueOf } from "./fixture.ts";
-import { isJob, type JobState, type Kind, type State } from "./kinds.ts";
+import { type Fixture, type Item, itemIdOf, queueOf } from "./fixture.ts";
+import { markerKey } from "../../server/wire/job_keys.ts";
+import { failureReason, isJob, type JobState, type Kind, type State } from "./kinds.ts";
 
 /** A copy gets the remaining TTL, which its transfer extends. It never expires earlier. */
 const ttlExtensionMsMax = 600_000;
@@ -25,14 +26,14 @@ export async function observe(root: Caller, fixture: Fixture): Promise<Map<Kind,
   const items = Object.values(fixture.items);
   const states = await Promise.all(items.map(async (item): Promise<State> => {
     const entry = entries.find(({ key }) =>
-      isJob(item.kind) ? key.startsWith(item.prefix) : key === item.key
+      isJob(item.kind) ? key.startsWith(item.prefix) && isItemKey(key) : key === item.key
     );
     return {
       value: entry && valueOf(entry),
       ttl: ttlOf(entry, item),
       lease: leaseOf(entry, fixture),
       index: item.kind === "indexed" ? await indexedValues(root, item) : "none",
-      job: isJob(item.kind) ? await jobStates(root, item) : [],
+      job: isJob(item.kind) ? await jobStates(root, item, { entry, entries }) : [],
       lock: item.kind === "lock" ? await lockState(root, item, entry) : "none",
     };
   }));
@@ -95,25 +96,56 @@ async function indexedValues(root: Caller, { prefix, key }: Item): Promise<State
   return entries.filter((entry: Json) => entry.key === key).map(({ value }: Json) => value.n);
 }
 
-async function jobStates(root: Caller, item: Item): Promise<JobState[]> {
+async function jobStates(
+  root: Caller,
+  item: Item,
+  { entry, entries }: { readonly entry: Json; readonly entries: readonly Json[] },
+): Promise<JobState[]> {
   const { ready, delayed, leased, dead, items } = await root.http(
     `GET /v1/queue/${escaped(queueOf(item))}?fresh&peek=10`,
   );
   const waiting = items.some(({ tries }: Json) => tries > 0) ? "retrying" : "delayed";
+  // Without its marker, a last attempt that expires would not be reported as dead.
+  const marker = entry && markerKey(item.prefix, entry.key.slice(item.prefix.length));
   const counts: [JobState, number][] = [
     [waiting, delayed],
     ["ready", ready],
-    ["running", leased],
+    [entries.some(({ key }) => key === marker) ? "lastAttempt" : "running", leased],
     ["dead", dead],
   ];
-  return counts.flatMap(([state, count]) => Array<JobState>(count).fill(state));
+  const states = counts.flatMap(([state, count]) => Array<JobState>(count).fill(state));
+  await confirmJobId(root, item, { state: states[0], entry });
+  return states;
+}
+
+/** Checks that a job is found by its ID exactly as long as it exists, and keeps the reason of its failure. */
+async function confirmJobId(
+  root: Caller,
+  item: Item,
+  { state, entry }: { readonly state: JobState | undefined; readonly entry: Json },
+): Promise<void> {
+  const path = `/v1/queues/${escaped(queueOf(item))}/jobs/${escaped(`${item.jobId}`)}`;
+  const lookup = root.http(`GET ${path}`);
+  const subject = `The ${item.kind} job, by its ID`;
+  equal(await errorOf(lookup), state === undefined ? "not_found" : undefined, subject);
+  if (state === undefined) return;
+  const job = await lookup;
+  const shown = state === "retrying" ? "delayed" : state === "lastAttempt" ? "running" : state;
+  equal(job.state, shown, subject);
+  // A `set` replaces the content type, which ties an item to its record.
+  if (!entry.contentType.includes(";ankylo-job=")) return;
+  if (state === item.kind && (state === "retrying" || state === "dead")) {
+    equal(job.reason, failureReason, subject);
+  }
 }
 
 /** Checks that the worker of a running job still has it, and that only a ready job is delivered. */
 async function confirmJob(root: Caller, item: Item, { job, lease }: State): Promise<void> {
   if (job.length === 0 || lease !== "none") return;
   const queue = `/v1/queue/${escaped(queueOf(item))}`;
-  if (job.includes("running")) await root.http(`PUT ${queue}/${jobIdOf(item)}?for=1h`);
+  if (job.includes("running") || job.includes("lastAttempt")) {
+    await root.http(`PUT ${queue}/${itemIdOf(item)}?for=1h`);
+  }
   const isReady = job.includes("ready");
   const taken = await root.http(`POST ${queue}/take${isReady ? "?wait=1m" : ""}`);
   equal(taken !== undefined, isReady, `A take from the queue of the ${item.kind} job`);

@@ -3,8 +3,9 @@
  *
  * @module
  */
+import { equal } from "node:assert/strict";
 import { type Caller, escaped } from "./caller.ts";
-import { type Item, jobIdOf, newTtl, queueOf } from "./fixture.ts";
+import { type Item, itemIdOf, newTtl, queueOf } from "./fixture.ts";
 import { type Kind, lockValue } from "./kinds.ts";
 import type { Step } from "./scene.ts";
 
@@ -51,16 +52,16 @@ const poll: OwnerStep = { http: pollOverHttp, cli: pollOverHttp };
 
 const extend: OwnerStep = {
   http: async (item, caller) =>
-    rename(item, await caller.http(`PUT ${queuePath(item)}/${jobIdOf(item)}?for=2h`)),
-  cli: (item, caller) => queueCommand(item, caller, ["extend", jobIdOf(item), "--lease=2h"]),
+    rename(item, await caller.http(`PUT ${queuePath(item)}/${itemIdOf(item)}?for=2h`)),
+  cli: (item, caller) => queueCommand(item, caller, ["extend", itemIdOf(item), "--lease=2h"]),
 };
 
 const release: OwnerStep = {
   http: (item, caller) =>
     caller.http(`POST /v1/queues/${escaped(queueOf(item))}/release`, {
-      body: { id: jobIdOf(item) },
+      body: { id: itemIdOf(item) },
     }),
-  cli: (item, caller) => caller.cli(["queue", "release", queueOf(item), jobIdOf(item)]),
+  cli: (item, caller) => caller.cli(["queue", "release", queueOf(item), itemIdOf(item)]),
 };
 
 const redrive: OwnerStep = {
@@ -70,8 +71,9 @@ const redrive: OwnerStep = {
 };
 
 const acknowledge: OwnerStep = {
-  http: (item, caller) => caller.http(`DELETE ${queuePath(item)}/${jobIdOf(item)}`),
-  cli: (item, caller) => caller.cli(["queue", "ack", queueOf(item), jobIdOf(item)]),
+  http: async (item, caller) =>
+    equal((await caller.http(`DELETE ${queuePath(item)}/${itemIdOf(item)}`)).deleted, true),
+  cli: (item, caller) => caller.cli(["queue", "ack", queueOf(item), itemIdOf(item)]),
 };
 
 const renewLock: OwnerStep = {
@@ -98,6 +100,7 @@ export const use: OwnerStep = byKind({
   indexed: update,
   delayed: poll,
   ready: take,
+  named: take,
   running: extend,
   lastAttempt: release,
   retrying: poll,
@@ -113,6 +116,7 @@ export const finish: OwnerStep = byKind({
   indexed: remove,
   delayed: acknowledge,
   ready: acknowledge,
+  named: acknowledge,
   running: acknowledge,
   lastAttempt: acknowledge,
   retrying: acknowledge,

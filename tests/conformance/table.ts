@@ -27,23 +27,17 @@ const orphaned: Expectation = { lock: "orphaned" };
 const leaseDetached: Expectation = { lease: "none", notice: /lease_detached/ };
 const skippedLease: Expectation = { ...gone, notice: /(skipped|left out) 1 key attached/ };
 
-/** A write that keeps the TTL and the lease, and finds no JSON in a job that has stored terms. */
+/** A write that keeps the TTL and the lease. */
 function edit(
   value: unknown,
   rest: { readonly indexed: Expectation; readonly error: string },
 ): Row {
-  const hidden = { error: rest.error, intended: "a job's state does not change the result" };
   return {
     plain: { value },
     expiring: { value },
     leased: { value },
     indexed: rest.indexed,
-    delayed: { value },
-    ready: { value },
-    running: { value },
-    lastAttempt: hidden,
-    retrying: hidden,
-    dead: hidden,
+    ...jobs({ value }),
     lock: refused(rest.error),
   };
 }
@@ -88,6 +82,7 @@ const used: Row = {
   indexed: { value: seven, index: [7] },
   delayed: unchanged,
   ready: { job: ["running"] },
+  named: { job: ["running"] },
   running: unchanged,
   lastAttempt: { job: ["dead"] },
   retrying: unchanged,
@@ -105,18 +100,35 @@ const reverted: Row = {
 
 const keepsWhatIsHeld = "a holder can renew what it already holds";
 const drainsQueue = "workers can drain a queue";
-const restoresOnce = "no second copy is added of a job that still exists";
 const staysLocal = "a job runs in one cluster only";
 const notLinked = notApplicable("a leased key cannot be linked");
 
-/** A job that has changed its state has another key, so its old key is written next to it. */
-const copiedJobs: Record<JobKind, Expectation> = {
-  delayed: unchanged,
-  ready: { job: ["ready", "running"], intended: restoresOnce },
-  running: { job: ["running", "running"], intended: restoresOnce },
-  lastAttempt: { job: ["running", "dead"], intended: restoresOnce },
-  retrying: unchanged,
-  dead: { job: ["ready", "dead"], intended: restoresOnce },
+/** Each job is as its owner's step left it. Those that have moved to another key get `told` as well. */
+function usedJobs(told: Expectation): Record<JobKind, Expectation> {
+  return {
+    delayed: unchanged,
+    ready: { job: ["running"], ...told },
+    named: { job: ["running"], ...told },
+    running: told,
+    lastAttempt: { job: ["dead"], ...told },
+    retrying: unchanged,
+    dead: { job: ["ready"], ...told },
+  };
+}
+
+const notAJob = notApplicable("it is not in a queue");
+const notDelivered = notApplicable("no worker has it");
+const onlyJobs: Row = everyKind(notAJob);
+const deadJobsRemoved: Row = { ...everyKind(unchanged), dead: gone };
+const secondHolder: Expectation = { value: "held by bob", ttl: "new" };
+
+const restoredInUse: Row = {
+  plain: unchanged,
+  expiring: { ttl: "new", notice: /kept the longer TTL of 1 key/ },
+  leased: unchanged,
+  indexed: unchanged,
+  ...usedJobs({ notice: /skipped 5 jobs/ }),
+  lock: { ...secondHolder, notice: /skipped 1 lock/ },
 };
 
 export const table: Readonly<Record<EventName, Row>> = {
@@ -143,9 +155,7 @@ export const table: Readonly<Record<EventName, Row>> = {
     plain: { value: 7, ttl: "new" },
     expiring: { value: 7, ttl: "new" },
     leased: { value: 7, ttl: "new" },
-    delayed: { value: 7, ttl: "new" },
-    ready: { value: 7, ttl: "new" },
-    running: { value: 7, ttl: "new" },
+    ...jobs({ value: 7, ttl: "new" }),
   },
   field_add: documentEdit(7),
   field_min: documentEdit(3),
@@ -161,6 +171,30 @@ export const table: Readonly<Record<EventName, Row>> = {
   prefixDelete: everyKind(gone),
   partitionDrop: everyKind(gone),
 
+  cancel: { ...onlyJobs, ...jobs(gone) },
+  transactionAck: {
+    ...onlyJobs,
+    ...jobs(refused("invalid_request")),
+    running: gone,
+    lastAttempt: gone,
+    dead: notDelivered,
+  },
+  transactionAckInUse: {
+    ...onlyJobs,
+    ...jobs(notDelivered),
+    running: refused("delivery_lost"),
+    lastAttempt: { job: ["dead"], error: "delivery_lost" },
+  },
+  purgeDead: deadJobsRemoved,
+  deadPrefixDelete: deadJobsRemoved,
+  purgeWaiting: {
+    ...everyKind(unchanged),
+    delayed: gone,
+    ready: gone,
+    named: gone,
+    retrying: gone,
+  },
+
   revert: reverted,
   revertKeepingLease: { ...reverted, leased: unchanged },
   undelete: { ...everyKind(unchanged), leased: { notice: /attached to lease/ }, lock: orphaned },
@@ -173,36 +207,38 @@ export const table: Readonly<Record<EventName, Row>> = {
   undeleteFinished: {
     ...everyKind(unchanged),
     leased: { ...gone, error: "lease_not_found" },
+    ...jobs({ notice: /even if it had been completed/ }),
     lock: orphaned,
+  },
+  undeleteInUse: {
+    ...everyKind(unchanged),
+    leased: { notice: /attached to lease/ },
+    ...usedJobs(refused("refused")),
+    lock: { ...secondHolder, error: "lock_held" },
   },
   exportAndImport: {
     ...everyKind(unchanged),
     leased: skippedLease,
     lock: { ...orphaned, notice: /included 1 lock/ },
   },
-  // An import is a `set` of each key.
   importInUse: {
     ...everyKind(unchanged),
     leased: { notice: /left out 1 key attached/ },
-    ...copiedJobs,
-    lock: { ...orphaned, notice: /replaces any lock/ },
+    ...usedJobs({ notice: /skipped jobs that still exist: 7/ }),
+    lock: { ...secondHolder, notice: /skipped locks that are held at present: 1/ },
   },
   liveRestore: {
     ...everyKind(unchanged),
     leased: skippedLease,
     lock: { ...orphaned, notice: /1 lock .* no holder/ },
   },
-  liveRestoreInUse: {
-    plain: unchanged,
-    expiring: { ttl: "new", notice: /kept the longer TTL of 1 key/ },
-    leased: unchanged,
-    indexed: unchanged,
-    ...copiedJobs,
-    lock: { value: "held by bob", ttl: "new", notice: /skipped 1 lock/ },
-  },
+  liveRestoreInUse: restoredInUse,
+  liveRestoreInUseDeletingNew: restoredInUse,
   liveRestoreBeforeCreation: {
     ...everyKind(gone),
     leased: { notice: /skipped 1 key attached/ },
+    running: { notice: /kept 2 new jobs/ },
+    lastAttempt: { notice: /kept 2 new jobs/ },
     lock: { notice: /skipped 1 lock/ },
   },
   directoryRestore: { ...everyKind(unchanged), leased: skippedLease },
@@ -229,6 +265,7 @@ export const table: Readonly<Record<EventName, Row>> = {
     indexed: { value: seven, index: "none" },
     delayed: { intended: staysLocal },
     ready: { job: ["running"], intended: staysLocal },
+    named: { job: ["running"], intended: staysLocal },
     running: { intended: staysLocal },
     lastAttempt: { job: ["dead"], intended: staysLocal },
     retrying: { intended: staysLocal },
@@ -258,6 +295,7 @@ export const table: Readonly<Record<EventName, Row>> = {
     indexed: refused("disk_full"),
     delayed: unchanged,
     ready: { error: "disk_full", intended: drainsQueue },
+    named: { error: "disk_full", intended: drainsQueue },
     running: { error: "disk_full", intended: drainsQueue },
     lastAttempt: { error: "disk_full", intended: drainsQueue },
     retrying: unchanged,
