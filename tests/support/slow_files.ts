@@ -77,6 +77,7 @@ export const slowTestFiles: readonly string[] = [
   "tests/server/cli/keys/lock_verb_test.ts",
   "tests/server/cli/keys/patch_verb_test.ts",
   "tests/server/cli/keys/supervised_command_test.ts",
+  "tests/server/cli/support/job_copier_test.ts",
   "tests/server/cli/support/silent_node_test.ts",
   "tests/server/cli/support/verb_options_test.ts",
   "tests/server/cli/tools/shell_verb_test.ts",
