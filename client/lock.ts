@@ -6,10 +6,11 @@
  */
 import { batchPath } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
-import { AnkyloError, errorOf, isConflict, isFinal } from "./errors.ts";
+import { AnkyloError, errorOf, isConflict, isFinal, refusal } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import { type Arrival, beginArrival } from "./lock_arrivals.ts";
-import { LockQueue } from "./lock_queue.ts";
+import { renewalLabelOf } from "./lock_fence.ts";
+import { isWaiter, LockQueue } from "./lock_queue.ts";
 import { elapsedMs, graceMsOf, type Instant, instant, Renewal } from "./renewal.ts";
 import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
 import type { Client, HeldLock, LockOptions } from "./types.ts";
@@ -47,10 +48,11 @@ export async function holdLock<T>(
     });
   const token = lock.version as string;
   const left = queue.leave();
-  const renew = (call: Timed) => lock.write(call);
+  const renew = (call: Timed) => lock.renew(token, call);
   const renewal = new Renewal(connection, { ttlMs: leaseMs, graceMs, since, signal, renew });
   try {
     return await run({
+      key,
       token,
       signal: renewal.signal,
       get remainingMs() {
@@ -78,7 +80,7 @@ class LockKey {
     this.#operation = { op: "set", key, value: holder ? `held by ${holder}` : "held", ttl: lease };
   }
 
-  /** Takes or renews the lock. It bypasses the client's batches, which may be waiting for other shards. */
+  /** Takes the lock, or renews it under a new token. It bypasses the client's batches, which may be waiting for other shards. */
   async write(options: Timed): Promise<void> {
     const condition = this.version ? { ifMatch: this.version } : { ifNoneMatch: "*" };
     this.version = await this.#connection.send({
@@ -95,6 +97,28 @@ class LockKey {
     });
   }
 
+  /** Renews the lock, and labels the write so that fenced transactions still accept the token. */
+  async renew(token: string, options: Timed): Promise<void> {
+    const { key } = this;
+    const body = JSON.stringify({
+      checks: [{ key, versionstamp: this.version }],
+      mutations: [this.#operation],
+      label: renewalLabelOf(token),
+    });
+    try {
+      const request = { path: "/v1/txn", key, body, isWrite: true, options };
+      this.version = (await this.#connection.send<Shown>(request)).versionstamp;
+    } catch (error) {
+      // The first release rejects labels.
+      if ((error as AnkyloError)?.problem?.code === "invalid_request") {
+        return await this.write(options);
+      }
+      if (!isConflict(error) || error.problem?.code !== "check_failed") throw error;
+      const detail = "Cannot renew: the lock has expired, or was deleted or overwritten";
+      throw refusal(412, "precondition_failed", detail, { key });
+    }
+  }
+
   /** Deletes the key, unless it has passed to another holder. If that fails, its TTL ends it. */
   async release(db: Client): Promise<void> {
     if (this.version) await db.delete(this.key, { ifVersion: this.version }).catch(() => {});
@@ -106,6 +130,14 @@ interface Contender {
   readonly queue: LockQueue;
   readonly arrival: Arrival;
   readonly options: LockOptions;
+}
+
+/** The key that a waiter waits for, and its last known version. */
+interface Blocker {
+  readonly key: string;
+  readonly from: string;
+  /** Set for another waiter's key. */
+  readonly isQueued?: boolean;
 }
 
 /** Waits for its turn, and takes the lock. @returns When the request that took it was sent. */
@@ -125,14 +157,15 @@ async function acquire(db: Client, { lock, queue, arrival, options }: Contender)
       await pauseBefore(9);
       continue;
     }
-    let blocker = ahead && { key: ahead.key, from: ahead.version };
-    let refusal: AnkyloError | undefined;
+    let blocker: Blocker | undefined = ahead &&
+      { key: ahead.key, from: ahead.version, isQueued: true };
+    let failure: AnkyloError | undefined;
     if (!blocker) {
       try {
         return await take(db, lock, options);
       } catch (error) {
         if (!isConflict(error)) throw error;
-        refusal = error;
+        failure = error;
         const from = error.problem?.versionstamp as string | null;
         // Nobody holds it.
         if (from === null && !isLast) continue;
@@ -140,12 +173,12 @@ async function acquire(db: Client, { lock, queue, arrival, options }: Contender)
       }
     }
     if (isLast) {
-      refusal ??= new AnkyloError("conflict", "Cannot lock: others are waiting", {
+      failure ??= new AnkyloError("conflict", "Cannot lock: others are waiting", {
         code: "locked",
       });
       const value = await db.get(lock.key, call).catch(() => {});
-      if (typeof value === "string") refusal.message += ` (the lock is ${value})`;
-      throw refusal;
+      if (typeof value === "string") failure.message += ` (the lock is ${value})`;
+      throw failure;
     }
     if (!queue.hasJoined) await queue.join(ahead, call).then(arrival.complete);
     else await removalOf(db, blocker, { waitMs: waitsUntil - now(), signal });
@@ -191,17 +224,17 @@ function lingering(signal?: AbortSignal): { readonly signal: AbortSignal; clear(
   };
 }
 
-/** Waits until a key is deleted or expires, for at most `waitMs`. Renewals do not end the wait. */
+/** Waits until a key is deleted, expires or ceases to be a waiter, for at most `waitMs`. Renewals do not end the wait. */
 async function removalOf(
   db: Client,
-  { key, from }: { readonly key: string; readonly from: string },
+  { key, from, isQueued }: Blocker,
   { waitMs, signal }: { readonly waitMs: number; readonly signal?: AbortSignal },
 ): Promise<void> {
   const late = alarm(waitMs, signal);
   try {
     const range = { start: key, end: `${key}\0` };
-    for await (const { type } of db.watch(range, { from, signal: late.signal })) {
-      if (type !== "set") return;
+    for await (const change of db.watch(range, { from, signal: late.signal })) {
+      if (change.type !== "set" || (isQueued && !isWaiter(change))) return;
     }
   } catch {
     // Without a watch, the waiter polls.

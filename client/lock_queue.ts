@@ -13,11 +13,22 @@ import type { Call, Client, Duration, Entry } from "./types.ts";
 /** Bounds of a waiter's TTL, which is how long a crashed one keeps its place. */
 const ttlMsMin = 2_000;
 const ttlMsMax = 5_000;
+/** Allows for rounding, and for the clock of a linked cluster. */
+const ttlSlackMs = 1_000;
 const ticketLength = 10;
+/** Most keys that are examined to find the waiter ahead. */
+const scannedCountMax = 1_000;
 
 /** Returns the key of the lock that a waiter's key belongs to, or undefined for any other key. */
 export function awaitedLockOf(key: string): string | undefined {
   return /^(.*)\/waiting\{\1\}\/\d{10}-\w+$/s.exec(key)?.[1];
+}
+
+/** Returns whether an entry is a waiter. No client writes one without a short TTL, which could block a lock for long. */
+export function isWaiter({ key, version, expiresAt }: Entry): boolean {
+  const writtenAtMs = parseInt(version.slice(0, 16), 16) / 1_000;
+  return expiresAt !== null && expiresAt.getTime() - writtenAtMs <= ttlMsMax + ttlSlackMs &&
+    awaitedLockOf(key) !== undefined;
 }
 
 /** One contender's place in the queue of a lock. */
@@ -53,9 +64,11 @@ export class LockQueue {
     if (this.#isRefused) return undefined;
     try {
       const range = { prefix: this.#prefix };
-      const [entry] = await this.#db
-        .list(range, { ...call, reverse: true, after: this.#key, limit: 1 }).toArray();
-      return entry?.expiresAt && awaitedLockOf(entry.key) !== undefined ? entry : undefined;
+      const list = (limit: number) =>
+        this.#db.list(range, { ...call, reverse: true, after: this.#key, limit }).toArray();
+      const [entry] = await list(1);
+      if (entry === undefined || isWaiter(entry)) return entry;
+      return (await list(scannedCountMax)).find(isWaiter);
     } catch (error) {
       return this.#refuse(error);
     }

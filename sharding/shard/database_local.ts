@@ -9,6 +9,7 @@
 import { type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
 import { type Catalog, hasExactIndexes, ReadTask, tryGet, tryGets } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
+import { isHolderCheck } from "./commands/holder_check.ts";
 import { footprint } from "./commands/command.ts";
 import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
@@ -409,6 +410,9 @@ export class LocalDatabase implements Database, ShardReader {
     command: Extract<Command, { kind: "transaction" }>,
     options: Pick<ReadOptions, "deadlineMs" | "at">,
   ): Promise<CommandResult> {
+    const unsupported = command.checks.some(isHolderCheck) &&
+      this.#features.refusal("holderChecks");
+    if (unsupported) return Promise.reject(new ShardError("upgrading", unsupported));
     const { reads: keys } = footprint(command);
     return this.#readKeys(
       { ...options, keys },

@@ -66,6 +66,22 @@ for (const fate of ["crashes", "is cancelled", "times out"]) {
     }));
 }
 
+for (const ttl of ["1d", undefined] as const) {
+  Deno.test(`a waiter's key with ${ttl ? "a long" : "no"} TTL neither blocks a lock nor hides its queue`, () =>
+    inVirtualWorld(async ({ join }) => {
+      const { db } = join();
+      const keyAt = (ticket: string) => `lock/a/waiting{lock/a}/${ticket.padStart(10, "0")}-a`;
+      await db.set(keyAt("9"), "waiting", { ttl });
+      equal(await db.lock("a", () => performance.now(), { wait: "0s" }), 0);
+
+      await db.set(keyAt("1"), "waiting", { ttl: "5s" });
+      const served = db.lock("a", () => performance.now(), { wait: "1m" });
+      await sleep(1_000);
+      await db.set(keyAt("1"), "waiting", { ttl });
+      equal(await served, 1_000);
+    }));
+}
+
 Deno.test("a call that is cancelled while it takes a lock leaves the lock free", () =>
   inVirtualWorld(async ({ join, store }) => {
     const member = join();

@@ -34,10 +34,9 @@ Deno.test("a lock is given up if every answer takes longer than its lease", asyn
   await rejects(db.lock("a", () => {}, { lease: "1ms" }), { code: "unavailable" });
 });
 
-/** Queues three waiters behind the key of one that has crashed, and checks their order. */
+/** Queues three waiters behind a holder, and checks their order. */
 async function servesInOrder(db: Client): Promise<void> {
-  const crashed = "lock/job/waiting{lock/job}/0000000001-a";
-  await db.set(crashed, "waiting", { ttl: "1h" });
+  await db.set("lock/job", "held", { ttl: "1h" });
   await rejects(db.lock("job", () => {}, { wait: "0s" }), { code: "conflict" });
   const served: number[] = [];
   const calls = [];
@@ -45,7 +44,7 @@ async function servesInOrder(db: Client): Promise<void> {
     calls.push(db.lock("job", () => served.push(at)));
     await untilPasses(async () => equal(await db.count({ prefix: "lock/job" }), at));
   }
-  await db.set(crashed, "waiting", { ttl: "1ms" });
+  await db.set("lock/job", "held", { ttl: "1ms" });
   await Promise.all(calls);
   deepEqual(served, [2, 3, 4]);
 }

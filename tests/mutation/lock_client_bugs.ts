@@ -1,5 +1,5 @@
 /**
- * Mutants of the client's locks, which the simulator's lock and election clients detect.
+ * Mutants of locks and fenced writes.
  *
  * @module
  */
@@ -24,5 +24,28 @@ export const lockClientBugs: readonly PlantedBug[] = [
     replace: "    if (!blocker || !queue.hasJoined) {",
     tests: lockTests,
     filter: "lead in order",
+  },
+  {
+    name: "lock client: a renewal does not carry the fencing token",
+    file: "client/lock.ts",
+    find: "      label: renewalLabelOf(token),\n",
+    replace: "",
+    tests: ["tests/client/lock_fence_test.ts"],
+    filter: "across renewals",
+  },
+  {
+    name: "fenced writes: the renewal of any holder satisfies a check",
+    file: "sharding/shard/commands/holder_check.ts",
+    find: "label === renewalLabelOf(token)",
+    replace: "label !== undefined",
+    tests: ["tests/sharding/shard/commands/holder_check_test.ts"],
+  },
+  {
+    name: "fenced writes: a stream of them keeps an expired lease open",
+    file: "sharding/shard/leases/reaper.ts",
+    find: 'if (outcome === "blocked" && isAlone)',
+    replace: "if (false)",
+    tests: ["tests/sim/cluster/locks/fencing_test.ts"],
+    filter: "stream",
   },
 ];

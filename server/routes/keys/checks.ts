@@ -3,7 +3,14 @@
  *
  * @module
  */
-import { type Check, filterOf, QuerySyntaxError } from "../../node/mod.ts";
+import {
+  type Check,
+  filterOf,
+  isHolderCheck,
+  isLeaseId,
+  leaseCheckOf,
+  QuerySyntaxError,
+} from "../../node/mod.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
@@ -14,7 +21,7 @@ import {
   unreadable,
   type ValuesOf,
 } from "../../wire/fields.ts";
-import { encodedBytes, keyFields, plainBytes, readKey } from "../../wire/keys.ts";
+import { encodedBytes, keyFields, keyShown, plainBytes, readKey } from "../../wire/keys.ts";
 import {
   conditionCountMax,
   querySizeBytesMax,
@@ -52,11 +59,15 @@ const rangeCheckFields = {
   endBase64: encodedBytes,
   unchangedSince: textField("the versionstamp of a list or a commit", parseVersionstamp),
 };
+const holderCheckFields = {
+  token: textField("the fencing token of a lock: 20 hex digits", parseConditionVersion),
+  lease: textField("the ID of a lease", (given) => isLeaseId(given) ? given : undefined),
+};
 const keyCheckNames = Object.keys(keyCheckFields);
 const rangeCheckNames = Object.keys(rangeCheckFields);
 
 /** Fields of a check. */
-export const checkFields = { ...keyCheckFields, ...rangeCheckFields };
+export const checkFields = { ...keyCheckFields, ...rangeCheckFields, ...holderCheckFields };
 
 /** Reads the checks of a transaction. @throws {RequestError} */
 export function readChecks(given: readonly unknown[], exchange: Exchange): Check[] {
@@ -69,6 +80,7 @@ export function readChecks(given: readonly unknown[], exchange: Exchange): Check
       checkSize(conditionsSizeBytes, { field: "checks", limit: transactionConditionsSizeBytesMax });
       warnOfConditions(exchange, fields.where);
     }
+    if ((fields.token ?? fields.lease) !== undefined) return readHolderCheck(fields, path);
     const isOfRange = rangeCheckNames.some((name) => name in fields);
     return isOfRange ? readRangeCheck(fields, path) : readKeyCheck(fields, path);
   });
@@ -78,6 +90,30 @@ export function readChecks(given: readonly unknown[], exchange: Exchange): Check
   }
   const message = `Cannot read checks: a transaction can check at most ${limit} ranges`;
   throw new RequestError("invalid_request", message, { field: "checks", limit });
+}
+
+/** Returns a handler that rethrows an error: as `lock_lost` if a lock or a lease is among the failed checks. */
+export function explainLostLock(checks: readonly Check[]): (error: unknown) => never {
+  return (error) => {
+    if (!(error instanceof RequestError) || error.code !== "check_failed") throw error;
+    const failedChecks = error.details?.failedChecks as readonly number[];
+    const lost = failedChecks.flatMap((at) => checks[at] ?? []).find(isHolderCheck);
+    if (lost === undefined) throw error;
+    const reason = "lease" in lost
+      ? `the lease ${lost.lease} has ended or does not exist`
+      : `the lock ${keyShown(lost.key)} is not held with this token`;
+    throw new RequestError("lock_lost", `Cannot commit: ${reason}`, error.details);
+  };
+}
+
+function readHolderCheck(fields: ValuesOf<typeof checkFields>, path: string): Check {
+  const { token, lease = "" } = fields;
+  const [own, rule] = token === undefined
+    ? [["lease"], "a lease check has only lease"]
+    : [["token", ...Object.keys(keyFields)], "a lock check has only key and token"];
+  const foreign = Object.keys(checkFields).find((name) => name in fields && !own.includes(name));
+  if (foreign !== undefined) throw unreadable({ field: `${path}.${foreign}` }, rule);
+  return token === undefined ? leaseCheckOf(lease) : { key: readKey(fields, path), token };
 }
 
 function readRangeCheck(fields: ValuesOf<typeof checkFields>, path: string): Check {

@@ -7,9 +7,11 @@
  *   1 it has a version:      u64 version
  *   2 it meets conditions:   varint count | each: varint length, UTF-8 text (`documents/language.ts`)
  *   3 a range is unchanged:  see range_check.ts; the key is a placeholder
+ *   4 a lock is held:        u64 fencing token (`holder_check.ts`)
+ *   5 a lease is open:       varint length, ID; the key is that of the lease
  * ```
  *
- * On disk since format 1: never renumber. Forms from 2 on need peer protocol 15.
+ * On disk since format 1: never renumber. Forms 2 and 3 need peer protocol 15, and the later ones 16.
  *
  * @module
  */
@@ -24,7 +26,9 @@ import {
 import { QuerySyntaxError } from "../documents/language.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, encodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
+import { isOpenLeaseRecord, recordEntryOf } from "../model/lease.ts";
 import type { ReadStore } from "../model/replica_store.ts";
+import { isHeldBy, isHolderCheck, type LeaseCheck, type LockCheck } from "./holder_check.ts";
 import { decodeRangeCheck, encodeRangeCheck, type RangeCheck } from "./range_check.ts";
 import { filterOf, meetsConditions } from "./value_check.ts";
 
@@ -42,7 +46,7 @@ export interface ValueCheck {
 }
 
 /** A check of one key. */
-export type KeyCheck = VersionCheck | ValueCheck;
+export type KeyCheck = VersionCheck | ValueCheck | LockCheck | LeaseCheck;
 
 /** One check of a transaction. */
 export type Check = KeyCheck | RangeCheck;
@@ -58,10 +62,11 @@ export interface CheckedState {
 /** Most bytes that the conditions of a transaction may examine. Each counts the whole value. */
 export const examinedSizeBytesMax = 67_108_864;
 
-const forms = { absent: 0, version: 1, where: 2, range: 3 } as const;
+const forms = { absent: 0, version: 1, where: 2, range: 3, lock: 4, lease: 5 } as const;
 
 /** Returns the protocol feature that all members need for some checks, if any. */
 export function featureOfChecks(checks: readonly Check[]): Feature | undefined {
+  if (checks.some(isHolderCheck)) return "holderChecks";
   if (hasRanges(checks)) return "rangeChecks";
   return checks.some((check) => "where" in check) ? "valueChecks" : undefined;
 }
@@ -79,6 +84,11 @@ export function keyChecksOf(checks: readonly Check[]): KeyCheck[] {
 /** Returns the checks of ranges. */
 export function rangeChecksOf(checks: readonly Check[]): RangeCheck[] {
   return checks.filter((check) => "range" in check);
+}
+
+/** Returns the tree keys of the lease records that some checks read. */
+export function leaseEntriesOf(checks: readonly Check[]): string[] {
+  return checks.filter((check) => "lease" in check).map(({ lease }) => recordEntryOf(lease));
 }
 
 /** Returns the result of a command with a check that no replica would accept; undefined for all others. */
@@ -103,6 +113,12 @@ export function encodeCheck(out: ByteWriter, check: Check): void {
     out.u8(forms.where);
     out.varint(check.where.length);
     for (const condition of check.where) out.latin1Prefixed(condition);
+  } else if ("token" in check) {
+    out.u8(forms.lock);
+    encodeVersion(out, check.token);
+  } else if ("lease" in check) {
+    out.u8(forms.lease);
+    out.latin1Prefixed(check.lease);
   } else if (check.version === null) {
     out.u8(forms.absent);
   } else {
@@ -127,6 +143,10 @@ export function decodeCheck(reader: ByteReader): Check {
     }
     case forms.range:
       return decodeRangeCheck(reader);
+    case forms.lock:
+      return { key, token: reader.u64() };
+    case forms.lease:
+      return { key, lease: reader.latin1Prefixed() };
     default:
       throw new UnknownFormatError(`A check has form ${form}, which requires a newer release`);
   }
@@ -145,16 +165,22 @@ export function* unmetChecks(
       if (failedRanges?.has(check) === true) failedChecks.push(index);
       continue;
     }
-    const found = store.get(treeKeyOf(check.key), version);
+    const entry = "lease" in check ? recordEntryOf(check.lease) : treeKeyOf(check.key);
+    const found = store.get(entry, version);
     let sizeBytes = found?.bytes.length ?? 0;
-    if ("where" in check) {
-      sizeBytes *= Math.max(1, check.where.length);
+    if ("where" in check || "token" in check) {
+      if ("where" in check) sizeBytes *= Math.max(1, check.where.length);
       examinedBytes += sizeBytes;
       if (examinedBytes > examinedSizeBytesMax) {
         const reason = `Cannot check: the conditions examine over ${examinedSizeBytesMax} bytes`;
         return { outcome: "invalid", key: check.key, reason };
       }
-      if (!(found && (yield* meetsConditions(check, found.bytes)))) failedChecks.push(index);
+      const isMet = "token" in check
+        ? isHeldBy(check.token, found)
+        : found && (yield* meetsConditions(check, found.bytes));
+      if (!isMet) failedChecks.push(index);
+    } else if ("lease" in check) {
+      if (!(found && isOpenLeaseRecord(found.bytes))) failedChecks.push(index);
     } else if ((found?.version ?? null) !== check.version) failedChecks.push(index);
     if (meter.isDue(sizeBytes)) yield;
   }

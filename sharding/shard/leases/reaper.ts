@@ -57,7 +57,7 @@ export interface LeaseCounts {
 export interface ReaperConfig {
   readonly replica: Replica;
   readonly group: DataGroup;
-  readonly leader: Pick<Leader, "decide">;
+  readonly leader: Pick<Leader, "decide" | "decideInTurn">;
   /** All shards. */
   readonly database: Pick<Database, "getMany" | "run">;
   readonly clock: Clock;
@@ -356,20 +356,24 @@ export class Reaper {
     const deadlineMs = clock.monotonicMs() + limitMs;
     await enable(deadlineMs);
     const open = leases.filter(({ record }) => !record.isClosed);
-    await this.#close(open, deadlineMs);
+    await this.#close(open, deadlineMs, leases.length === 1);
     // A lock may have blocked a close.
     const closed = leases.filter(({ record }) => record.isClosed).map(({ id }) => id);
     if (closed.length === 0 || this.#task.isStopped) return;
     await removeLeases(closed, { ...this.#config, limitMs, isStopped: () => this.#task.isStopped });
   }
 
-  async #close(leases: readonly LedLease[], deadlineMs: number): Promise<void> {
+  /** @param isAlone Set if the job has one lease. It can then wait for the locks of fenced transactions. */
+  async #close(leases: readonly LedLease[], deadlineMs: number, isAlone = false): Promise<void> {
     if (this.#task.isStopped || leases.length === 0) return;
     const mutations = leases.map(({ id }) => onLease({ action: "close", lease: id }));
     const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
     const encode = (out: ByteWriter) => encodeCommand(out, command, { valueSizeBytesMax: 0 });
     const proposal = { encode, touched: footprint(command), freesRoom: true };
-    const { outcome } = await this.#config.leader.decide(proposal, { term: this.term, deadlineMs });
+    const { leader } = this.#config;
+    const options = { term: this.term, deadlineMs };
+    const { outcome } = await leader.decide(proposal, options);
+    if (outcome === "blocked" && isAlone) await leader.decideInTurn(proposal, options);
     if (outcome !== "blocked" || leases.length === 1) return;
     // The lock of one lease must not hold up the others.
     await Promise.all(leases.map((one) => this.#close([one], deadlineMs)));

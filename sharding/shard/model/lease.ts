@@ -131,6 +131,11 @@ export function decodeLeaseRecord(reader: ByteReader): LeaseRecord {
   };
 }
 
+/** Returns whether the bytes of a record are those of a lease that is not closed. */
+export function isOpenLeaseRecord(bytes: Uint8Array): boolean {
+  return bytes[0] === 0;
+}
+
 /** Returns a copy of the bytes of a record that is closed; undefined if it was closed already. */
 export function closedLeaseRecord(bytes: Uint8Array): Uint8Array | undefined {
   if (bytes[0] !== 0) return undefined;

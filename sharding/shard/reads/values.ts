@@ -4,11 +4,12 @@
  * @module
  */
 import { runSteps } from "../../../storage/env/mod.ts";
-import { tryRead } from "../../../storage/mod.ts";
+import { leaseKeyOf, tryRead } from "../../../storage/mod.ts";
 import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
 import { examinedSizeBytesMax, keyChecksOf } from "../commands/check.ts";
 import { evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
 import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
+import { recordEntryOf } from "../model/lease.ts";
 import type { StoreValue } from "../model/replica_store.ts";
 import { decodeValue } from "../model/value.ts";
 import { reachHere } from "./calls.ts";
@@ -27,20 +28,23 @@ interface ValuesRequest extends KeysAt {
   readonly sizeBytesMax: number;
   /** Leaves `bytes` empty. */
   readonly keysOnly?: boolean;
+  /** Set if `keys` are the IDs of leases, whose records are read. It needs the feature `holderChecks`. */
+  readonly areLeases?: boolean;
 }
 
 const noBytes = new Uint8Array(0);
 
 const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> = {
   name: "values",
-  async answer({ keys, at, sizeBytesMax, keysOnly }, { shard, clock, deadlineMs }) {
+  async answer({ keys, at, sizeBytesMax, keysOnly, areLeases }, { shard, clock, deadlineMs }) {
+    const entryOf = areLeases === true ? recordEntryOf : treeKeyOf;
     await reachHere(shard, at, { deadlineMs });
     const values: (StoreValue | undefined)[] = [];
     let sizeBytes = 0;
     using pinned = new DisposableStack();
     let isPrefetched = false;
     for (const key of keys) {
-      const get = () => shard.engine.get(treeKeyOf(key), at);
+      const get = () => shard.engine.get(entryOf(key), at);
       const getRepaired = async () => {
         // If the key is unreadable, this has the cause repaired.
         await shard.reads.get(key, { at, deadlineMs });
@@ -49,7 +53,7 @@ const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> 
       };
       const getPrefetched = async () => {
         isPrefetched = true;
-        const rest = keys.slice(values.length).map((key) => treeKeyOf(key));
+        const rest = keys.slice(values.length).map((key) => entryOf(key));
         const limits = { version: at, clock, deadlineMs };
         pinned.use(await prefetchKeys({ store: shard.engine }, rest, limits));
         await reachHere(shard, at, { deadlineMs });
@@ -107,16 +111,20 @@ export const transactionRead: ShardRead<
   },
   async gather({ command, at }, placed, context) {
     const sizeBytesMax = readsSizeBytesMax;
-    const keysOf = (hasConditions: boolean) =>
-      keyChecksOf(command.checks).filter((check) => "where" in check === hasConditions).map((
-        { key },
-      ) => key);
-    const [checked, examined, read] = await Promise.all([
+    const checks = keyChecksOf(command.checks);
+    const keysOf = (needsValue: boolean) =>
+      checks.filter((check) => ("where" in check || "token" in check) === needsValue)
+        .map(({ key }) => key);
+    const leases = checks.filter((check) => "lease" in check).map(({ lease }) => lease);
+    const [checked, examined, read, records] = await Promise.all([
       gatherValues({ at, sizeBytesMax, keys: keysOf(false), keysOnly: true }, placed, context),
       gatherValues({ at, sizeBytesMax: examinedSizeBytesMax, keys: keysOf(true) }, placed, context),
       gatherValues({ at, sizeBytesMax, keys: command.reads }, placed, context),
+      gatherValues({ at, sizeBytesMax, keys: leases, areLeases: true }, placed, context),
     ]);
+    const recordsByEntry = new Map(leases.map((id) => [recordEntryOf(id), records.get(id)]));
     const get = (treeKey: string) => {
+      if (recordsByEntry.has(treeKey)) return recordsByEntry.get(treeKey);
       const key = userKeyOf(treeKey);
       return read.get(key) ?? examined.get(key) ?? checked.get(key);
     };
@@ -135,7 +143,10 @@ async function gatherValues(
   placed: PlacedExecutor,
   { deadlineMs }: ReadLimits,
 ): Promise<ReadonlyMap<string, StoreValue | undefined>> {
-  const byShard = Map.groupBy(request.keys, (key) => placed.shardOf(key));
+  const byShard = Map.groupBy(
+    request.keys,
+    (key) => placed.shardOf(request.areLeases === true ? leaseKeyOf(key) : key),
+  );
   const found = await Promise.all([...byShard].map(async ([shard, keys]) => {
     const values = await shard.ask(valuesCall, { ...request, keys }, { deadlineMs });
     return keys.map((key, place) => [key, values[place]] as const);

@@ -13,6 +13,7 @@ import { clientFaults, ClientProcess } from "../client_process.ts";
 import { type ClusterStage, sleep } from "../cluster_clients.ts";
 import { AimedTransfers, drawItem, inBackground, waitUntil } from "../workload_tools.ts";
 import { ClockMonitor } from "./clock_monitor.ts";
+import { type FencedWriter, FencedWrites, passingCodes } from "./fenced_writes.ts";
 import { Holdings } from "./holdings.ts";
 
 /** One call of `lock()`. */
@@ -29,8 +30,6 @@ export interface LockCall {
   readonly isSpared?: boolean;
 }
 
-/** Failures that faults can cause. */
-const passingCodes: readonly string[] = ["unavailable", "unknown", "failed"];
 /** Time for all waiters to get the lock in a healthy cluster. One may need 15 s to notice a silent watch. */
 const progressMsMax = 50_000;
 const cancellation = new Error("Cancelled");
@@ -40,6 +39,7 @@ export class Contenders {
   readonly key: string;
   readonly clocks: ClockMonitor;
   readonly holdings: Holdings;
+  readonly writes: FencedWrites;
   readonly #stage: ClusterStage;
   readonly #name: string;
   readonly #transfers: AimedTransfers;
@@ -52,6 +52,7 @@ export class Contenders {
     this.key = `lock/${name}`;
     this.clocks = new ClockMonitor(stage);
     this.holdings = new Holdings(stage, () => this.clocks.isSound);
+    this.writes = new FencedWrites(stage, name);
     this.#transfers = new AimedTransfers(stage, drawItem(stage, [0, 0, 2]));
   }
 
@@ -97,17 +98,29 @@ export class Contenders {
     const early = isSpared || random.below(8) > 0 ? undefined : this.#strike(process, ttlMs);
     let late: Promise<void> | undefined;
     let token: string | undefined;
+    let writer: FencedWriter | undefined;
+    let writing: Promise<void> | undefined;
+    let hasLost = false;
     await this.use(process, (db) =>
       db.lock(this.#name, async (holding) => {
         token = holding.token;
         const claim = { key: this.key, value: `held by ${holder}`, process, holding, graceMs };
-        using _ = this.holdings.begin({ ...claim, fencing: { token, floor } });
+        using watched = this.holdings.begin({ ...claim, fencing: { token, floor } });
+        writer = { ...claim, fence: holding, isHealthy: watched.isHealthy };
+        if (!isSpared && random.below(2) === 0) {
+          writing = this.writes.write(writer, random.below(holdMs + 1));
+        }
         if (!isSpared && !early && random.below(3) === 0) late = this.#strike(process, ttlMs);
         await workUntil(process, holding, Promise.all([process.clock.sleep(holdMs), late]));
+        hasLost = holding.signal.aborted;
       }, options).catch((error) => {
         if (wait === undefined || error?.code !== "conflict") throw error;
       }));
-    await Promise.all([early, late]);
+    await Promise.all([early, late, writing]);
+    // A former holder writes as if it had noticed nothing.
+    if (writer !== undefined && !isSpared && (hasLost || random.below(8) === 0)) {
+      await this.writes.write(writer);
+    }
     return token;
   }
 

@@ -19,6 +19,7 @@ import {
   endOf,
   type Observation,
 } from "./election_history.ts";
+import type { FencedCounts } from "./fenced_writes.ts";
 
 const candidateCount = 3;
 const observerCount = 2;
@@ -45,6 +46,10 @@ export class ElectionClients {
   /** Terms of leadership. */
   get checkedCount(): number {
     return this.#history.terms.length;
+  }
+
+  get fencedCounts(): FencedCounts {
+    return this.#contenders.writes.counts;
   }
 
   /** Runs until the stage is over. The observers continue until `judge`. */

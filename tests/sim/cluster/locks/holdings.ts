@@ -31,6 +31,12 @@ export interface Claim {
   readonly fencing?: { readonly token: string; readonly floor: string };
 }
 
+/** A claim that is being checked. */
+export interface WatchedClaim extends Disposable {
+  /** Returns whether its holder still believes in it, and the clocks justify that. */
+  isHealthy(): boolean;
+}
+
 /** Time for a read before a signal aborts. */
 const probeLeadMs = 15;
 
@@ -50,7 +56,7 @@ export class Holdings {
   }
 
   /** Checks a new claim, and watches it until the result is disposed. */
-  begin(claim: Claim): Disposable {
+  begin(claim: Claim): WatchedClaim {
     const { key, value, fencing } = claim;
     const { wrongs } = this.#stage.notes;
     const isTimed = this.#areClocksSound();
@@ -66,7 +72,10 @@ export class Holdings {
     }
     this.#open.add(claim);
     inBackground(this.#stage, this.#probe(claim));
-    return { [Symbol.dispose]: () => void this.#open.delete(claim) };
+    return {
+      isHealthy: () => this.#isBelieved(claim) && this.#areClocksSound(),
+      [Symbol.dispose]: () => void this.#open.delete(claim),
+    };
   }
 
   /** Reads the key of a holder that has not renewed, just before its signal aborts. */

@@ -1,6 +1,7 @@
 /**
  * Clients of a simulated cluster that take a lock for short tasks, and one that holds a lease. They run the real
- * client over HTTP. `holdings.ts` has the checks of safety, and `contenders.ts` those of progress.
+ * client over HTTP. `holdings.ts` and `fenced_writes.ts` have the checks of safety,
+ * and `contenders.ts` those of progress.
  *
  * @module
  */
@@ -8,6 +9,7 @@ import { clientFaults, type ClientProcess } from "../client_process.ts";
 import { type ClusterStage, sleep, think } from "../cluster_clients.ts";
 import { drawItem, forkStage } from "../workload_tools.ts";
 import { Contenders, workUntil } from "./contenders.ts";
+import type { FencedCounts, FencedWriter } from "./fenced_writes.ts";
 import { Holdings } from "./holdings.ts";
 
 const contenderCount = 2;
@@ -32,6 +34,10 @@ export class LockClients {
   /** Locks and leases that were held. */
   get checkedCount(): number {
     return this.#contenders.holdings.count + this.#leases.count;
+  }
+
+  get fencedCounts(): FencedCounts {
+    return this.#contenders.writes.counts;
   }
 
   /** Runs until the stage is over. */
@@ -73,21 +79,31 @@ export class LockClients {
     if (stage.isOver) return;
     const value = `${++this.#callCount}`;
     const key = `registered/${value}`;
+    const { writes } = this.#contenders;
     let fault: Promise<void> | undefined;
+    let writer: FencedWriter | undefined;
+    let writing: Promise<void> | undefined;
     await this.#contenders.use(process, async (db) => {
       try {
         await using holding = await db.lease("1s", { timeout: "1s" });
         await db.set(key, value, { lease: holding, timeout: "1s" });
-        using _ = this.#leases.begin({ key, value, process, holding, graceMs: 0 });
+        using watched = this.#leases.begin({ key, value, process, holding, graceMs: 0 });
+        writer = { key, value, process, fence: holding, isHealthy: watched.isHealthy };
+        writing = writes.write(writer, random.below(1_500));
         fault = sleep(stage, random.below(1_000))
           .then(() => process.suffer(drawItem(stage, clientFaults), 500 + random.below(1_500)));
         await workUntil(process, holding, fault);
+        if (random.below(2) === 0) return;
+        // A holder that has been away writes before it revokes the lease.
+        await fault;
+        await writes.write(writer);
       } catch (error) {
         // An outage may end the lease before its first use.
         if ((error as { readonly code?: string }).code !== "gone") throw error;
       }
     });
-    await fault;
+    await Promise.all([fault, writing]);
+    if (writer !== undefined) await writes.write(writer);
   }
 
   /** Returns true if any member so far has had a fast clock. */

@@ -10,7 +10,7 @@ async function simulate(
   Workload: typeof LockClients | typeof ElectionClients,
   durationMs: number,
 ): Promise<number[]> {
-  using cluster = new PlainCluster(1, { roles: ["data", "data", "data"], shardCount: 1 });
+  using cluster = new PlainCluster(1, { roles: ["data", "data", "data"], shardCount: 2 });
   const { scheduler, network } = cluster;
   const [leader] = await cluster.settle();
   const stage = plainStage(cluster, 1);
@@ -26,12 +26,17 @@ async function simulate(
   await scheduler.until(clients.judge(), 120_000);
   deepEqual(stage.notes.wrongs, []);
   ok(clients.checkedCount > durationMs / 5_000, `${clients.checkedCount} holders`);
+  const { committed, refused } = clients.fencedCounts;
+  ok(
+    durationMs < 40_000 || (committed > 0 && refused > 0),
+    `${committed}, ${refused} fenced writes`,
+  );
   return [clients.checkedCount, scheduler.nowMs, scheduler.firedCount, network.sentCount];
 }
 
 const long = { ignore: !isLongRun };
 
-// Guarantee: LCK-1, LCK-2
+// Guarantee: LCK-1, LCK-2, LCK-3
 Deno.test(
   "a lock has one holder while its clients are cut off, paused or killed",
   long,
