@@ -13,7 +13,7 @@ async function simulate(
   using cluster = new PlainCluster(1, { roles: ["data", "data", "data"], shardCount: 2 });
   const { scheduler, network } = cluster;
   const [leader] = await cluster.settle();
-  const stage = plainStage(cluster, 1);
+  const stage = plainStage(cluster, 2);
   const clients = new Workload(stage);
   const running = clients.run();
   await scheduler.run(durationMs / 2);
