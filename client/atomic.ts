@@ -5,6 +5,7 @@
  */
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
+import { fenceCheckOf } from "./lock_fence.ts";
 import { ackOf, enqueueOf } from "./queue.ts";
 import { addedJobsOf, type Enqueued } from "./queue_calls.ts";
 import { Delivery } from "./queue_delivery.ts";
@@ -111,6 +112,10 @@ export function atomicOver(connection: Connection): Atomic {
     }),
     check(target: Checked, requirement: Requirement) {
       request.checks.push(checkOf(target, requirement));
+      return atomic;
+    },
+    fence(held) {
+      request.checks.push(fenceCheckOf(held));
       return atomic;
     },
     enqueue(queue: Parameters<typeof enqueueOf>[0], value: unknown, options?: object) {

@@ -20,7 +20,7 @@ export type ErrorCode =
   | "denied"
   /** The keys under `problem.prefix` take all the room that they may. Delete some first. */
   | "quota_exceeded"
-  /** That version is not kept any more, or the lease or the delivery of a job has ended. */
+  /** That version is not kept any more, or the lease, the lock or the delivery of a job has ended. */
   | "gone"
   /** Nothing was applied, and every try until `timeout` failed. */
   | "unavailable"
@@ -65,7 +65,7 @@ export interface ShownProblem {
 const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded"];
 
 /** Something that the caller held has ended, so a transaction must not run again. */
-const goneCodes = ["lease_not_found", "delivery_lost"];
+const goneCodes = ["lease_not_found", "delivery_lost", "lock_lost"];
 
 /** Returns the error that a problem of the server stands for. */
 export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {

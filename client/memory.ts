@@ -8,6 +8,7 @@
  */
 import { filterOf } from "./documents.ts";
 import { AnkyloError, refusal } from "./errors.ts";
+import { renewalLabelOf } from "./lock_fence.ts";
 import {
   apply,
   type Change,
@@ -250,6 +251,10 @@ class MemoryStore {
     // A lost delivery is reported before failed checks.
     const { writes, enqueued } = this.queues.expand(mutations);
     const failedChecks = checks.flatMap((check, at) => this.#holds(check) ? [] : [at]);
+    if (failedChecks.some((at) => "token" in checks[at] || "lease" in checks[at])) {
+      const detail = "Cannot commit: the lock or lease is no longer held";
+      throw refusal(409, "lock_lost", detail, { ok: false, failedChecks });
+    }
     if (failedChecks.length > 0) {
       const detail = `Cannot commit: ${failedChecks.length} of the checks failed`;
       throw refusal(409, "check_failed", detail, { ok: false, failedChecks });
@@ -284,12 +289,18 @@ class MemoryStore {
   }
 
   #holds(check: Fields): boolean {
-    const { key, versionstamp, where, unchangedSince } = check;
+    const { key, versionstamp, where, unchangedSince, token, lease } = check;
+    if (lease !== undefined) return this.#leases.isLive(String(lease));
     if (unchangedSince !== undefined) {
       return this.#log.since(versionAt(unchangedSince))
         .every(({ changes }) => !changes.some(([key]) => isIn(key, check)));
     }
     const stored = this.#values.get(String(key));
+    if (token !== undefined) {
+      return stored !== undefined &&
+        (stored.versionstamp === token ||
+          this.#log.labelOf(stored) === renewalLabelOf(String(token)));
+    }
     if (where === undefined) return (stored?.versionstamp ?? null) === versionstamp;
     const matches = filterOf(where as string[]);
     return stored !== undefined && matches({ key: String(key), value: documentOf(stored) });

@@ -71,6 +71,10 @@ export class MemoryLeases {
     return lease && typeof after === "object" ? { ...after, lease } : after;
   }
 
+  isLive(id: string): boolean {
+    return this.#leases.has(id);
+  }
+
   /** Ends the leases whose time is over. */
   expire(): void {
     for (const lease of this.#leases.values()) if (lease.endsAt <= Date.now()) this.#end(lease);

@@ -44,8 +44,13 @@ export class CommitLog {
   /** The last version that was forgotten, and the values as of it. */
   #oldest = versionOf(0);
   readonly #base = new Map<string, Stored>();
+  /** A value may outlast the record of its commit. */
+  readonly #labels = new WeakMap<Stored, unknown>();
 
   add(commit: Commit): void {
+    for (const [, after] of commit.changes) {
+      if (typeof after !== "string") this.#labels.set(after, commit.label);
+    }
     if (commit.changes.length === 0 || this.#commits.push(commit) <= commitCountMax) return;
     const [forgotten] = this.#commits.splice(0, 1);
     this.#oldest = forgotten.version;
@@ -80,6 +85,11 @@ export class CommitLog {
         ...{ versionstamp: version, time: timeOf(version), node: "memory", token: "", label },
       }))
     ).reverse();
+  }
+
+  /** Returns the label of the commit that wrote a value. */
+  labelOf(value: Stored): unknown {
+    return this.#labels.get(value);
   }
 
   #checkRetained(version: string): void {

@@ -79,6 +79,7 @@ export type {
   Entries,
   Entry,
   Explanation,
+  Fence,
   Filtering,
   Getting,
   HeldLock,

@@ -6,6 +6,7 @@
 import { checkOf, CommitRequest, writesTo } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict, isConflict } from "./errors.ts";
+import { fenceCheckOf } from "./lock_fence.ts";
 import { exactJson, mutated, type Mutation } from "./mutations.ts";
 import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
@@ -13,7 +14,7 @@ import { ackOf, enqueueOf } from "./queue.ts";
 import { RetryBudget } from "./retry_budget.ts";
 import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
-import type { Committing, Key, Range, Transaction } from "./types.ts";
+import type { Committing, Fence, Key, Range, Transaction } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, type Operation, type Shown } from "./wire.ts";
 
@@ -125,6 +126,10 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
     },
     check(key: Key, requirement: Parameters<Transaction["check"]>[1]) {
       request.checks.push(checkOf(key, requirement));
+      return tx;
+    },
+    fence(held: Fence) {
+      request.checks.push(fenceCheckOf(held));
       return tx;
     },
     list(range: Range, listing: Selecting = {}) {

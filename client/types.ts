@@ -348,6 +348,8 @@ export interface Atomic extends Enqueues, Acknowledges {
   check(key: Key, required: string | null | Required<Conditional>): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
   check(range: Range, required: { readonly unchangedSince: string }): this;
+  /** Requires that a lock or a lease is still held. Otherwise the commit rejects with `gone`. */
+  fence(held: Fence): this;
   /** Adds a key to the `reads` of `execute`. */
   read(key: Key): this;
   /** Returns the new version. */
@@ -395,6 +397,8 @@ export interface Transaction extends Enqueues, Acknowledges {
   count(range: Range, options?: Omit<Filtering, keyof Getting>): Promise<number>;
   /** Tests the stored value at commit, without reading it. A failure throws `conflict` instead of a rerun. */
   check(key: Key, required: string | null | Required<Conditional>): this;
+  /** Requires that a lock or a lease is still held at commit. A failure throws `gone` instead of a rerun. */
+  fence(held: Fence): this;
 }
 
 /** The fields for each aggregate function. */
@@ -450,11 +454,16 @@ export interface Lifetime {
 
 /** A lock that is held. */
 export interface HeldLock extends Holding {
+  /** The key of the lock, such as `lock/nightly`. */
+  readonly key: string;
   /** Grows with every holder. */
   readonly token: string;
   /** Aborts when the lock is lost or about to be, or the caller gives up. */
   readonly signal: AbortSignal;
 }
+
+/** A lock or a lease that a commit depends on. Another process may hold it. */
+export type Fence = Pick<HeldLock, "key" | "token"> | Pick<Lease, "id">;
 
 /** Options of `lock`. */
 export interface LockOptions extends LeaseOptions {

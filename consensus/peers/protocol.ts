@@ -118,6 +118,8 @@ export const protocolSince = {
   handoverNotes: 16,
   /** Jobs have IDs, records and markers (`server/wire/job_keys.ts`). */
   jobs: 16,
+  /** A transaction can check that a lock or a lease is still held (`sharding/shard/commands/holder_check.ts`). */
+  holderChecks: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -76,7 +76,7 @@ export function shownResult<Result extends CommandResult>(rights: Rights, result
 
 function checkRights(rights: Rights, command: Command, isMove: boolean): void {
   if (clientPolicyOf(command).access === "admin") rights.checkPrefix("admin", "");
-  const { reads, writes, range, checkedRanges = [] } = footprint(command);
+  const { reads, writes, range, checkedRanges = [] } = footprint(withoutLeaseChecks(command));
   // A stamped key begins with the key that its mutation names, and so lies under the same prefixes.
   for (const key of writes) rights.checkKey("write", key);
   for (const key of reads) rights.checkKey("read", key);
@@ -89,6 +89,12 @@ function checkRights(rights: Rights, command: Command, isMove: boolean): void {
     const value = newValueOf(mutation);
     if (value !== undefined) checkItem(rights, value);
   }
+}
+
+/** A lease belongs to no key, so its ID is enough to check it. */
+function withoutLeaseChecks(command: Command): Command {
+  if (command.kind !== "transaction") return command;
+  return { ...command, checks: command.checks.filter((check) => !("lease" in check)) };
 }
 
 /** An item of a queue can name keys that get its value later, by a worker that may have more rights. */

@@ -91,6 +91,12 @@ export const problemKinds = {
       "The `id` of an `ack` is no longer that of its job: the lease was extended, or the job was " +
       "redelivered, acknowledged or cancelled. `failedAcks` lists those mutations by index. Nothing was applied.",
   },
+  lock_lost: {
+    status: 409,
+    title: "Lock or lease lost",
+    description:
+      "The caller no longer holds a lock or a lease that the transaction checks. Nothing was applied.",
+  },
   patch_failed: {
     status: 409,
     title: "Patch does not apply",

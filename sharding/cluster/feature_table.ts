@@ -186,6 +186,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which does not support the job IDs in this cluster's queues"),
     message: untilSupported("use job IDs"),
   },
+  holderChecks: {
+    policy: "all_then_none",
+    ...recorded("which does not support fenced writes"),
+    message: untilSupported("check a lock or a lease"),
+  },
   // A member that is down may be the reason for the switchover.
   switchover: {
     policy: "reachable",

@@ -10,6 +10,7 @@ import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../../wire/limits.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import { withWhere, writeWhere } from "./conditional_write.ts";
+import type { FenceOptions } from "./fence_option.ts";
 import type { CliIo } from "../cli_io.ts";
 import {
   keyBehind,
@@ -25,7 +26,7 @@ import { countBriefly, countRange, readRange } from "../support/range_reads.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
 
-interface DeleteOptions extends ServerVerbOptions, KeyFormOptions {
+interface DeleteOptions extends ServerVerbOptions, KeyFormOptions, FenceOptions {
   readonly prefix?: string;
   readonly ifMatch?: string;
   readonly idempotencyKey?: string;
@@ -52,14 +53,18 @@ export function addDelete(program: Command, io: CliIo): void {
       "unique request ID that makes a retry safe: a duplicate is not applied again",
     )
     .option("-y, --yes", "skip the confirmation prompt");
-  withServer(withWhere(command), ["del greeting", "del --prefix city/AT/ --yes"]);
+  withServer(withWhere(command, io), ["del greeting", "del --prefix city/AT/ --yes"]);
   command.action(async (key: string | undefined, options: DeleteOptions) => {
     if ((key === undefined) === (options.prefix === undefined)) {
       throw usageError("Specify either a key or --prefix");
     }
     if (key !== undefined) return await deleteKey(io, key, options);
-    if ((options.where ?? options.ifMatch ?? options.idempotencyKey) !== undefined) {
-      throw usageError("--prefix cannot be combined with --where, --if-match or --idempotency-key");
+    if (
+      (options.where ?? options.ifMatch ?? options.idempotencyKey ?? options.fenced) !== undefined
+    ) {
+      throw usageError(
+        "--prefix cannot be combined with --where, --fenced, --if-match or --idempotency-key",
+      );
     }
     await deletePrefix(io, options.prefix ?? "", options);
   });
@@ -70,10 +75,13 @@ async function deleteKey(io: CliIo, key: string, options: DeleteOptions): Promis
   if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
   const [client, bytes] = [clientOf(io, options), keyBytes(key, options.keyBase64 === true)];
-  const answer: Record<string, unknown> = options.where === undefined
+  const answer: Record<string, unknown> = (options.where ?? options.fenced) === undefined
     ? await client.json(keyPath(bytes), { method: "DELETE", headers })
     : await writeWhere(client, { op: "delete", key: bytes }, options)
-      .then(({ versionstamp }) => ({ deleted: true, versionstamp }));
+      .then(({ versionstamp, reads }) => ({
+        deleted: (reads as unknown[])[0] !== null,
+        versionstamp,
+      }));
   if (options.output === "json") return await printJson(io, answer);
   await io.write(answer.deleted === true ? "deleted\n" : "there was no such key\n");
 }

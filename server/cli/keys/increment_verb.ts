@@ -12,20 +12,22 @@ import { exactNumber } from "../../wire/exact_json.ts";
 import { CliError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { withWhere, writeWhere } from "./conditional_write.ts";
+import type { FenceOptions } from "./fence_option.ts";
 import { remainingTtl } from "./expiry_verbs.ts";
 import { keyBytes, keyPath, queryOf } from "../support/key_argument.ts";
 import { printJson } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { clientOf, type KeyVerbOptions, ttl, withServer } from "../support/verb_options.ts";
 
-interface IncrementOptions extends KeyVerbOptions {
+interface IncrementOptions extends KeyVerbOptions, FenceOptions {
   readonly ttl?: string;
   readonly window?: string;
   readonly field?: string;
   readonly where?: readonly string[];
 }
 
-interface Increment extends Pick<IncrementOptions, "ttl" | "window" | "field" | "where"> {
+interface Increment
+  extends Pick<IncrementOptions, "ttl" | "window" | "field" | "where" | "fenced"> {
   readonly key: Uint8Array;
   readonly amount: string;
 }
@@ -47,7 +49,7 @@ export function addIncrement(program: Command, io: CliIo): void {
       new Option("--window <duration>", "time to live if the key is created").argParser(ttl)
         .conflicts("ttl"),
     );
-  withServer(withWhere(command), [
+  withServer(withWhere(command, io), [
     "incr visits",
     "incr stock/7 -2",
     "incr rate/ada --window 1m",
@@ -69,11 +71,11 @@ function amountOf(text: string): string {
 
 async function increment(
   client: ServerCalls,
-  { key, amount, ttl, window, field, where }: Increment,
+  { key, amount, ttl, window, field, where, fenced }: Increment,
 ): Promise<{ value: unknown; versionstamp: unknown }> {
-  if ((field ?? where) !== undefined) {
+  if ((field ?? where ?? fenced) !== undefined) {
     const mutation = { op: "add", key, value: exactNumber(amount), field, ttl, window };
-    const { results, versionstamp } = await writeWhere(client, mutation, { where });
+    const { results, versionstamp } = await writeWhere(client, mutation, { where, fenced });
     return { value: (results as unknown[])[0], versionstamp };
   }
   const mutations = [{

@@ -68,7 +68,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     )
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is base64-encoded");
-  withWhere(withValue(put))
+  withWhere(withValue(put), io)
     .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
     .option("--keep-ttl", "keep the key's current expiry")
     .option("--lease <id>", "delete the key when this lease ends", givenLease)
@@ -144,7 +144,7 @@ async function runPut(
   if (options.ifAbsent === true) headers["if-none-match"] = "*";
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
   const client = clientOf(io, options);
-  const answer = options.where === undefined
+  const answer = (options.where ?? options.fenced) === undefined
     ? await client.json(path, { method: "PUT", headers, body })
     : await writeWhere(
       client,

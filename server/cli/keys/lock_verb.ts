@@ -58,7 +58,7 @@ export function addLockVerbs(program: Command, io: CliIo): void {
     .argument("<name>", "name of the lock")
     .argument(
       "<command...>",
-      "command to run, after --; it receives a fencing token in ANKYLO_LOCK_TOKEN",
+      "command to run, after --; it receives ANKYLO_LOCK_KEY, and a fencing token in ANKYLO_LOCK_TOKEN",
     )
     .option(
       "--wait <duration>",
@@ -179,7 +179,7 @@ function runCommand(
 ): Promise<Outcome> {
   return runSupervised(command, lock, {
     ttl: options.lease,
-    env: { ANKYLO_LOCK_TOKEN: lock.token },
+    env: { ANKYLO_LOCK_KEY: lock.key, ANKYLO_LOCK_TOKEN: lock.token },
     interruption,
     stopTimeout: options.stopTimeout,
     onSlowShutdown: () => reportSlowShutdown(io, command),

@@ -43,7 +43,7 @@ export function addPatch(program: Command, io: CliIo): void {
         .choices(["merge", "json"]),
     )
     .option("--print", "print the new document instead, as `get` does");
-  withWhere(command)
+  withWhere(command, io)
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
     .option(
       "--idempotency-key <text>",
@@ -62,7 +62,7 @@ export function addPatch(program: Command, io: CliIo): void {
       throw usageError(`The patch must be a JSON object or array, such as '{"price":9.5}'`);
     }
     const patch = { key, op: type === "json" ? "patch" : "merge", text } as const;
-    const send = options.where === undefined ? patchKey : patchWhere;
+    const send = (options.where ?? options.fenced) === undefined ? patchKey : patchWhere;
     const result = await send(clientOf(io, options), patch, options);
     if (result instanceof Response) return await printValue(io, { key, response: result }, options);
     const { versionstamp } = result;

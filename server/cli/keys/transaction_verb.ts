@@ -10,8 +10,9 @@ import { type CliIo, readInput } from "../cli_io.ts";
 import { shownKey, shownValue } from "../support/entry_text.ts";
 import { printJson, printTable } from "../support/output.ts";
 import { clientOf, type ServerVerbOptions, withServer } from "../support/verb_options.ts";
+import { type FenceOptions, withChecks, withFence } from "./fence_option.ts";
 
-interface TransactionOptions extends ServerVerbOptions {
+interface TransactionOptions extends ServerVerbOptions, FenceOptions {
   readonly idempotencyKey?: string;
 }
 
@@ -24,7 +25,7 @@ export function addTransaction(program: Command, io: CliIo): void {
       "--idempotency-key <text>",
       "unique request ID that makes a retry safe: a duplicate is not applied again",
     );
-  withServer(command, [
+  withServer(withFence(command, io), [
     "txn transfer.json",
     `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],\n` +
     `      "mutations":[{"op":"set","key":"a","value":1}]}'`,
@@ -39,7 +40,8 @@ async function runTransaction(
   file: string,
   options: TransactionOptions,
 ): Promise<void> {
-  const body = decodeTransaction(await readInput(io, file));
+  const given = decodeTransaction(await readInput(io, file));
+  const body = options.fenced === undefined ? given : withChecks(given, options.fenced);
   const headers: Record<string, string> = { "content-type": "application/json" };
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
   const answer = await clientOf(io, options).json("/v1/txn", {
@@ -53,7 +55,7 @@ async function runTransaction(
     const failed = Array.isArray(answer.failedChecks) ? answer.failedChecks.join(", ") : "";
     throw new CliError(
       String(answer.code ?? "check_failed"),
-      failed === ""
+      failed === "" || answer.code === "lock_lost"
         ? String(answer.detail)
         : `Transaction not committed; failed checks (zero-based): ${failed}`,
     );

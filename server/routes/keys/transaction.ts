@@ -40,7 +40,7 @@ import {
   versionstamp,
 } from "../../wire/schemas.ts";
 import { versionstampText } from "../../wire/times.ts";
-import { checkFields, readChecks } from "./checks.ts";
+import { checkFields, explainLostLock, readChecks } from "./checks.ts";
 import { warnOfBrokenJson } from "./append_warnings.ts";
 import { identityInSteps } from "./commands.ts";
 import {
@@ -116,6 +116,7 @@ export const transactionRoutes: readonly Route[] = [route({
     "key_too_large",
     "check_failed",
     "delivery_lost",
+    "lock_lost",
     "not_unique",
     "value_too_large",
     "key_not_found",
@@ -147,7 +148,8 @@ export const transactionRoutes: readonly Route[] = [route({
     return await exchange.resources.inTurn(
       { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
       async () => {
-        const result = await runEnqueuing(exchange, command, { request, label: fields.label });
+        const result = await runEnqueuing(exchange, command, { request, label: fields.label })
+          .catch(explainLostLock(command.checks));
         const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
         if (warning !== undefined) await warning;
         return answerCommitted(exchange, command, result);

@@ -420,7 +420,7 @@ export class Leader {
   }
 
   /** Proposes a command once no transaction holds one of its keys, and nobody waits for them any longer. */
-  async #offerUnlocked(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
+  async #offerUnlocked(offer: Proposal, deadlineMs: number, term?: number): Promise<AppliedResult> {
     const { touched, isImpatient, isStep } = offer;
     const { across, replica } = this.#config;
     const { locks } = replica;
@@ -440,7 +440,9 @@ export class Leader {
           place = isStalled ? this.#leave(place) : place ?? queue.enter(touched);
           await whenUnlocked(this.#config, deadlineMs);
         }
-        const offered = this.#offer(offer, deadlineMs);
+        const offered = term === undefined
+          ? this.#offer(offer, deadlineMs)
+          : this.decide(offer, { term, deadlineMs });
         // It will hold nothing: who stands behind it can follow at once.
         if (isStep !== true) place = this.#leave(place);
         const result = await offered;
@@ -473,6 +475,15 @@ export class Leader {
   proposeInTurn(offer: Pick<Offer, "encode" | "touched">, deadlineMs: number): Promise<unknown> {
     if (this.#whyFenced(offer) !== undefined) return Promise.resolve(blocked);
     return this.#offerUnlocked({ ...offer, isStep: true }, deadlineMs);
+  }
+
+  /** As `decide`, but waits for locks in the queue, so that new readers cannot starve it. @throws {ShardError} `contended`. */
+  decideInTurn(
+    offer: Proposal,
+    { term, deadlineMs }: { readonly term: number; readonly deadlineMs: number },
+  ): Promise<AppliedResult> {
+    if (this.#whyFenced(offer) !== undefined) return Promise.resolve(blocked);
+    return this.#offerUnlocked({ ...offer, isStep: true }, deadlineMs, term);
   }
 
   /** Leaves the queue, and has the others look again. */

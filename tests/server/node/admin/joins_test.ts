@@ -37,6 +37,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
     /peer protocol 16/,
     (parts) => withState(parts, { features: ["protocol:16"] }),
   ],
+  ["holderChecks", /fenced writes/, (parts) => withState(parts, { features: ["holderChecks"] })],
   ["patches", /were restored/, (parts) => linked(parts, { isRestored: true })],
   ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
