@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Check } from "../node/mod.ts";
+import type { Check, KeyRange } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { markedId, markersOf, recordKey } from "../wire/job_keys.ts";
 import { queueItemCountMax } from "../wire/limits.ts";
@@ -53,11 +53,12 @@ export async function buryExpired(
   store: QueueStore,
   prefix: string,
   deadlineMs = store.deadlineMs,
+  markers: KeyRange = markersOf(prefix),
 ): Promise<void> {
   const { database } = store;
   const reading = { deadlineMs };
   const options = { deadlineMs, limit: queueItemCountMax, keysOnly: true };
-  const { entries, version } = await database.scan(markersOf(prefix), options);
+  const { entries, hasMore, version } = await database.scan(markers, options);
   const likelyNow = Math.max(version, database.versionNow);
   const expired = entries.flatMap(({ key }) => {
     const id = markedId(prefix, key);
@@ -84,6 +85,9 @@ export async function buryExpired(
       }, { purpose: "maintenance" });
     }),
   );
+  const { key: lastKey } = entries[entries.length - 1];
+  if (!hasMore || expired[expired.length - 1].key !== lastKey) return;
+  await buryExpired(store, prefix, deadlineMs, { ...markers, start: `${lastKey}\0` });
 }
 
 /** As {@linkcode buryExpired}, for a queue and for the one whose dead-letter queue it is. */

@@ -7,12 +7,20 @@ import type { Check, NewValue, RequestIdentity } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { queueReasonLengthMax, timeoutMsDefault } from "../wire/limits.ts";
-import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "../wire/queue_item.ts";
+import {
+  deadFolder,
+  isDeadQueue,
+  itemName,
+  parseItemName,
+  pausesOf,
+  termsOf,
+} from "../wire/queue_item.ts";
 import { versionNever } from "../wire/times.ts";
 import { deadTarget } from "./dead_letters.ts";
 import {
   isExhausted,
   type Job,
+  jobIdOf,
   type Reading,
   readJob,
   readRecord,
@@ -241,6 +249,8 @@ async function deliver(
  */
 async function dropCopy(store: QueueStore, job: Job, recordedId: string): Promise<boolean> {
   if (recordedId === job.id || parseItemName(recordedId)?.serial !== job.serial) return false;
+  // Different dead jobs can share a given ID, and also a serial if an Idempotency-Key was used again.
+  if (isDeadQueue(job.prefix) && parseItemName(jobIdOf(job)) === undefined) return false;
   const reading = readingOf(store);
   const current = await readJob(store, { prefix: job.prefix, id: recordedId }, reading);
   // The job may have moved on since its record was read.

@@ -4,7 +4,12 @@
  * @module
  */
 import { prefixRange, type SnapshotHold, type StoredEntry } from "../node/mod.ts";
-import { type JobRecord, parseRecord, recordKey } from "../wire/job_keys.ts";
+import {
+  type JobRecord,
+  parseRecord,
+  recordedPrefixLengthMax,
+  recordKey,
+} from "../wire/job_keys.ts";
 import {
   deadFolder,
   isDeadQueue,
@@ -47,7 +52,8 @@ export function jobOf(prefix: string, entry: StoredEntry): Job | undefined {
   const id = entry.key.slice(prefix.length);
   const name = parseItemName(id);
   if (name === undefined) return undefined;
-  const { value, terms } = openItem(entry);
+  const { value, terms: stored } = openItem(entry);
+  const terms = prefix.length > recordedPrefixLengthMax ? { ...stored, jobId: undefined } : stored;
   const { due, serial, tryCount } = name;
   return { due, serial, tryCount, value, terms, prefix, id, entry };
 }

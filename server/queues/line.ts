@@ -173,6 +173,8 @@ export class QueueLine {
         ({ next: this.#sweepStart, count } = await sweepRecords(this.#store, this.#prefix, page));
         if (this.#sweepStart === undefined) break;
       }
+      // This also deletes the markers of items that are gone.
+      await buryExpired(this.#store, this.#prefix, clock.monotonicMs() + timeoutMsDefault);
     } catch (error) {
       // The takes report an outage, and the next sweep starts at the same page.
       if (error instanceof InvariantError) throw error;

@@ -27,6 +27,9 @@ export const recordType = "application/x-ankylo-job";
 /** A key can contain the prefix twice. The jobs of a queue with a longer prefix have no IDs. */
 export const trackedPrefixLengthMax = 900;
 
+/** Under a longer prefix, an ID that was copied with its item is ignored: its record's key could exceed the limit. */
+export const recordedPrefixLengthMax = 990;
+
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 

@@ -60,13 +60,15 @@ export async function planQueueOperations(
   // One unavailable shard must leave time for the operations on the others.
   const deadlineMs = (store.clock.monotonicMs() + exchange.deadlineMs) / 2;
   const enqueues = given.filter(isEnqueue);
+  const lastOnKey = new Map(given.map((one, at) => ["op" in one ? one.key : "", at]));
   let planner: ReturnType<typeof enqueuePlanner> | undefined;
   const plan = async (one: Given, at: number): Promise<BatchOperation | RequestError> => {
     if (isEnqueue(one)) {
       planner ??= enqueuePlanner(exchange, store, { enqueues, request, deadlineMs });
       return await (await planner)(one, at);
     }
-    if (!isAcknowledgement(one)) return one;
+    // After a failed check the delete runs last, so no later operation may have its key.
+    if (!isAcknowledgement(one) || lastOnKey.get(one.key) !== at) return one;
     const { key } = one;
     // A plain delete acknowledges too. The job's record is then swept later.
     const command = await planAcknowledgement(store, key, { deadlineMs }).catch(ignoreOutage);
