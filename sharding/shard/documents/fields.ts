@@ -71,6 +71,9 @@ export function bytesOfText(text: string): string {
   return latin1Decode(bytes, 0, bytes.length);
 }
 
+/** A queue appends this parameter to the type of a job's payload, from peer protocol 16 on. */
+const queuedV8Type = `${contentTypeV8};ankylo-job=`;
+
 let formTypeKept = "";
 let formKept: ValueForm = "bytes";
 
@@ -96,6 +99,7 @@ function formOfType(contentType: string): ValueForm {
 /** Returns the form in which queries and indexes read values of a media type. */
 export function documentForm(contentType: string): DocumentForm {
   const form = valueForm(contentType);
+  if (form === "bytes" && contentType.startsWith(queuedV8Type)) return "v8";
   return form !== "json" && jsonSuffix.test(contentType) ? "+json" : form;
 }
 

@@ -325,6 +325,13 @@ Deno.test("a condition sees the payload of a job in every state", async () => {
   deepEqual([await found(), await depth(h)], [1, [0, 0, 0, 1]]);
 });
 
+Deno.test("a condition sees the V8 payload of a running job", async () => {
+  const h = harness();
+  await commit(h, [enqueue("a", { value: { user: 1 }, contentType: "application/x-deno-v8" })]);
+  deepEqual((await take(h))?.value, { user: 1 });
+  equal((await json(h, "GET /v1/kv?prefix=jobs/&where=user=1")).entries.length, 1);
+});
+
 Deno.test("a payload's content type comes back unchanged", async () => {
   const h = harness();
   for (const type of ["text/plain;ankylo-job=x!2.5", `text/plain;a=${"b".repeat(240)}`]) {
