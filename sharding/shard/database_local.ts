@@ -198,10 +198,11 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {
-    const { limit, reverse, keysOnly, sizeBytesMax = scanSizeBytesDefault } = options;
+    const { limit, reverse, keysOnly, withOwners, sizeBytesMax = scanSizeBytesDefault } = options;
     return this.atVersion({ ...options, range }, (at, context) => {
       invariant(limit >= 1, () => `A scan has a limit from 1: ${limit}`);
-      return dispatch(scanRead, { range, at, limit, sizeBytesMax, reverse, keysOnly }, context);
+      const request = { range, at, limit, sizeBytesMax, reverse, keysOnly, withOwners };
+      return dispatch(scanRead, request, context);
     });
   }
 

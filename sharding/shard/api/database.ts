@@ -221,6 +221,8 @@ export interface ScanOptions extends ReadOptions {
   readonly reverse?: boolean;
   /** Leaves `bytes` empty. */
   readonly keysOnly?: boolean;
+  /** Sets `owner` in the entries. A replica before peer protocol 16 ignores it. */
+  readonly withOwners?: boolean;
 }
 
 /** A part of a range. */
@@ -277,6 +279,8 @@ export interface StoredEntry extends StoredValue {
   readonly key: string;
   /** Set if a query has established that the value is a document, so that nobody has to validate it again. */
   readonly isDocument?: boolean;
+  /** With `withOwners`: the other cluster that wrote the value, unless the key has a home. */
+  readonly owner?: string;
 }
 
 /** One operation of a batch. */

@@ -6,6 +6,8 @@
  * @module
  */
 import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/database.ts";
+import { ownerOf } from "../conflicts/owner.ts";
+import { linksOf } from "../conflicts/settings.ts";
 import { Heap } from "../model/heap.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
@@ -14,6 +16,7 @@ import {
   leaseOf,
   valueBodyStart,
   valueContentType,
+  valueWriter,
   withLease,
 } from "../model/value.ts";
 import type {
@@ -27,7 +30,8 @@ import { type RangeAt, type RangeRead, rangeRead, walkOf } from "./range_read.ts
 import { withRemoteTimeout } from "./remote_timeout.ts";
 
 /** A request for one page. */
-export interface ScanRequest extends RangeAt, Pick<ScanOptions, "limit" | "reverse" | "keysOnly"> {
+export interface ScanRequest
+  extends RangeAt, Pick<ScanOptions, "limit" | "reverse" | "keysOnly" | "withOwners"> {
   readonly sizeBytesMax: number;
 }
 
@@ -74,7 +78,7 @@ export const countRead: RangeRead<RangeAt, number> = rangeRead({
 });
 
 async function readPage(request: ScanRequest, context: ReadContext): Promise<ScanResult> {
-  const { at: version, limit, sizeBytesMax, keysOnly } = request;
+  const { at: version, limit, sizeBytesMax, keysOnly, withOwners } = request;
   const entries: StoredEntry[] = [];
   let sizeBytes = 0;
   let hasMore = false;
@@ -84,20 +88,23 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
     hasMore = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
     if (hasMore) return false;
     const bodyStart = valueBodyStart(source, valueStart, valueEnd);
-    entries.push(withLease({
+    const entry = withLease({
       key: userKeyOf(key),
       bytes: keysOnly === true ? noBytes : source.subarray(bodyStart, valueEnd),
       contentType: valueContentType(source, valueStart, valueEnd),
       version: cursor.version,
       expiresAt: expiresAtOf(source, valueStart, valueEnd),
-    }, leaseOf(source, valueStart, valueEnd)));
+    }, leaseOf(source, valueStart, valueEnd));
+    const links = withOwners === true ? linksOf(context.replica.catalogOf?.(entry.key)) : undefined;
+    const owner = links && ownerOf(entry.key, valueWriter(source, valueStart, valueEnd), links);
+    entries.push(owner === undefined ? entry : { ...entry, owner });
     return true;
   });
   return { entries, hasMore, version };
 }
 
 async function gatherPage(
-  { range, at, limit, sizeBytesMax, reverse, keysOnly }: ScanRequest,
+  { range, at, limit, sizeBytesMax, reverse, keysOnly, withOwners }: ScanRequest,
   placed: PlacedExecutor,
   { deadlineMs, onStep }: ReadContext,
 ): Promise<ScanResult> {
@@ -107,6 +114,7 @@ async function gatherPage(
     at,
     reverse,
     keysOnly,
+    withOwners,
     limit: Math.min(limit, share(limit) + spareCount),
     sizeBytesMax: share(sizeBytesMax),
   };
