@@ -20,6 +20,7 @@ import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import { simulateLinks } from "./links/simulate_links.ts";
+import { simulateLinkedQueues } from "./links/simulate_queues.ts";
 import { faultNames } from "./nemesis.ts";
 import type { FaultTable } from "./nemesis.ts";
 import { simulate } from "./simulate.ts";
@@ -29,6 +30,7 @@ const { values } = parseArgs({
   options: {
     lone: { type: "boolean", default: false },
     links: { type: "boolean", default: false },
+    queues: { type: "boolean", default: false },
     tokens: { type: "boolean", default: false },
     switchover: { type: "boolean", default: false },
     dense: { type: "string" },
@@ -148,11 +150,13 @@ async function runEach(simulateSeed: typeof simulateTokens): Promise<void> {
 
 async function runLinks(): Promise<void> {
   const totals = new Map<string, number>();
+  const simulate = values.queues ? simulateLinkedQueues : simulateLinks;
+  const flags = values.queues ? "--links --queues" : "--links";
   let simulatedMs = 0;
   for (const seed of seedsFrom(Number(values.seed))) {
-    const report = await simulateLinks(seed, { tell: values.trace ? print : undefined })
+    const report = await simulate(seed, { tell: values.trace ? print : undefined })
       .catch((cause) => {
-        const again = `Seed ${seed} failed. Again: deno task sim --links --seed ${seed} --trace`;
+        const again = `Seed ${seed} failed. Again: deno task sim ${flags} --seed ${seed} --trace`;
         throw new Error(again, { cause });
       });
     for (const [name, count] of report.counts) totals.set(name, (totals.get(name) ?? 0) + count);

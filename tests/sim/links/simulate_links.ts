@@ -193,7 +193,7 @@ async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
 }
 
 /** Makes faults in three lanes. Resolves once the last is mended. */
-async function strike(stage: Stage): Promise<void> {
+export async function strike(stage: Stage): Promise<void> {
   const { scheduler, random, plan } = stage;
   const endMs = scheduler.nowMs + plan.durationMs;
   const make = async (name: string, fault: Fault) => {
