@@ -7,8 +7,7 @@ import { LinkedClusters, type SiteShape } from "../links/linked_clusters.ts";
 
 interface Reply {
   readonly status: number;
-  // deno-lint-ignore no-explicit-any
-  readonly body: any;
+  readonly body: ReturnType<typeof JSON.parse>;
   readonly warning: string;
 }
 
