@@ -2,13 +2,15 @@
  * One seed of a queue under a linked prefix without a home, with producers and workers in every cluster.
  *
  * 1. Each cluster enqueues before the links exist.
- * 2. The faults of `faults.ts` strike, and nodes are paused. No cluster is restored, which would repeat its jobs.
+ * 2. The faults of `faults.ts` strike, nodes are paused, and locks fence writes.
+ *    No cluster is restored, which would repeat its jobs.
  * 3. After the healing, every cluster shows exactly one outcome of each job (`queue_workers.ts`).
  * 4. One cluster is lost with waiting jobs. Another adopts and runs them.
  *
  * @module
  */
 import { SeededRandom } from "../../../storage/env/mod.ts";
+import { fencedWriter } from "./fenced_writer.ts";
 import { addLink, settle } from "./operator.ts";
 import { drawPlan, oneOf, type Plan } from "./plan.ts";
 import { queue, QueueWorkers } from "./queue_workers.ts";
@@ -41,8 +43,9 @@ export function simulateLinkedQueues(
       await pause(stage, 50, 600);
     });
     const stopPauses = repeat(sites, (site) => pauseNode(stage, site));
+    const stopHolders = repeat(sites, fencedWriter(stage, workers));
     await strike(stage);
-    await Promise.all([stopLoad(), stopPauses()]);
+    await Promise.all([stopLoad(), stopPauses(), stopHolders()]);
     await Promise.all(sites.map((site) => site.ready()));
     await settle(stage);
     for (const site of sites) await eventually(stage, drainedMsMax, () => workers.whyNotDone(site));
