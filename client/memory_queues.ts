@@ -114,6 +114,8 @@ export class MemoryQueues {
     }
     if (method === "GET") return this.#stats(prefix, query);
     if (rest === "take") return this.#take(prefix, query);
+    // Nothing links to a database in memory.
+    if (rest === "adopt") return { adopted: 0, more: false, after: null };
     if (rest === "purge") return this.#purge(prefix, query);
     return rest === "redrive" ? this.#redrive(prefix, query) : undefined;
   }

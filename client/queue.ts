@@ -110,6 +110,8 @@ export function queueOf(
       during(["redrive", "limit", "id"], options, () => requests.redrive(options)),
     purge: (options = {}) =>
       connection.during(async () => await requests.purge(checkedPurge(options))),
+    adopt: (cluster, options = {}) =>
+      during(["adopt", "force"], options, () => requests.adopt(cluster, options)),
     work(handler, options = {}) {
       checkOnly("queue.work", options, ["concurrency", "lease", "signal", "onError"]);
       return startWorker(requests, { key, handler, options });

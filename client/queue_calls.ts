@@ -178,9 +178,10 @@ export class QueueCalls {
     options: Timed,
   ): Promise<{ readonly stats: QueueStats; readonly items: QueueItem[] }> {
     const path = pathOf(`/v1/queue/${this.#encoded}`, query);
-    const { ready, delayed, leased, dead, oldestAgeMs, items = [] } = await this.connection
+    const { ready, delayed, leased, dead, remote, oldestAgeMs, items = [] } = await this.connection
       .send<QueueStats & { items?: ShownItem[] }>({ path, key: this.#key, options });
-    return { stats: { ready, delayed, leased, dead, oldestAgeMs }, items: items.map(itemOf) };
+    const stats = { ready, delayed, leased, dead, oldestAgeMs };
+    return { stats: remote ? { ...stats, remote } : stats, items: items.map(itemOf) };
   }
 
   async job(jobId: string, options: Timed): Promise<JobStatus | undefined> {
@@ -209,6 +210,23 @@ export class QueueCalls {
 
   purge(options: Timed & Purging): Promise<number> {
     return this.#inPages("purge", { state: options.state }, options);
+  }
+
+  async adopt(from: string, options: Timed & { readonly force?: boolean }): Promise<number> {
+    let count = 0;
+    for (let after: string | undefined;;) {
+      const page: { adopted: number; after: string | null } = await this.connection.send({
+        path: pathOf(`/v1/queues/${this.#encoded}/adopt`, { from, force: options.force, after }),
+        method: "POST",
+        key: this.#key,
+        isWrite: true,
+        waitMs: takePatienceMs,
+        options,
+      });
+      count += page.adopted;
+      if (page.after === null) return count;
+      after = page.after;
+    }
   }
 
   #pathOfJob(jobId: string): string {

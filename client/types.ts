@@ -766,6 +766,8 @@ export interface QueueStats {
   readonly delayed: number;
   readonly leased: number;
   readonly dead: number;
+  /** Jobs in any state that a linked cluster runs; absent if there are none. */
+  readonly remote?: number;
   /** Time for which the first item has been ready; null if none is. */
   readonly oldestAgeMs: number | null;
 }
@@ -832,6 +834,8 @@ export interface Queue<T = unknown, Given = T> {
   redrive(options?: Call & { readonly limit?: number; readonly id?: string }): Promise<number>;
   /** Deletes dead or waiting jobs, but never running ones. Returns their number. */
   purge(options?: Purging & Call): Promise<number>;
+  /** Takes over the jobs of a lost or unlinked cluster; with `force`, of any. Returns their number. */
+  adopt(cluster: string, options?: Call & { readonly force?: boolean }): Promise<number>;
   /** Runs a handler for each item. An item is acknowledged if it returns, and released if it throws. */
   work(handler: (job: Job<T>) => unknown, options?: WorkOptions): QueueWorker;
 }

@@ -97,6 +97,7 @@ const queueStats = {
   delayed: 3,
   leased: 8,
   dead: 2,
+  remote: 0,
   oldestAgeMs: 1_450,
   countedAt: "2026-12-27T11:43:09.601809Z",
 };
@@ -230,6 +231,10 @@ export const examples: Readonly<Record<string, Example>> = {
   redriveItems: {
     url: "/v1/queues/mail/redrive",
     response: { redriven: 2, more: false, before: "0006639c0fb303120000" },
+  },
+  adoptItems: {
+    url: "/v1/queues/mail/adopt?from=east",
+    response: { adopted: 2, more: false, after: null },
   },
   getQueue: { url: "/v1/queue/mail", response: queueStats },
   listQueues: {

@@ -16,6 +16,7 @@ import {
 } from "../wire/queue_item.ts";
 import { isExhausted, type Job, readHolder, readJob, withReason } from "./jobs.ts";
 import { choiceCountOf, inOwnShard, move, type Target, trackedIdOf } from "./moves.ts";
+import { isLocal } from "./ownership.ts";
 import { changeJobs, type Progress } from "./pages.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf, keyAfter, moveOn, presentVersion } from "./time.ts";
@@ -57,22 +58,23 @@ export async function buryExpired(
 ): Promise<void> {
   const { database } = store;
   const reading = { deadlineMs };
-  const options = { deadlineMs, limit: queueItemCountMax, keysOnly: true };
+  const options = { deadlineMs, limit: queueItemCountMax, keysOnly: true, withOwners: true };
   const { entries, hasMore, version } = await database.scan(markers, options);
   const likelyNow = Math.max(version, database.versionNow);
-  const expired = entries.flatMap(({ key }) => {
+  const expired = entries.flatMap((marker) => {
+    const { key } = marker;
     const id = markedId(prefix, key);
     const due = parseItemName(id)?.due ?? Infinity;
-    return due <= likelyNow ? { key, id, due } : [];
+    return due <= likelyNow ? { key, id, due, isOwn: isLocal(marker) } : [];
   });
   if (expired.length === 0) return;
   const present = { deadlineMs, range: itemsOf(prefix) };
   await moveOn(database, version, present);
   const now = await database.fresh(present);
   await Promise.all(
-    expired.filter(({ due }) => due <= now).map(async ({ key, id }) => {
+    expired.filter(({ due }) => due <= now).map(async ({ key, id, isOwn }) => {
       const job = await readJob(store, { prefix, id }, reading);
-      if (job !== undefined && !store.isLocal(job.entry)) return;
+      if (!(job === undefined ? isOwn : isLocal(job.entry))) return;
       if (job !== undefined && isExhausted(job) && job.terms.undelivered.length === 0) {
         const target = deadTarget(store, await withReason(store, job, reading), now);
         return void await move(store, job, target, { isMaintenance: true });

@@ -37,6 +37,7 @@ import {
   type Target,
   trackedIdOf,
 } from "./moves.ts";
+import { requireLocal } from "./ownership.ts";
 import {
   attemptOf,
   type Committed,
@@ -289,6 +290,7 @@ async function moveHeld(
   let result: Committed | undefined;
   let numbers: readonly number[] = [];
   if (found !== undefined) {
+    requireLocal(store, found.entry);
     const [job, jobId] = await Promise.all([
       withReason(store, found, reading),
       trackedIdOf(store, found),

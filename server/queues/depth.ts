@@ -13,6 +13,7 @@ import { prefixRange, type ScanResult, type SnapshotHold, type StoredEntry } fro
 import { pageSizeBytesMax } from "../wire/limits.ts";
 import { deadFolder, isOnLastAttempt, type ItemName, parseItemName } from "../wire/queue_item.ts";
 import { type Job, jobOf, withReason } from "./jobs.ts";
+import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 import { itemsOf, keyAfter } from "./time.ts";
 
@@ -24,19 +25,31 @@ export interface QueueDepth {
   /** Leased, or in the backoff after an expired lease. */
   readonly leased: number;
   readonly dead: number;
+  /** Items in any state that another cluster runs. They are in no other count. */
+  readonly remote: number;
+  /** When the first ready item was due. */
+  readonly firstDue: number | undefined;
   /** The time of the oldest count that went into it. */
   readonly countedAt: number;
 }
 
+/** The due items of a range. */
+interface Tally {
+  readonly count: number;
+  readonly remoteCount: number;
+  /** The key of the first local item. */
+  readonly first: string | undefined;
+}
+
 /** Consecutive pages of due items. */
 interface Backlog {
-  pages: { readonly start: string; readonly end: string; readonly count: number }[];
+  pages: (Tally & { readonly start: string; readonly end: string })[];
   countedAt: number;
   untilMs: number;
 }
 
 /** The items that are not due yet. */
-type Later = Omit<QueueDepth, "ready"> & { readonly untilMs: number };
+type Later = Omit<QueueDepth, "ready" | "firstDue"> & { readonly untilMs: number };
 
 /** What is cached of one queue. */
 interface Cache {
@@ -80,15 +93,20 @@ export class QueueDepths {
   }
 }
 
-/** Returns for how long the first item has been available; null if none is. */
+/**
+ * Returns for how long the first item has been available; null if none is.
+ *
+ * @param firstDue That of a count. It stands in if remote items come first, of which there may be many.
+ */
 export async function oldestAgeMs(
   { deadlineMs, database }: QueueStore,
   prefix: string,
+  firstDue: number | undefined,
 ): Promise<number | null> {
-  const options = { deadlineMs, limit: 1, keysOnly: true };
+  const options = { deadlineMs, limit: 1, keysOnly: true, withOwners: true };
   const range = { start: keyAfter(prefix, -1), end: itemsOf(prefix).end };
   const { entries: [first], version } = await database.scan(range, options);
-  const due = first && parseItemName(first.key.slice(prefix.length))?.due;
+  const due = first && (isLocal(first) ? dueOf(prefix, first.key) : firstDue);
   const now = Math.max(version, database.versionNow);
   return due === undefined || due > now ? null : Math.floor((now - due) / 1_000);
 }
@@ -96,12 +114,16 @@ export async function oldestAgeMs(
 /** Returns the first jobs of a queue, with their reasons. */
 export async function peek(store: QueueStore, prefix: string, limit: number): Promise<Job[]> {
   const { deadlineMs, database } = store;
-  const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax };
+  const options = { deadlineMs, limit, sizeBytesMax: pageSizeBytesMax, withOwners: true };
   const { entries, version } = await database.scan(itemsOf(prefix), options);
   const now = Math.max(version, database.versionNow);
   const jobs = entries.flatMap((entry) => jobOf(prefix, entry) ?? [])
     .filter((job) => !isOnLastAttempt(prefix, job, now));
   return await Promise.all(jobs.map((job) => withReason(store, job, { deadlineMs })));
+}
+
+function dueOf(prefix: string, key: string): number | undefined {
+  return parseItemName(key.slice(prefix.length))?.due;
 }
 
 function emptyCache(): Cache {
@@ -124,16 +146,24 @@ async function countItems(store: QueueStore, prefix: string, cache: Cache): Prom
       ? cache.later
       : await countLater(reading, prefix);
     const { delayed, leased } = later;
-    cache.later = delayed + leased + later.dead > laterCountMax ? later : undefined;
+    cache.later = delayed + leased + later.dead + later.remote > laterCountMax ? later : undefined;
     const countedAt = Math.min(later.countedAt, cache.ready.countedAt, cache.dead.countedAt);
-    return { ready, delayed, leased, dead: dead + later.dead, countedAt };
+    return {
+      ready: ready.count,
+      delayed,
+      leased,
+      dead: dead.count + later.dead,
+      remote: ready.remoteCount + dead.remoteCount + later.remote,
+      firstDue: ready.first === undefined ? undefined : dueOf(prefix, ready.first),
+      countedAt,
+    };
   } finally {
     snapshot.release();
   }
 }
 
 /** Counts the items that are due. The pages that it adds to the cache outlive a missed deadline. */
-async function countDue(reading: Reading, prefix: string, backlog: Backlog): Promise<number> {
+async function countDue(reading: Reading, prefix: string, backlog: Backlog): Promise<Tally> {
   const { store: { deadlineMs, clock, database }, snapshot, now } = reading;
   const range = { start: keyAfter(prefix, -1), end: keyAfter(prefix, now) };
   if (clock.monotonicMs() > backlog.untilMs) backlog.pages = [];
@@ -143,36 +173,52 @@ async function countDue(reading: Reading, prefix: string, backlog: Backlog): Pro
     backlog.pages = backlog.pages.filter(({ start }) => first !== undefined && start > first.key);
   }
   const { pages } = backlog;
-  let count = pages.reduce((sum, page) => sum + page.count, 0);
+  const tallies: Tally[] = [];
   if (pages.length === 0) Object.assign(backlog, { countedAt: now, untilMs: clock.monotonicMs() });
   else {
     const head = { start: range.start, end: pages[0].start };
-    count += (await database.count(head, { deadlineMs, snapshot })).count;
+    for await (const { entries } of pagesOf(reading, head)) tallies.push(tallyOf(entries));
+    tallies.push(...pages);
   }
   const settled = keyAfter(prefix, now - settledMicros);
   const rest = { start: pages.at(-1)?.end ?? range.start, end: range.end };
   let pageAtMs = clock.monotonicMs();
   for await (const { entries, start, end } of pagesOf(reading, rest)) {
-    count += entries.length;
+    const tally = tallyOf(entries);
+    tallies.push(tally);
     if (end === undefined || end > settled) continue;
-    pages.push({ start, end, count: entries.length });
+    pages.push({ ...tally, start, end });
     const nowMs = clock.monotonicMs();
     backlog.untilMs += reuseFactor * (nowMs - pageAtMs);
     pageAtMs = nowMs;
   }
-  return count;
+  return {
+    count: tallies.reduce((sum, { count }) => sum + count, 0),
+    remoteCount: tallies.reduce((sum, { remoteCount }) => sum + remoteCount, 0),
+    first: tallies.find(({ first }) => first !== undefined)?.first,
+  };
+}
+
+function tallyOf(entries: readonly StoredEntry[]): Tally {
+  const local = entries.filter(isLocal);
+  return {
+    count: local.length,
+    remoteCount: entries.length - local.length,
+    first: local.at(0)?.key,
+  };
 }
 
 async function countLater(reading: Reading, prefix: string): Promise<Later> {
   const { store: { clock }, now } = reading;
   const startMs = clock.monotonicMs();
-  const counts = { delayed: 0, leased: 0, dead: 0 };
+  const counts = { delayed: 0, leased: 0, dead: 0, remote: 0 };
   for (const folder of [prefix, prefix + deadFolder]) {
     const range = { start: keyAfter(folder, now), end: itemsOf(folder).end };
     for await (const { entries } of pagesOf(reading, range)) {
-      for (const { key } of entries) {
-        const name = parseItemName(key.slice(folder.length));
-        if (name !== undefined) counts[stateOf(name, folder !== prefix)]++;
+      for (const entry of entries) {
+        const name = parseItemName(entry.key.slice(folder.length));
+        if (name === undefined) continue;
+        counts[isLocal(entry) ? stateOf(name, folder !== prefix) : "remote"]++;
       }
     }
   }
@@ -195,7 +241,7 @@ async function* pagesOf(
   range: { readonly start: string; readonly end: string | undefined },
 ): AsyncGenerator<{ entries: readonly StoredEntry[]; start: string; end: string | undefined }> {
   const slices = new Slices(clock);
-  const options = { deadlineMs, snapshot, limit: pageKeyCount, keysOnly: true };
+  const options = { deadlineMs, snapshot, limit: pageKeyCount, keysOnly: true, withOwners: true };
   for (let start: string | undefined = range.start; start !== undefined; await slices.next()) {
     const { entries, hasMore }: ScanResult = await database.scan({ ...range, start }, options);
     const end: string | undefined = hasMore ? `${entries[entries.length - 1].key}\0` : undefined;

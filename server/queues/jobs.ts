@@ -19,6 +19,7 @@ import {
   parseItemName,
   pausesOf,
 } from "../wire/queue_item.ts";
+import { readWithOwner } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 
 /** A job as it was read. */
@@ -98,7 +99,7 @@ export async function readJob(
   { prefix, id }: { readonly prefix: string; readonly id: string },
   reading: Reading,
 ): Promise<Job | undefined> {
-  const entry = await readEntry(store, prefix + id, reading);
+  const entry = await readWithOwner(store.database, prefix + id, reading);
   return entry && jobOf(prefix, entry);
 }
 

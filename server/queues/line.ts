@@ -12,13 +12,23 @@ import { InvariantError, Slices } from "../../storage/env/mod.ts";
 import type { Watch } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
-import { deadFolder, isDeadQueue } from "../wire/queue_item.ts";
+import { deadFolder, isDeadQueue, parseItemName } from "../wire/queue_item.ts";
 import { buryExpired } from "./dead_letters.ts";
 import { type Delivery, lease } from "./deliveries.ts";
 import { type Job, jobOf } from "./jobs.ts";
+import { isLocal } from "./ownership.ts";
+import { RemoteBacklog } from "./remote_backlog.ts";
 import { sweepRecords } from "./removal.ts";
 import type { QueueStore } from "./store.ts";
-import { ageMicrosMax, hasStalled, isOld, itemsOf, moveOn, presentVersion } from "./time.ts";
+import {
+  ageMicrosMax,
+  hasStalled,
+  isOld,
+  itemsOf,
+  keyAfter,
+  moveOn,
+  presentVersion,
+} from "./time.ts";
 
 /** A worker that waits. */
 export interface Taker {
@@ -73,6 +83,7 @@ export class QueueLine {
   #store: QueueStore;
   readonly #counts: QueueCounts;
   readonly #prefix: string;
+  readonly #remote: RemoteBacklog;
   #takers: Taker[] = [];
   readonly #gone = new WeakSet<Taker>();
   #isServing = false;
@@ -94,6 +105,12 @@ export class QueueLine {
     this.#sweepAtMs = store.clock.monotonicMs() + sweepMs;
     this.#counts = counts;
     this.#prefix = prefix;
+    this.#remote = new RemoteBacklog(prefix);
+  }
+
+  /** Another cluster that has due items in the queue. */
+  get remoteOwner(): string | undefined {
+    return this.#remote.owner;
   }
 
   get isIdle(): boolean {
@@ -211,7 +228,10 @@ export class QueueLine {
       await buryExpired(this.#store, queue, clock.monotonicMs() + timeoutMsDefault);
     }
     let look = await this.#look();
-    if (look.items.length === 0 && !look.isWhole && clock.monotonicMs() >= this.#recheckAtMs) {
+    const isInDoubt = look.items.length === 0 && !look.isWhole &&
+      (clock.monotonicMs() >= this.#recheckAtMs ||
+        await this.#remote.hasBecomeLocal(this.#store, look.version));
+    if (isInDoubt) {
       this.#wholeAtMs = -Infinity;
       look = await this.#look();
     }
@@ -231,23 +251,33 @@ export class QueueLine {
     if (isWhole) {
       this.#wholeAtMs = nowMs;
       this.#start = "0";
+      this.#remote.reset();
     }
     const items: Job[] = [];
     const { end } = itemsOf(this.#prefix);
     const seen = { items, isWhole, startMs: nowMs };
-    let start = this.#prefix + this.#start;
+    let start = this.#remote.startFrom(this.#prefix + this.#start);
+    // That of the first page, so that a watch from it misses no commit between two pages.
+    let version: number | undefined;
     const slices = new Slices(clock);
     for (;;) {
       const wantedCount = this.#takers.reduce((sum, { countMax }) => sum + countMax, 0);
       const limit = Math.min(wantedCount, Math.max(queueItemCountMax, this.#takers.length)) + 1;
-      const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
-      const { entries, hasMore, version } = await database.scan({ start, end }, options);
+      const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+      const page = await database.scan({ start, end }, { deadlineMs, limit, withOwners: true });
+      const { entries, hasMore } = page;
+      version ??= page.version;
+      const head = entries.find((entry) => parseItemName(entry.key.slice(this.#prefix.length)));
+      if (head !== undefined && !isLocal(head) && head.key < keyAfter(this.#prefix, version)) {
+        start = await this.#remote.skip(this.#store, head.key, version);
+        continue;
+      }
       for (const entry of entries) {
         const job = jobOf(this.#prefix, entry);
         // Another key of the user.
         if (job === undefined) continue;
         if (job.due > version) return this.#seen({ ...seen, version, nextDue: job.due });
-        if (this.#store.isLocal(entry)) items.push(job);
+        if (isLocal(entry)) items.push(job);
       }
       const last = entries.at(-1);
       // One scan has a bounded size, however many workers wait.

@@ -4,6 +4,7 @@
  *
  * @module
  */
+export { adopt, isItemId } from "./adoption.ts";
 export { buryAround, redrive } from "./dead_letters.ts";
 export {
   type Delivery,
@@ -29,6 +30,7 @@ export {
 } from "./enqueue.ts";
 export { findJob, type Job, jobIdOf } from "./jobs.ts";
 export { QueueLine, type Taker } from "./line.ts";
+export { readWithOwner, requireLocal } from "./ownership.ts";
 export { cancel, purge } from "./removal.ts";
 export { findQueues, queueOf } from "./search.ts";
 export { anchorOf, type Committed, type QueueStore, type Transaction } from "./store.ts";

@@ -7,6 +7,7 @@ import { Slices } from "../../storage/env/mod.ts";
 import type { KeyRange } from "../node/mod.ts";
 import { queueItemCountMax } from "../wire/limits.ts";
 import { type Job, jobOf } from "./jobs.ts";
+import { isLocal } from "./ownership.ts";
 import type { QueueStore } from "./store.ts";
 
 /** What {@linkcode changeJobs} is to do. */
@@ -30,6 +31,8 @@ export interface Progress {
   readonly hasMore: boolean;
   /** The newest commit; 0 without any. */
   readonly version: number;
+  /** Another cluster whose jobs would have been chosen. */
+  readonly remoteOwner: string | undefined;
 }
 
 /** Changes the first jobs of a range. Reads on past those that it skips, or repeated calls would never get further. */
@@ -40,10 +43,13 @@ export async function changeJobs(
   const { database, clock, deadlineMs } = store;
   const slices = new Slices(clock);
   let [count, skippedCount, version] = [0, 0, 0];
+  let remoteOwner: string | undefined;
   for (let { start } = range, pageLimit = limit;; pageLimit = queueItemCountMax) {
-    const page = await database.scan({ ...range, start }, { deadlineMs, limit: pageLimit });
-    const chosen = page.entries.flatMap((entry) => jobOf(prefix, entry) ?? [])
-      .filter((job) => store.isLocal(job.entry) && isChosen(job));
+    const options = { deadlineMs, limit: pageLimit, withOwners: true };
+    const page = await database.scan({ ...range, start }, options);
+    const found = page.entries.flatMap((entry) => jobOf(prefix, entry) ?? []).filter(isChosen);
+    const chosen = found.filter(({ entry }) => isLocal(entry));
+    remoteOwner ??= found.find(({ entry }) => !isLocal(entry))?.entry.owner;
     const jobs = chosen.slice(0, limit);
     const results = await Promise.allSettled(
       jobs.map((job, at) => change(job, limit - jobs.length + at)),
@@ -57,7 +63,7 @@ export async function changeJobs(
     if (failure?.status === "rejected" && count === 0) throw failure.reason;
     const isCut = chosen.length > jobs.length;
     const hasMore = page.hasMore || isCut || failure !== undefined;
-    if (count > 0 || !hasMore) return { count, skippedCount, hasMore, version };
+    if (count > 0 || !hasMore) return { count, skippedCount, hasMore, version, remoteOwner };
     start = `${(isCut ? jobs[limit - 1].entry : page.entries[page.entries.length - 1]).key}\0`;
     await slices.next();
   }

@@ -9,6 +9,7 @@ import { deadFolder } from "../wire/queue_item.ts";
 import { buryAround, buryExpired } from "./dead_letters.ts";
 import { findJob, isLeased, type JobState, recordedJob } from "./jobs.ts";
 import { removalOf } from "./moves.ts";
+import { isLocal, requireLocal } from "./ownership.ts";
 import { changeJobs, type Progress } from "./pages.ts";
 import { anchorOf, attemptOf, type QueueStore, remembering } from "./store.ts";
 import { itemsOf, presentVersion } from "./time.ts";
@@ -50,6 +51,7 @@ export async function cancel(
     if (found === undefined && request === undefined) return undefined;
     const code = stateCodes.indexOf(found?.state);
     const entry = found?.job.entry;
+    if (entry !== undefined) requireLocal(store, entry);
     const checks: Check[] = entry === undefined ? [] : [{ key: entry.key, version: entry.version }];
     const mutations: Mutation[] = [
       ...request === undefined ? [] : remembering(anchorOf(prefix, request), [code]),
@@ -108,10 +110,14 @@ export async function sweepRecords(
 ): Promise<{ readonly next: string | undefined; readonly count: number }> {
   const { database } = store;
   const range = { ...recordsOf(prefix), ...start !== undefined && { start } };
-  const { entries, hasMore } = await database.scan(range, { deadlineMs, limit: sweptCountMax });
+  const { entries, hasMore } = await database.scan(range, {
+    deadlineMs,
+    limit: sweptCountMax,
+    withOwners: true,
+  });
   const isDeleted = await Promise.all(entries.map(async (record) => {
     const { key, version } = record;
-    const isSettled = version + settledMicros <= database.versionNow && store.isLocal(record);
+    const isSettled = version + settledMicros <= database.versionNow && isLocal(record);
     if (!isSettled || parseRecord(record) === undefined) return false;
     if (await recordedJob(store, { prefix, record }, { deadlineMs }) !== undefined) return false;
     // A move rewrites the record, so this check also covers the item.

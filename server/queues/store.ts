@@ -11,7 +11,6 @@ import type {
   RequestIdentity,
   ShardMap,
   SnapshotHold,
-  StoredValue,
   Watch,
   WatchRequest,
 } from "../node/mod.ts";
@@ -52,8 +51,6 @@ export interface QueueStore {
   readonly owner: string;
   /** Returns whether jobs may be stored with IDs. They may not while a member runs an older release. */
   enableJobIds(): boolean | Promise<boolean>;
-  /** Returns whether this cluster runs the job that is stored in a key. */
-  isLocal(entry: StoredValue & { readonly key: string }): boolean;
   mayWrite(key: string): boolean;
   submit(transaction: Transaction, options: CommitOptions): Promise<CommandResult>;
   /** Returns the error for a transaction that was not applied. */

@@ -35,6 +35,7 @@ import {
   vacancyOf,
 } from "./enqueue.ts";
 import { type Holder, type Job, readHolder } from "./jobs.ts";
+import { requireLocal } from "./ownership.ts";
 import { removalOf } from "./moves.ts";
 import {
   anchorOf,
@@ -96,6 +97,8 @@ export async function runWithJobs(
       Promise.all(acks.map((key) => readItem(store, key, reading))),
       planInsertions(store, given, serials),
     ]);
+    // Only the cluster that runs a job knows whether a delivery is still current.
+    for (const job of items) if (job !== undefined) requireLocal(store, job.entry);
     const removals = items.flatMap((job, at): Mutation[] =>
       job === undefined ? [{ op: "delete", key: acks[at] }] : removalOf(job)
     );

@@ -19,6 +19,7 @@ export const warningCodes = [
   "lease_detached",
   "expiry_dropped",
   "mistyped_queue",
+  "remote_jobs",
 ] as const;
 
 /** The code of a warning. */

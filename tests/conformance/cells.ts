@@ -72,6 +72,7 @@ export function expectedState(
     lease: "none",
     index: before.index === "none" ? "none" : [],
     job: [],
+    isRemote: false,
     lock: before.lock === "none" ? "none" : "free",
   };
   return { ...isGone ? absent : before, ...changes };

@@ -37,6 +37,8 @@ export interface State {
   readonly index: "none" | readonly number[];
   /** The state of each copy of the job. */
   readonly job: readonly JobState[];
+  /** True if another cluster runs the job. `job` is then its state after an adoption. */
+  readonly isRemote: boolean;
   /** `held`: its last holder can renew it. `orphaned`: nobody can renew or acquire it. */
   readonly lock: "none" | "free" | "held" | "orphaned";
 }
@@ -54,7 +56,15 @@ export function isJob(kind: Kind): kind is JobKind {
 /** Returns the state of a kind before any event. */
 export function initialState(kind: Kind, form: ValueForm): State {
   const value = { document: { n: 5 }, number: 5, u64: 5n }[form];
-  const plain: State = { value, ttl: "none", lease: "none", index: "none", job: [], lock: "none" };
+  const plain: State = {
+    value,
+    ttl: "none",
+    lease: "none",
+    index: "none",
+    job: [],
+    isRemote: false,
+    lock: "none",
+  };
   const states: Record<Kind, State> = {
     plain,
     expiring: { ...plain, ttl: "original" },

@@ -33,6 +33,7 @@ export async function observe(root: Caller, fixture: Fixture): Promise<Map<Kind,
       ttl: ttlOf(entry, item),
       lease: leaseOf(entry, fixture),
       index: item.kind === "indexed" ? await indexedValues(root, item) : "none",
+      isRemote: isJob(item.kind) && await adoptIfRemote(root, item),
       job: isJob(item.kind) ? await jobStates(root, item, { entry, entries }) : [],
       lock: item.kind === "lock" ? await lockState(root, item, entry) : "none",
     };
@@ -94,6 +95,16 @@ async function indexedValues(root: Caller, { prefix, key }: Item): Promise<State
   const { entries } = await root.http(query);
   equal(examined, entries.length, "The index has no stale entry");
   return entries.filter((entry: Json) => entry.key === key).map(({ value }: Json) => value.n);
+}
+
+/** Returns whether the job is that of a linked cluster. If so, checks that it is not delivered, and adopts it. */
+async function adoptIfRemote(root: Caller, item: Item): Promise<boolean> {
+  const queue = escaped(queueOf(item));
+  const { remote } = await root.http(`GET /v1/queue/${queue}?fresh`);
+  if (remote === 0) return false;
+  equal(await root.http(`POST /v1/queue/${queue}/take`), undefined);
+  equal((await root.http(`POST /v1/queues/${queue}/adopt?from=east&force`)).adopted, remote);
+  return true;
 }
 
 async function jobStates(

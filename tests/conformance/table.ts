@@ -100,7 +100,7 @@ const reverted: Row = {
 
 const keepsWhatIsHeld = "a holder can renew what it already holds";
 const drainsQueue = "workers can drain a queue";
-const staysLocal = "a job runs in one cluster only";
+const remote = { isRemote: true } as const;
 const notLinked = notApplicable("a leased key cannot be linked");
 
 /** Each job is as its owner's step left it. Those that have moved to another key get `told` as well. */
@@ -255,7 +255,7 @@ export const table: Readonly<Record<EventName, Row>> = {
     expiring: unchanged,
     leased: { ...gone, error: "refused" },
     indexed: { index: "none" },
-    ...jobs({ intended: staysLocal }),
+    ...jobs(remote),
     // Versionstamps are local, so its holder can renew it only where it acquired it.
     lock: orphaned,
   },
@@ -263,13 +263,13 @@ export const table: Readonly<Record<EventName, Row>> = {
     ...used,
     leased: notLinked,
     indexed: { value: seven, index: "none" },
-    delayed: { intended: staysLocal },
-    ready: { job: ["running"], intended: staysLocal },
-    named: { job: ["running"], intended: staysLocal },
-    running: { intended: staysLocal },
-    lastAttempt: { job: ["dead"], intended: staysLocal },
-    retrying: { intended: staysLocal },
-    dead: { job: ["ready"], intended: staysLocal },
+    delayed: remote,
+    ready: { job: ["running"], ...remote },
+    named: { job: ["running"], ...remote },
+    running: remote,
+    lastAttempt: { job: ["dead"], ...remote },
+    retrying: remote,
+    dead: { job: ["ready"], ...remote },
     lock: { ttl: "new", ...orphaned },
   },
   linkedFinish: { ...everyKind(gone), leased: notLinked, indexed: { ...gone, index: "none" } },

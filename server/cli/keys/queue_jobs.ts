@@ -1,5 +1,5 @@
 /**
- * `ankylo queue inspect`, `cancel` and `purge`.
+ * `ankylo queue inspect`, `cancel`, `purge` and `adopt`.
  *
  * @module
  */
@@ -19,6 +19,12 @@ export interface PurgeOptions extends ServerVerbOptions {
   readonly state: "dead" | "waiting";
   readonly limit?: number;
   readonly yes?: boolean;
+}
+
+/** Options of `queue adopt`. */
+export interface AdoptOptions extends ServerVerbOptions {
+  readonly from: string;
+  readonly force?: boolean;
 }
 
 interface JobName {
@@ -49,6 +55,7 @@ export async function runInspect(
   await printPairs(io, [
     ["job", job.jobId],
     ["state", job.state],
+    ...job.cluster === undefined ? [] : [["cluster", job.cluster] as const],
     ["id", job.id],
     ["tries", String(job.tries)],
     ["due", job.due],
@@ -90,6 +97,22 @@ export async function runPurge(io: CliIo, queue: string, options: PurgeOptions):
     before = String(page.before);
   }
   await (options.output === "json" ? printJson(io, { purged }) : io.write(`purged: ${purged}\n`));
+}
+
+/** Takes over the jobs of another cluster, page by page. */
+export async function runAdopt(io: CliIo, queue: string, options: AdoptOptions): Promise<void> {
+  const client = clientOf(io, options);
+  let adopted = 0;
+  for (let after: string | undefined;;) {
+    const query = queryOf({ from: options.from, force: options.force?.toString(), after });
+    const page = await client.json(actionPathOf(queue, "adopt") + query, { method: "POST" });
+    adopted += Number(page.adopted);
+    if (page.more !== true) break;
+    after = String(page.after);
+  }
+  await (options.output === "json"
+    ? printJson(io, { adopted })
+    : io.write(`adopted: ${adopted}\n`));
 }
 
 function confirmPurge(io: CliIo, jobs: string): void {

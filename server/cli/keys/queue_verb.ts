@@ -22,7 +22,15 @@ import {
   withExamples,
   withServer,
 } from "../support/verb_options.ts";
-import { givenJobId, type PurgeOptions, runCancel, runInspect, runPurge } from "./queue_jobs.ts";
+import {
+  type AdoptOptions,
+  givenJobId,
+  type PurgeOptions,
+  runAdopt,
+  runCancel,
+  runInspect,
+  runPurge,
+} from "./queue_jobs.ts";
 import { type ListedJob, listJobs } from "./queue_listing.ts";
 import { actionPathOf, bareName, pathOf } from "./queue_paths.ts";
 
@@ -149,6 +157,11 @@ export function addQueue(program: Command, io: CliIo): void {
     .option("-l, --limit <n>", "delete only the oldest", wholeNumber(1))
     .option("-y, --yes", "skip the confirmation prompt")
     .action((queue: string, options: PurgeOptions) => runPurge(io, queue, options));
+  subcommand("adopt", "mail --from east")
+    .description("take over the jobs of a cluster that is lost or no longer linked")
+    .requiredOption("--from <cluster>", "name of the cluster that runs the jobs")
+    .option("--force", "adopt even if that cluster may still be running them")
+    .action((queue: string, options: AdoptOptions) => runAdopt(io, queue, options));
   withServer(group.command("stats"), ["queue stats", "queue stats mail"])
     .description("show the depth and the oldest age of one queue, or of all")
     .argument("[queue]", "name of the queue")
@@ -254,8 +267,9 @@ async function runStats(io: CliIo, name: string | undefined, options: QueueOptio
     return await printJson(io, name === undefined ? { queues, complete } : queues[0]);
   }
   const columns = ["name", "ready", "delayed", "leased", "dead"];
+  if (queues.some(({ remote }) => remote)) columns.push("remote");
   const rows = queues.map((queue) => [
-    ...columns.map((column) => String(queue[column])),
+    ...columns.map((column) => String(queue[column] ?? 0)),
     queue.oldestAgeMs === null ? "-" : ageText(Number(queue.oldestAgeMs)),
   ]);
   await printTable(io, [...columns, "oldest"], rows);

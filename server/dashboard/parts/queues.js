@@ -30,6 +30,7 @@ export function Queues({ query, who, isStandby, say }) {
     figures("Ready", ({ ready }) => count(ready)),
     figures("Leased", ({ leased }) => count(leased), "wide"),
     figures("Delayed", ({ delayed }) => count(delayed), "wide"),
+    figures("Remote", ({ remote = 0 }) => count(remote), "wide"),
     figures("Oldest", ({ oldestAgeMs }) => duration(oldestAgeMs)),
     figures("Dead", ({ name, dead }) => dead ? open(many(dead, "item"), name) : 0),
   ];

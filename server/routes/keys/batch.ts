@@ -52,6 +52,7 @@ import { freshnessQuery } from "../../wire/parameters.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
+import { checkJobEdits } from "./queue_links.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
@@ -107,7 +108,7 @@ export const batchRoutes: readonly Route[] = [route({
   headers: ["Idempotency-Key"],
   body: { title: "Batch", ...schemaOf(batchFields) },
   answer: objectSchema("BatchResults", { results: listSchema(result) }),
-  problems: writeProblems,
+  problems: [...writeProblems, "not_home"],
   async handle(exchange, query) {
     const { deadlineMs, caller, context: { clock, database } } = exchange;
     const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax, batchShape);
@@ -128,6 +129,8 @@ export const batchRoutes: readonly Route[] = [route({
     await warnOfJsonAsText(exchange, operations);
     const linked = warnOfLinkedIncrements(exchange, operations);
     if (linked !== undefined) await linked;
+    const edits = checkJobEdits(exchange, operations);
+    if (edits !== undefined) await edits;
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);

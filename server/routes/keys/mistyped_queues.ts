@@ -30,6 +30,7 @@ const actions = {
   release: { route: "POST /v1/queues/{queue}/release", words: "release nack fail reject retry" },
   redrive: { route: "POST /v1/queues/{queue}/redrive", words: "redrive requeue" },
   purge: { route: "POST /v1/queues/{queue}/purge", words: "purge clear drain flush" },
+  adopt: { route: "POST /v1/queues/{queue}/adopt", words: "adopt" },
   "count jobs": { route: "GET /v1/queue/{queue}", words: "stats status depth count size length" },
   "list jobs": { route: "GET /v1/queue/{queue}?peek=10", words: "peek list" },
   "inspect a job": { route: "GET /v1/queues/{queue}/jobs/{jobId}", words: "inspect" },
@@ -59,6 +60,7 @@ const actionsByField: ReadonlyMap<string, Action> = new Map([
   ["limit", "take"],
   ["exact", "take"],
   ["state", "purge"],
+  ["from", "adopt"],
   ["before", "redrive"],
   ["peek", "list jobs"],
 ]);

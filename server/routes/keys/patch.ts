@@ -12,6 +12,7 @@ import { unreadable } from "../../wire/fields.ts";
 import { acceptPatch, mergeType, patchType } from "../../wire/forms.ts";
 import { written } from "../../wire/schemas.ts";
 import { identityOf, runCommand } from "./commands.ts";
+import { checkJobEdits } from "./queue_links.ts";
 import { checkedPatch } from "./mutations.ts";
 import {
   answerStored,
@@ -82,6 +83,8 @@ export const patchRoutes: readonly Route[] = [route({
       body,
     }));
     if (isReturned) exchange.resources.admitAnswer();
+    const edits = checkJobEdits(exchange, [patch]);
+    if (edits !== undefined) await edits;
     const dated = given === undefined ? await dateCondition(exchange, key) : undefined;
     const command = commandOfOperation({ ...patch, condition: given ?? dated });
     const { version, reads: [value] } = await runCommand(exchange, command, { key, request });

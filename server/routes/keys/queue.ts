@@ -56,6 +56,7 @@ import {
 import { deadFolder, parseItemName } from "../../wire/queue_item.ts";
 import { enqueuedFields, itemFields, newJob, runEnqueue } from "./queue_enqueue.ts";
 import { queueJobRoutes } from "./queue_jobs.ts";
+import { adoptRoute, warnOfRemoteJobs } from "./queue_links.ts";
 import { explainOutage, lateError } from "./queue_outage.ts";
 import {
   answerItem,
@@ -202,6 +203,7 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
           })).catch(explainOutage(exchange, prefix));
         exchange.resources.chargeOperations(items.length);
         if (items.length === 0) {
+          warnOfRemoteJobs(exchange, prefix, line.remoteOwner);
           return exchange.response.empty(204);
         }
         const shown = items.map(({ id, jobId, value, version, tryCount, until, reason }) => {
@@ -353,6 +355,7 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
         const moved = await redrive(storeOf(exchange), prefix, { limit, id, before, counts })
           .catch(explainOutage(exchange, prefix));
         exchange.resources.chargeOperations(moved.count);
+        if (moved.count === 0) warnOfRemoteJobs(exchange, prefix, moved.remoteOwner);
         if (moved.count > 0) exchange.sawVersion(moved.version, prefix);
         if (id !== undefined && moved.count + moved.skippedCount === 0) {
           throw new RequestError("not_found", "Cannot redrive: no dead item has this ID");
@@ -366,6 +369,7 @@ export function queueRoutes(counts: QueueCounts): readonly Route[] {
       },
     }),
     ...queueJobRoutes,
+    adoptRoute,
     ...queueStatsRoutes(() => lines.keys()),
   ]);
 }

@@ -17,8 +17,9 @@ import { described, objectSchema, versionstamp } from "../../wire/schemas.ts";
 import { timeText, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
 import { identityOf } from "./commands.ts";
+import { warnOfRemoteJobs } from "./queue_links.ts";
 import { explainOutage } from "./queue_outage.ts";
-import { answerItem, itemProperties, jobIdText, prefixInPath } from "./queue_requests.ts";
+import { answerItem, cluster, itemProperties, jobIdText, prefixInPath } from "./queue_requests.ts";
 import { buryForRead } from "./queue_stats.ts";
 import { storeOf } from "./queue_store.ts";
 
@@ -43,6 +44,7 @@ export const queueJobRoutes: readonly Route[] = [
       state,
       tries: described("integer", "Delivery attempts so far"),
       due: described("string", "When the job becomes available, unless it is acknowledged"),
+      "cluster?": cluster,
     }),
     problems: [...readProblems, "not_found", "key_too_large"],
     async handle(exchange, { exact: isExact }) {
@@ -60,6 +62,7 @@ export const queueJobRoutes: readonly Route[] = [
         tries: tryCount,
         due: timeText(due),
         reason,
+        cluster: entry.owner,
       };
       const id = entry.key.slice(name.prefix.length);
       return answerItem(exchange, { id, value, fields }, { isExact });
@@ -126,6 +129,7 @@ export const queueJobRoutes: readonly Route[] = [
         .catch(explainOutage(exchange, prefix));
       exchange.resources.chargeOperations(purged.count);
       if (purged.count > 0) exchange.wroteKey(purged.version, prefix);
+      else warnOfRemoteJobs(exchange, prefix, purged.remoteOwner);
       return exchange.answerObject({
         purged: purged.count,
         more: purged.hasMore,

@@ -28,6 +28,9 @@ export const id: JsonSchema = described("string", "Item ID; changes with each le
 /** Schema of a job's ID. */
 export const jobId: JsonSchema = described("string", "Job ID; stays the same in every state");
 
+/** Schema of the owner of a remote job. */
+export const cluster: JsonSchema = described("string", "The linked cluster that runs the job");
+
 /** Returns a job's ID for a response. */
 export function jobIdText(bytes: string | undefined): string | undefined {
   return bytes && keyText(bytes);

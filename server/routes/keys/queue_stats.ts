@@ -30,6 +30,7 @@ import { warnOfMistypedPath } from "./mistyped_queues.ts";
 import { explainOutage } from "./queue_outage.ts";
 import {
   answerItems,
+  cluster,
   itemProperties,
   jobIdText,
   prefixInPath,
@@ -45,6 +46,7 @@ const statsProperties = {
   delayed: described("integer", "Items that wait for their delay, or for a retry after a release"),
   leased: described("integer", "Items that are leased, or in the backoff after an expired lease"),
   dead: described("integer", "Items in the dead-letter queue"),
+  remote: described("integer", "Items in any state that a linked cluster runs"),
   oldestAgeMs: described("integer|null", "Time for which the first item has been ready"),
   countedAt: described(
     "string",
@@ -55,6 +57,7 @@ const listedItem = objectSchema("QueueItem", {
   ...itemProperties,
   tries: described("integer", "Delivery attempts so far"),
   due: described("string", "When the item becomes available"),
+  "cluster?": cluster,
 });
 
 /** Returns the routes. @param served Returns the prefixes of queues that workers have used on this node. */
@@ -63,8 +66,8 @@ export function queueStatsRoutes(served: () => Iterable<string>): readonly Route
   const statsOf = async (exchange: Exchange, prefix: string, isFresh?: boolean) => {
     const store = storeOf(exchange);
     await buryForRead(store, prefix);
-    const { countedAt, ...counts } = await depths.of(store, prefix, isFresh);
-    const ageMs = await oldestAgeMs(store, prefix);
+    const { countedAt, firstDue, ...counts } = await depths.of(store, prefix, isFresh);
+    const ageMs = await oldestAgeMs(store, prefix, firstDue);
     return { ...counts, oldestAgeMs: ageMs, countedAt: timeText(countedAt) };
   };
   const reading = {
@@ -161,6 +164,10 @@ async function shownItems(exchange: Exchange, prefix: string, limit: number): Pr
   return (await peek(storeOf(exchange), prefix, limit)).map((job) => {
     const { id, value, tryCount: tries, due, terms } = job;
     const jobId = jobIdText(hasIds ? jobIdOf(job) : terms.jobId);
-    return { id, value, fields: { jobId, tries, due: timeText(due), reason: terms.reason } };
+    return {
+      id,
+      value,
+      fields: { jobId, tries, due: timeText(due), reason: terms.reason, cluster: job.entry.owner },
+    };
   });
 }

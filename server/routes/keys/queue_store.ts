@@ -29,7 +29,6 @@ export function storeOf(exchange: Exchange): QueueStore {
     deadlineMs: exchange.deadlineMs,
     owner: exchange.owner,
     enableJobIds: () => tryJobIds(context),
-    isLocal: () => true,
     mayWrite: (key) => caller.rights.has("write", key),
     submit(command, { purpose, request, label }) {
       if (purpose === "write") return submit(exchange, command, { request, label });

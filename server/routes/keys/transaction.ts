@@ -54,6 +54,7 @@ import {
   runEnqueuing,
 } from "./queue_enqueue.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
+import { checkJobEdits } from "./queue_links.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";
 import { responseNumber } from "../../wire/numbers.ts";
@@ -136,6 +137,8 @@ export const transactionRoutes: readonly Route[] = [route({
     await warnOfJsonAsText(exchange, command.mutations);
     const linked = warnOfLinkedIncrements(exchange, command.mutations);
     if (linked !== undefined) await linked;
+    const edits = checkJobEdits(exchange, command.mutations);
+    if (edits !== undefined) await edits;
     if (command.reads.length > 0) exchange.resources.admitAnswer();
     const request = await runSteps(
       identityInSteps(exchange, () => ({

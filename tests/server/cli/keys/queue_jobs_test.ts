@@ -58,3 +58,13 @@ Deno.test(
       match((await run(["queue", "inspect", queue, generated])).stderr, /not_found/);
     }),
 );
+
+Deno.test("queue adopt follows pages", () =>
+  withStub(
+    ({ path }) => Response.json({ adopted: 2, more: !path.includes("after"), after: "5" }),
+    async (run, sent) => {
+      equal((await run(["queue", "adopt", "mail", "--from", "east"])).stdout, "adopted: 4\n");
+      const path = "/v1/queues/mail/adopt?from=east";
+      deepEqual(sent.map(({ path }) => path), [path, `${path}&after=5`]);
+    },
+  ));
