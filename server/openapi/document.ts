@@ -149,8 +149,10 @@ function valueContent({ access, bodyTypes }: Route, example: unknown): object {
 function exampleValues({ path }: Route, url: string): ReadonlyMap<string, string> {
   const [given, query] = url.split("?");
   const values = new Map(new URLSearchParams(query));
-  const [before, name, after] = path.split(/[{}]/);
-  if (name !== undefined) values.set(name, given.slice(before.length, given.length - after.length));
+  const pattern = new RegExp(`^${path.replaceAll(/\{(\w+)\}/g, "(?<$1>.+)")}$`);
+  for (const [name, value] of Object.entries(pattern.exec(given)?.groups ?? {})) {
+    values.set(name, value);
+  }
   return values;
 }
 

@@ -192,14 +192,32 @@ export const examples: Readonly<Record<string, Example>> = {
   },
   revokeLease: { url: `/v1/leases/${lease.id}`, response: { id: lease.id, revoked: true } },
   putItem: {
-    url: "/v1/queue/mail",
+    url: "/v1/queue/mail?job_id=welcome-ada",
     body: "welcome ada",
-    response: { id: "0006639c0fb109ba-3c58b014-00", versionstamp: "0006639c0fb10f200000" },
+    response: {
+      id: "0006639c0fb109ba-3c58b014-00",
+      jobId: "welcome-ada",
+      added: true,
+      versionstamp: "0006639c0fb10f200000",
+    },
+  },
+  getQueuedJob: {
+    url: "/v1/queues/mail/jobs/welcome-ada",
+    response: {
+      id: "0006639c0fb109ba-3c58b014-00",
+      jobId: "welcome-ada",
+      value: "welcome ada",
+      contentType: "text/plain",
+      state: "ready",
+      tries: 0,
+      due: "2026-12-27T11:43:09.579569Z",
+    },
   },
   takeItem: {
     url: "/v1/queue/mail/take?for=1m",
     response: {
       id: "0006639c134632d1-3c58b014-01",
+      jobId: "welcome-ada",
       value: "welcome ada",
       contentType: "text/plain",
       tries: 1,
@@ -224,13 +242,21 @@ export const examples: Readonly<Record<string, Example>> = {
       versionstamp: "0006639c0fb303120000",
     },
   },
+  cancelQueuedJob: {
+    url: "/v1/queues/mail/jobs/welcome-ada",
+    response: { cancelled: true, state: "delayed", versionstamp: "0006639c0fb201830000" },
+  },
   endItem: {
     url: "/v1/queue/mail/0006639c13468a11-3c58b014-01",
     response: { deleted: true, versionstamp: "0006639c0fb201830000" },
   },
   redriveItems: {
     url: "/v1/queues/mail/redrive",
-    response: { redriven: 2, more: false, before: "0006639c0fb303120000" },
+    response: { redriven: 2, skipped: 0, more: false, before: "0006639c0fb303120000" },
+  },
+  purgeItems: {
+    url: "/v1/queues/mail/purge",
+    response: { purged: 2, more: false, before: "0006639c0fb303120000" },
   },
   adoptItems: {
     url: "/v1/queues/mail/adopt?from=east",

@@ -39,7 +39,8 @@ export function deadTarget(
 ): Target {
   return {
     prefix: prefix + deadFolder,
-    due: now,
+    // An odd time, as after any release, so that the name cannot pass for that of a delivery.
+    due: now - 1 + now % 2,
     tryCount: 0,
     terms: { ...termsDefault, retry, reason, jobId, isDead: true },
     undelivered: undelivered.every((key) => store.mayWrite(key)) ? undelivered : [],

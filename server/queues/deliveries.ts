@@ -149,7 +149,8 @@ export async function release(
     const { jobId, retry } = job.terms;
     const terms = { ...isFiled ? termsOf(retry) : job.terms, jobId, reason };
     if (!isInterrupted && (isDead || isFiled || isExhausted(job))) {
-      return { ...deadTarget(store, { prefix, terms }, now), told: now };
+      const dead = deadTarget(store, { prefix, terms }, now);
+      return { ...dead, told: dead.due };
     }
     const pausesMs = pausesOf(terms);
     const usedCount = isFiled ? pausesMs.length + 1 : job.tryCount;

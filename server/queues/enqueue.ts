@@ -42,7 +42,7 @@ export interface NewJob {
 
 /** What an enqueue has done. */
 export interface Enqueued {
-  /** That of the item. For a duplicate, that of the job that has the ID, as far as it is known. */
+  /** That of the item. For a duplicate, that of the job that has the ID, unless that job has ended since. */
   readonly id: string;
   /** Undefined while a member runs an older release. */
   readonly jobId: string | undefined;
@@ -56,8 +56,9 @@ export interface EnqueuePlan {
   readonly transaction: Transaction;
   /** Returns whether a failure means that a job has the ID. */
   isDuplicate(result: CommandResult): boolean;
-  /** @param result Undefined for a duplicate. */
-  outcomeOf(result: Committed | undefined): Enqueued;
+  outcomeOf(result: Committed): Enqueued;
+  /** Returns the outcome of a duplicate. */
+  readDuplicate(reading: Reading): Promise<Enqueued>;
 }
 
 /** How the item of one enqueue is named. */
@@ -142,18 +143,15 @@ export function vacancyOf(prefix: string, jobId: string, recordVersion: number |
   return parseItemName(jobId) ? [record, { key: prefix + jobId, version: null }] : [record];
 }
 
-/**
- * Deletes the record of an ID if it has outlived its job, after which a record means a duplicate. Returns the item of
- * the job that has the ID.
- */
+/** Deletes the record of an ID if it has outlived its job. After that, a record means a duplicate. */
 export async function clearStaleRecord(
   store: QueueStore,
   { prefix, jobId }: NewJob,
   reading: Reading,
-): Promise<string | undefined> {
-  if (jobId === undefined) return undefined;
+): Promise<void> {
+  if (jobId === undefined) return;
   const { job, record } = await readHolder(store, { prefix, jobId }, reading);
-  if (job !== undefined || record === undefined) return job?.id;
+  if (job !== undefined || record === undefined) return;
   const { key, version } = record;
   const result = await store.submit({
     kind: "transaction",
@@ -161,7 +159,7 @@ export async function clearStaleRecord(
     mutations: [{ op: "delete", key }],
     reads: [],
   }, { purpose: "move" });
-  if (result.outcome === "committed" || result.outcome === "check_failed") return undefined;
+  if (result.outcome === "committed" || result.outcome === "check_failed") return;
   throw store.errorOf(result, key);
 }
 
@@ -169,14 +167,12 @@ export async function clearStaleRecord(
  * Plans one enqueue. Call {@linkcode clearStaleRecord} first.
  *
  * @param naming.anchor Set if the request is remembered.
- * @param naming.holderId What that call returned.
  */
 export function planEnqueue(
   store: QueueStore,
   job: NewJob,
-  { now, serial, hasIds, anchor, holderId }: Naming & {
+  { now, serial, hasIds, anchor }: Naming & {
     readonly anchor: string | undefined;
-    readonly holderId: string | undefined;
   },
 ): EnqueuePlan {
   const { prefix, jobId } = job;
@@ -202,8 +198,13 @@ export function planEnqueue(
     },
     isDuplicate: (result) =>
       result.outcome === "check_failed" && result.failedChecks.some((at) => at >= free.length),
+    async readDuplicate(reading) {
+      const holder = jobId === undefined
+        ? undefined
+        : await readHolder(store, { prefix, jobId }, reading);
+      return { id: holder?.job?.id ?? id, jobId, isAdded: false };
+    },
     outcomeOf(result) {
-      if (result === undefined) return { id: holderId ?? id, jobId, isAdded: false };
       const [firstDue, firstShift = 0] = result.numbers?.map(Number) ?? numbers;
       const firstId = newItemName(firstDue, serial + firstShift);
       return { id: firstId, jobId: jobId ?? (hasIds ? firstId : undefined), isAdded: true };

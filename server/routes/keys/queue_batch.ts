@@ -18,6 +18,7 @@ import {
   clearStaleRecord,
   type Committed,
   dueAfter,
+  type Enqueued,
   type EnqueuePlan,
   firstSerialOf,
   isAcknowledged,
@@ -40,8 +41,8 @@ type Planned = Extract<BatchOperation, { readonly op: "transaction" }> & {
   readonly plan?: EnqueuePlan;
 };
 
-/** The result of an operation that had nothing to do. */
-type Unchanged = Committed & { readonly isUnchanged: true };
+/** The result of an enqueue that had nothing to do. */
+type Unchanged = Committed & { readonly duplicate: Enqueued };
 
 const readCountAtOnce = 256;
 
@@ -109,7 +110,7 @@ export function settleQueueResults(
         version,
         deletedCount: 0,
         reads: [],
-        isUnchanged: true,
+        duplicate: await plan.readDuplicate({ deadlineMs: exchange.deadlineMs }),
       };
       return { kind: "write", result };
     } catch (error) {
@@ -122,7 +123,7 @@ export function settleQueueResults(
 export function queueResultOf(operation: BatchOperation, result: Committed | Unchanged): object {
   const { plan } = operation as Planned;
   if (plan === undefined) return { deleted: isAcknowledged(result) };
-  return enqueuedFields(plan.outcomeOf("isUnchanged" in result ? undefined : result));
+  return enqueuedFields("duplicate" in result ? result.duplicate : plan.outcomeOf(result));
 }
 
 function isAcknowledgement(given: Given): given is BatchOperation {
@@ -152,12 +153,12 @@ async function enqueuePlanner(
   const hasIds = await enableJobIds(exchange, hasGivenIds);
   const first = firstSerialOf(request);
   return async (job, at) => {
+    await clearStaleRecord(store, job, { deadlineMs });
     const plan = planEnqueue(store, job, {
       now,
       serial: serialAt(first, hasGivenIds ? at * serialStride : at),
       hasIds: hasIds(job.prefix),
       anchor: request && anchorOf(job.prefix, request, at),
-      holderId: await clearStaleRecord(store, job, { deadlineMs }),
     });
     return { op: "transaction", key: plan.key, command: plan.transaction, plan };
   };

@@ -189,7 +189,7 @@ export async function runEnqueue(
   const { prefix } = job;
   const store = storeOf(exchange);
   const hasIds = await enableJobIds(exchange, job.jobId !== undefined);
-  const [now, holderId] = await Promise.all([
+  const [now] = await Promise.all([
     nextDue(store, [prefix], () => explainOutage(exchange, prefix)),
     clearStaleRecord(store, job, { deadlineMs: store.deadlineMs }),
   ]);
@@ -199,11 +199,11 @@ export async function runEnqueue(
     hasIds: hasIds(prefix),
     // Older releases look for the request beside this key.
     anchor: request && `${prefix}0-put`,
-    holderId,
   });
   const result = await store.submit(plan.transaction, { purpose: "write", request });
   if (plan.isDuplicate(result)) {
-    return { ...plan.outcomeOf(undefined), version: await versionAt(exchange, plan.key) };
+    const duplicate = await plan.readDuplicate({ deadlineMs: store.deadlineMs });
+    return { ...duplicate, version: await versionAt(exchange, plan.key) };
   }
   const committed = committedOf(exchange, plan.transaction, result, plan.key);
   return { ...plan.outcomeOf(committed), version: committed.version };

@@ -183,6 +183,28 @@ Deno.test("a write to a running job's key does not cost its worker the acknowled
   }
 });
 
+Deno.test("a duplicate that loses a race reports the item of the winner", async () => {
+  const h = harness();
+  let winner = "";
+  beforeNextCommit(h, async () => [winner] = (await commit(h, [enqueue("a")])).ids);
+  const { id, added } = await json(h, "POST /v1/queue/jobs?job_id=a", { body: 1 });
+  deepEqual([id, added], [winner, false]);
+});
+
+Deno.test("the item of a released or dead job acknowledges nothing", async () => {
+  for (const [ageMs, dead] of [[1, true], [1.001, true], [1, false], [1.001, false]] as const) {
+    const h = harness();
+    await add(h, "a");
+    h.clock.advance(ageMs);
+    const { id } = await release(h, { id: (await take(h))?.id, dead });
+    await problem(
+      await post(h, "/v1/txn", { mutations: [count, ack(id)] }),
+      400,
+      "invalid_request",
+    );
+  }
+});
+
 Deno.test("a job can enqueue its successor under its own ID", async () => {
   const h = harness();
   await commit(h, [enqueue("tick")]);
