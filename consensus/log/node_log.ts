@@ -380,6 +380,11 @@ export class NodeLog {
     return this.hasLostFiles;
   }
 
+  /** The last segment is half full, and the disk has no space for another. */
+  get isShort(): boolean {
+    return this.#segments.isShort;
+  }
+
   /** The failure for which the log takes no more, or only what frees room; undefined while it has room. */
   get shortage(): Error | undefined {
     if (this.#segments.isShort) return this.#segments.spareFailure;

@@ -27,7 +27,10 @@ export interface SubmitOptions {
   readonly label?: string;
   /** Set if an earlier attempt may have been applied. No quota refuses it then. */
   readonly isInDoubt?: boolean;
-  /** Set if a queue renames an item, whose value was checked when it was put. A quota refuses that later. */
+  /**
+   * Set if a transaction changes the state of a queue item, whose value was checked when it was enqueued. It runs on a
+   * full disk and over a quota, within bounds. Never set it for a transaction with a client's own writes.
+   */
   readonly isMove?: boolean;
 }
 
@@ -40,9 +43,9 @@ export function submit(
   const { context: { database }, caller: { id: writer, rights } } = exchange;
   exchange.touched = command;
   admitCommand(exchange, command, isMove);
-  const { quotas } = exchange;
-  const refusalOf = isInDoubt ? undefined : isMove ? quotas.refusalOfMove : quotas.refusalOf;
-  const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });
+  const refusalOf = isInDoubt ? undefined : exchange.quotas.refusalOf;
+  const marked = isMove && command.kind === "transaction" ? { ...command, isMove } : command;
+  const running = database.run(marked, { deadlineMs, writer, label, request, refusalOf });
   const isChecked = "checks" in command
     ? command.checks.length > 0 || command.mutations.some(hasCondition)
     : "condition" in command && command.condition !== undefined;

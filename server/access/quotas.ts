@@ -11,6 +11,7 @@ import {
   type Command,
   hashCount,
   type Quota,
+  rewriteKindOf,
   type ShardBytes,
 } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
@@ -24,6 +25,8 @@ import { keyShown, prefixDetails } from "../wire/keys.ts";
 export interface QuotaUse extends Quota {
   readonly usedBytes: number;
   readonly isExceeded: boolean;
+  /** The lowest usage since the quota was found exceeded, which bounds the backlog of its queues. */
+  readonly backlogBytes?: number;
 }
 
 /** The last answer for one shard. */
@@ -35,16 +38,16 @@ const everyMs = 10_000;
 /** Time between two looks while some shard has not answered for a quota yet, as after a start. */
 const soonMs = 1_000;
 const askMsMax = 2_000;
-/** Each renaming of an item writes its value again. Workers get room to empty a full queue, and no more. */
+/** Each move of an item writes its value again. Workers get space to drain any backlog, but not to fill the disk. */
 const moveFactor = 4;
 const moveSizeBytes = 67_108_864;
+/** Renewals continue beyond that, even if moves have overshot their limit between two measurements. */
+const renewalSizeBytes = 1_073_741_824;
 
 /** The quotas, as one node knows them. */
 export class Quotas {
   /** Returns the error for a command that adds to a full prefix. Undefined while none is full. */
   refusalOf: ((command: Command) => RequestError | undefined) | undefined;
-  /** The same for a queue that renames an item. */
-  refusalOfMove: Quotas["refusalOf"];
   /** In the order of their prefixes. */
   uses: readonly QuotaUse[] = [];
   /** Called when `uses` has changed. */
@@ -126,10 +129,22 @@ export class Quotas {
   }
 
   #judge(): void {
+    const backlogs = new Map(this.uses.map(({ prefix, backlogBytes }) => [prefix, backlogBytes]));
     this.take(this.#quotas.map((quota) => {
-      const usedBytes = this.#shards
+      const known = this.#shards.filter(({ byPrefix }) => byPrefix.has(quota.prefix));
+      const usedBytes = known
         .reduce((sum, { byPrefix }) => sum + (byPrefix.get(quota.prefix) ?? 0), 0);
-      return { ...quota, usedBytes, isExceeded: usedBytes > quota.sizeBytesMax };
+      const isExceeded = usedBytes > quota.sizeBytesMax;
+      const isComplete = known.reduce((sum, { start, end }) => sum + end - start, 0) === hashCount;
+      const before = backlogs.get(quota.prefix);
+      // A partial measurement would understate the backlog.
+      const lowestBytes = isComplete ? Math.min(usedBytes, before ?? Infinity) : before;
+      return {
+        ...quota,
+        usedBytes,
+        isExceeded,
+        backlogBytes: isExceeded ? lowestBytes : undefined,
+      };
     }));
     this.onUses?.();
   }
@@ -138,17 +153,25 @@ export class Quotas {
   take(uses: readonly QuotaUse[]): void {
     this.uses = uses;
     this.refusalOf = refusalUnder(this.uses.filter(({ isExceeded }) => isExceeded));
-    this.refusalOfMove = refusalUnder(
-      this.uses.filter((use) => use.usedBytes > moveFactor * use.sizeBytesMax + moveSizeBytes),
-    );
   }
 }
 
-function refusalUnder(quotas: readonly Quota[]): Quotas["refusalOf"] {
-  const full = quotas.map((quota) => ({ prefix: quota.prefix, error: exceeded(quota) }));
+function refusalUnder(uses: readonly QuotaUse[]): Quotas["refusalOf"] {
+  const full = uses.map((use) => {
+    const { prefix, usedBytes, backlogBytes = usedBytes } = use;
+    const moveBytesMax = moveFactor * backlogBytes + moveSizeBytes;
+    const admits = {
+      move: usedBytes <= moveBytesMax,
+      renewal: usedBytes <= moveBytesMax + renewalSizeBytes,
+    };
+    return { prefix, admits, error: exceeded(use) };
+  });
   return full.length === 0 ? undefined : (command) => {
     const keys = clientPolicyOf(command).quotaKeys(command);
-    return full.find(({ prefix }) => keys.some((key) => key.startsWith(prefix)))?.error;
+    const kind = rewriteKindOf(command);
+    return full.find(({ prefix, admits }) =>
+      (kind === undefined || !admits[kind]) && keys.some((key) => key.startsWith(prefix))
+    )?.error;
   };
 }
 

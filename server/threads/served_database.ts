@@ -23,6 +23,7 @@ import {
   type GetResult,
   type RequestIdentity,
   type RetentionView,
+  rewriteKindOf,
   ShardError,
   type Standings,
   withLease,
@@ -215,11 +216,11 @@ function isRefusable(method: PlainMethod, [first]: readonly unknown[]): boolean 
     : method !== "fresh" && method !== "reach" && method !== "lease";
 }
 
-/** Names the command of one operation by all that a quota looks at: its kind and its key. */
+/** Names the command of one operation by all that a quota looks at: its kind, its key, and whether it renews. */
 export function nameInBatch(command: Command): string {
   const { reads, writes } = footprint(command);
   const op = command.kind === "transaction" ? command.mutations.at(0)?.op : command.kind;
-  return `${op} ${writes.at(0) ?? reads.at(0)}`;
+  return `${rewriteKindOf(command) ?? op} ${writes.at(0) ?? reads.at(0)}`;
 }
 
 function refusing(refusal: PlainError | undefined): (() => Error) | undefined {

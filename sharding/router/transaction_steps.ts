@@ -11,6 +11,7 @@ import {
   encodeCommand,
   footprint,
   freesRoom,
+  rewriteKindOf,
   type StepCommand,
 } from "../shard/commands/command.ts";
 import type { Declare } from "../shard/commands/declare.ts";
@@ -75,6 +76,7 @@ export function offerOf(
     probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
     isRemembered: false,
     freesRoom: freesRoom(command, touched),
+    rewriteKind: rewriteKindOf(command),
     isStep: true,
     isUrgent: commitPhase === "decide" || commitPhase === "settle",
     ...options,

@@ -9,6 +9,7 @@
  */
 import type { WorkLane } from "../reads/background.ts";
 import { reservedMemtableCount } from "./disk_headroom.ts";
+import type { Rewrite, RewriteKind } from "./headroom_allowance.ts";
 import { buggify } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import { repeated } from "../model/lifecycle.ts";
@@ -28,6 +29,8 @@ export interface TreeLanes {
 export interface AdmissionOptions {
   /** The write frees room: it may use what a full disk keeps for it. */
   readonly freesRoom?: boolean;
+  /** The write stores again what is already stored: it may use a bounded part of that space. */
+  readonly rewrite?: Rewrite;
   /** The entry is already committed: it is replayed, or comes from the leader. Refusing it saves no space. */
   readonly isCommitted?: boolean;
 }
@@ -36,6 +39,7 @@ export interface AdmissionOptions {
  * Multiples of the memory budget up to which memtables grow while a full disk blocks flushes. Ordinary writes stop at
  * 2. Committed entries have the highest limit, so that a restart can replay all that was accepted before it.
  */
+const rewriteBudgetFactors: Readonly<Record<RewriteKind, number>> = { move: 2.5, renewal: 2.75 };
 const deleteBudgetFactor = 3;
 const committedBudgetFactor = 4;
 
@@ -51,8 +55,10 @@ export function admitWriter(
   options: AdmissionOptions = {},
 ): Promise<void> | undefined {
   tree.lifecycle.check();
-  if (bypassesFullDisk(tree, lanes, options)) return undefined;
-  checkRoom(lanes.flushLane);
+  const isBypassing = bypassesFullDisk(tree, lanes, options);
+  if (!isBypassing) checkRoom(lanes.flushLane);
+  if (options.rewrite !== undefined) tree.headroom?.admit(options.rewrite);
+  if (isBypassing) return undefined;
   if (tree.memory.frozenBytes === 0 && tree.headroom?.isFlushDue) tree.memory.freezeLargest();
   if (options.freesRoom !== true && options.isCommitted !== true) {
     checkReserve(tree, lanes.compactionLane);
@@ -65,11 +71,12 @@ export function admitWriter(
 function bypassesFullDisk(
   { memory }: Tree,
   { flushLane, compactionLane }: TreeLanes,
-  { freesRoom, isCommitted }: AdmissionOptions,
+  { freesRoom, rewrite, isCommitted }: AdmissionOptions,
 ): boolean {
   if ((flushLane.failure ?? compactionLane.failure)?.code !== "disk_full") return false;
   flushLane.retry();
-  const factor = isCommitted ? committedBudgetFactor : freesRoom ? deleteBudgetFactor : 0;
+  const otherFactor = rewrite === undefined ? 0 : rewriteBudgetFactors[rewrite.kind];
+  const factor = isCommitted ? committedBudgetFactor : freesRoom ? deleteBudgetFactor : otherFactor;
   return memory.usedBytes < factor * memory.capacityBytes;
 }
 

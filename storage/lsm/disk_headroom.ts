@@ -9,7 +9,7 @@
  *     data, so that a nearly empty node can use a small disk.
  *
  * A shortage counts like a log that is running out of space: a shard refuses ordinary writes once no majority of its
- * replicas has space.
+ * replicas has space. Queue moves and lock renewals may use a part of the headroom (`headroom_allowance.ts`).
  *
  * Data threads share no state. Each assumes that the others hold as much data as it does.
  *
@@ -17,6 +17,7 @@
  */
 import type { Clock, Disk } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
+import { HeadroomAllowance, type Rewrite } from "./headroom_allowance.ts";
 
 /** The working space of compactions, in memtables. */
 export const reservedMemtableCount = 4;
@@ -42,11 +43,14 @@ export interface DiskHeadroomConfig {
   readonly segmentSizeBytes: number;
   /** Data threads that write to the disk, this one included. */
   readonly threadCount: number;
+  /** Returns whether the log is running out of its last segment. */
+  isLogShort?(): boolean;
 }
 
 /** Watches the free space for all trees of one data thread. */
 export class DiskHeadroom {
   readonly #config: DiskHeadroomConfig;
+  readonly #allowance: HeadroomAllowance;
   #checkedAtMs = -Infinity;
   #checkedUsedBytes = 0;
   #freeBytes = Infinity;
@@ -54,6 +58,7 @@ export class DiskHeadroom {
 
   constructor(config: DiskHeadroomConfig) {
     this.#config = config;
+    this.#allowance = new HeadroomAllowance(config.clock, config.segmentSizeBytes);
   }
 
   /** The error for ordinary writes; undefined if there is enough space, or if the free space is unknown. */
@@ -77,21 +82,43 @@ export class DiskHeadroom {
       threadCount * usedBytes >= earlyFlushFraction * this.#freeBytes;
   }
 
+  /** Admits a rewrite that was refused as an ordinary write. @throws {StorageError} `disk_full`. */
+  admit(rewrite: Rewrite): void {
+    const { memory, threadCount, isLogShort } = this.#config;
+    // Reading it refreshes the free space.
+    const cause = this.shortage;
+    const unflushedBytes = threadCount * memory.usedBytes;
+    const space = {
+      availableBytes: this.#freeBytes - unflushedBytes,
+      workingBytes: this.#workingBytes(unflushedBytes),
+      isLogShort: isLogShort?.() === true,
+    };
+    if (this.#allowance.take(rewrite, space)) return;
+    const users = rewrite.kind === "move" ? "queue consumers" : "renewals";
+    const message = `Cannot write: the disk is full, and ${users} have used their share of the ` +
+      "headroom; they resume once VACUUM has freed space";
+    throw new StorageError("disk_full", message, { cause });
+  }
+
+  get #workingBytesMax(): number {
+    const { memtableSizeBytesMax, segmentSizeBytes, threadCount } = this.#config;
+    return reservedMemtableCount * memtableSizeBytesMax + threadCount * segmentSizeBytes;
+  }
+
+  #workingBytes(unflushedBytes: number): number {
+    const dataBytes = unflushedBytes + this.#config.threadCount * this.#config.tableSizeBytes();
+    return Math.min(this.#workingBytesMax, dataBytes);
+  }
+
   #check(): StorageError | undefined {
-    const { disk, directory, memory, memtableSizeBytesMax, segmentSizeBytes, threadCount } =
-      this.#config;
+    const { disk, directory, memory, threadCount } = this.#config;
     const freeBytes = disk.freeSpaceBytes(directory);
     this.#freeBytes = freeBytes ?? Infinity;
     if (freeBytes === undefined) return undefined;
     const unflushedBytes = threadCount * memory.usedBytes;
-    const workingBytes = reservedMemtableCount * memtableSizeBytesMax +
-      threadCount * segmentSizeBytes;
     // The size of the tables is a sum over all trees.
-    if (freeBytes >= unflushedBytes + workingBytes) return undefined;
-    const keptBytes = unflushedBytes + Math.min(
-      workingBytes,
-      unflushedBytes + threadCount * this.#config.tableSizeBytes(),
-    );
+    if (freeBytes >= unflushedBytes + this.#workingBytesMax) return undefined;
+    const keptBytes = unflushedBytes + this.#workingBytes(unflushedBytes);
     if (freeBytes >= keptBytes) return undefined;
     return new StorageError(
       "disk_full",

@@ -19,7 +19,7 @@ export interface EngineConfig extends TreeFilesConfig {
   /** Shared by all trees of the node. */
   readonly memory: MemoryBudget;
   /** Shared by all trees of the node. A shortage is reported as the failure of each. */
-  readonly headroom?: Pick<DiskHeadroom, "shortage" | "isFlushDue">;
+  readonly headroom?: Pick<DiskHeadroom, "shortage" | "isFlushDue" | "admit">;
   /** Shared by all trees of the node; not closed here. Closing it first cuts a running merge short. */
   readonly executor: CompactionExecutor;
   /** Called with a failure that the process must end for. */

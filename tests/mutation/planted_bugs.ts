@@ -145,8 +145,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a full disk takes no deletes",
     file: "sharding/shard/replica/leader.ts",
-    find: "if (freesRoom !== true) return result;",
-    replace: "if (freesRoom !== undefined || freesRoom !== true) return result;",
+    find: "if (freesRoom !== true && rewriteKind === undefined) return result;",
+    replace: "if (rewriteKind === undefined) return result;",
     tests: ["tests/sharding/shard/replica/leader_test.ts"],
   },
   {

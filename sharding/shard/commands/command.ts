@@ -22,6 +22,7 @@ import {
   type Steps,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
+import type { RewriteKind } from "../../../storage/mod.ts";
 import type { AppliedResult, CommandResult } from "../model/command_result.ts";
 import { decide, prepare, settle } from "./across.ts";
 import { type Build, build } from "./build.ts";
@@ -33,12 +34,13 @@ import type { ClientPolicy, CommandContext, CommandKind, CommandPolicy } from ".
 import { link } from "./link.ts";
 import { partOf } from "./part.ts";
 import { put } from "./put.ts";
+import { isRenewingPut } from "./renewal.ts";
 import { type Reshard, reshard } from "./reshard.ts";
 import { resolve } from "./resolve.ts";
 import { retention } from "./retention.ts";
 import { revert } from "./revert.ts";
 import { decideMember, prepareRound, settleRound } from "./round.ts";
-import { transaction } from "./transaction.ts";
+import { isDiscarded, isRenewingTransaction, transaction } from "./transaction.ts";
 import { advance } from "./upkeep.ts";
 import { writeFence } from "./write_fence.ts";
 import type { Commit } from "./commit.ts";
@@ -176,7 +178,33 @@ export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
 
 function deletesOnly(command: AnyCommand): boolean {
   return command.kind === "transaction" &&
-    command.mutations.every((one) => traitsOf(one).runsOnFullDisk(one));
+    command.mutations.every((one, at) =>
+      traitsOf(one).runsOnFullDisk(one) || isDiscarded(command.mutations, at)
+    );
+}
+
+/**
+ * Returns how a command, or a step of one, stores again what is already stored; undefined if it may add data. Within
+ * bounds, a rewrite runs on a full disk and over a quota.
+ */
+export function rewriteKindOf(command: AnyCommand): RewriteKind | undefined {
+  if (command.kind === "put") return isRenewingPut(command) ? "renewal" : undefined;
+  if (command.kind === "transaction") {
+    if (command.isMove === true) return "move";
+    return isRenewingTransaction(command) ? "renewal" : undefined;
+  }
+  if (command.kind !== "prepare_round") {
+    return "part" in command ? rewriteKindOf(partOf(command.part)) : undefined;
+  }
+  let kind: RewriteKind | undefined;
+  for (const { part } of command.members) {
+    const body = partOf(part);
+    if (deletesOnly(body)) continue;
+    const own = rewriteKindOf(body);
+    if (own === undefined) return undefined;
+    if (kind !== "move") kind = own;
+  }
+  return kind;
 }
 
 /** Applies a command, or returns the steps that do. */

@@ -22,7 +22,13 @@ import { ByteReader, ByteWriter, type Clock, writePooled } from "../../../storag
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { checkKept } from "../model/abandoned_span.ts";
 import { ShardError } from "../model/errors.ts";
-import { commandPolicyOf, decodeCommand, footprint, freesRoom } from "../commands/command.ts";
+import {
+  commandPolicyOf,
+  decodeCommand,
+  footprint,
+  freesRoom,
+  rewriteKindOf,
+} from "../commands/command.ts";
 import {
   type AppliedResult,
   type CommandResult,
@@ -56,7 +62,7 @@ import { type FenceState, whyFenced } from "../commands/recovery_fence.ts";
 import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
 import type { Replica } from "./replica.ts";
 import type { WriteThrottle } from "./write_throttle.ts";
-import { runLoadSteps } from "../../../storage/mod.ts";
+import { type RewriteKind, runLoadSteps } from "../../../storage/mod.ts";
 
 /** A command among others on its key. */
 export interface OrderedCommand {
@@ -85,6 +91,8 @@ export interface Offer {
   readonly within?: KeyRange;
   /** Set if the command frees room: a full disk lets it pass. */
   readonly freesRoom?: boolean;
+  /** Set if it stores again what is already stored: a full disk lets a bounded amount pass. */
+  readonly rewriteKind?: RewriteKind;
   /** Set if it is a part of what spans several shards already. */
   readonly isStep?: boolean;
   /** Set if it is answered `blocked` at once where a transaction holds a key, and does not wait. */
@@ -120,7 +128,15 @@ export interface LeaderConfig {
 /** A command that is proposed on this node. */
 type Proposal = Pick<
   Offer,
-  "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient" | "own" | "before" | "isUrgent"
+  | "encode"
+  | "touched"
+  | "freesRoom"
+  | "rewriteKind"
+  | "isStep"
+  | "isImpatient"
+  | "own"
+  | "before"
+  | "isUrgent"
 >;
 
 const blocked: AppliedResult = { outcome: "blocked" };
@@ -329,6 +345,7 @@ export class Leader {
       encode,
       touched,
       freesRoom: freesRoom(command, touched),
+      rewriteKind: rewriteKindOf(command),
       isStep,
       isImpatient,
       isUrgent,
@@ -519,11 +536,9 @@ export class Leader {
     );
   }
 
-  /** Proposes a command to the log of this node. On a full disk, one that frees room passes as upkeep does. */
-  #offer(
-    { encode, touched, freesRoom, isUrgent }: Proposal,
-    deadlineMs: number,
-  ): Promise<AppliedResult> {
+  /** Proposes a command to the log of this node. On a full disk, deletes and rewrites are proposed again. */
+  #offer(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
+    const { encode, touched, freesRoom, rewriteKind, isUrgent } = offer;
     const { group, replica, across } = this.#config;
     const share = Math.max(
       entryShareOf(replica.catalog, touched),
@@ -531,18 +546,34 @@ export class Leader {
     );
     const result = group.propose(encode, { deadlineMs, share, isUrgent });
     if (across !== undefined) this.reads.noteWrites(touched, result);
-    if (freesRoom !== true) return result;
+    if (freesRoom !== true && rewriteKind === undefined) return result;
     const { term } = group;
-    return result.catch(async (error) => {
+    return result.catch((error) => {
       if (!(error instanceof ConsensusError) || error.code !== "disk_full") throw error;
-      // The log keeps some room for it. The tree must have some as well.
-      await replica.admission({ freesRoom: true });
-      // A leader in between may have told other shards that this decision never commits.
-      checkTerm(group, term);
-      const again = group.propose(encode, { deadlineMs, isUpkeep: true });
-      if (across !== undefined) this.reads.noteWrites(touched, again);
-      return await again;
+      return this.#offerInHeadroom(offer, { term, deadlineMs });
     });
+  }
+
+  /** Proposes a command that a full disk has refused as upkeep, for which the log keeps space. */
+  async #offerInHeadroom(
+    offer: Proposal,
+    { term, deadlineMs }: { readonly term: number; readonly deadlineMs: number },
+  ): Promise<AppliedResult> {
+    const { group, replica, across } = this.#config;
+    const { encode, touched, freesRoom, rewriteKind: kind, own, before } = offer;
+    // Upkeep overtakes other proposals, so the commands on one key must wait for each other.
+    if (own !== undefined) own.isElsewhere = true;
+    if (before !== undefined) await before.decided.catch(() => {});
+    await replica.admission(
+      freesRoom === true || kind === undefined
+        ? { freesRoom }
+        : { rewrite: { kind, sizeBytes: bytesOf(offer).length } },
+    );
+    // A leader in between may have told other shards that this decision never commits.
+    checkTerm(group, term);
+    const result = group.propose(encode, { deadlineMs, isUpkeep: true });
+    if (across !== undefined) this.reads.noteWrites(touched, result);
+    return await result;
   }
 }
 

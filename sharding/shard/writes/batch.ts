@@ -141,9 +141,10 @@ async function runIdempotent(
   const { clock } = target;
   const waitMs = Math.min(Math.max(0, options.deadlineMs - clock.monotonicMs()) / 2, firstMsMax);
   const first = await withTimeLimit(running, { clock, limitMs: waitMs });
-  // A refusal by the caller is about that operation alone.
+  // A refusal by the caller or by a full disk is about that operation alone: deletes and renewals still run.
   const ownRefusal = options.refusalOf?.(commandOfOperation(operations[0]));
-  const isRefused = (first?.kind === "failed" && first.error !== ownRefusal) ||
+  const isRefused =
+    (first?.kind === "failed" && first.error !== ownRefusal && !isDiskFull(first.error)) ||
     (first?.kind === "write" && first.result.outcome === "request_mismatch");
   if (isRefused) return operations.map(() => first);
   const results: Results = new Array(operations.length);
@@ -321,6 +322,10 @@ function complete(results: Results): readonly BatchOperationResult[] {
     if (result === undefined) throw new InvariantError("Every operation of a batch is decided");
     return result;
   });
+}
+
+function isDiskFull(error: unknown): boolean {
+  return error instanceof ShardError && error.code === "disk_full";
 }
 
 function responseFull(): ShardError {

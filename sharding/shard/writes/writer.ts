@@ -18,7 +18,13 @@ import type {
 } from "../api/database.ts";
 import { type ClusterFeatures, uncheckedFeatures } from "../api/features.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
-import { encodeCommand, footprint, freesRoom, refusalOf } from "../commands/command.ts";
+import {
+  encodeCommand,
+  footprint,
+  freesRoom,
+  refusalOf,
+  rewriteKindOf,
+} from "../commands/command.ts";
 import {
   firstKey,
   type Footprint,
@@ -263,7 +269,7 @@ export class CommandWriter {
   #submit(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
     const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
       this.#features.isAvailable("exactJson");
-    const command = isExact ? withExactNumbers(given) : given;
+    const command = this.#withSupportedMove(isExact ? withExactNumbers(given) : given);
     const standby = this.standbyRefusal("write");
     if (standby !== undefined) return Promise.reject(standby);
     const { valueSizeBytesMax, leader, gate } = this.#config;
@@ -291,6 +297,7 @@ export class CommandWriter {
       isRemembered: request !== undefined,
       within: request === undefined ? undefined : this.#withinOf(command),
       freesRoom: freesRoom(command, touched),
+      rewriteKind: rewriteKindOf(command),
       own: order?.own,
       before: order?.before,
     };
@@ -298,6 +305,12 @@ export class CommandWriter {
       if (past !== undefined) checkKept(this.#config.replica.abandoned, past.version);
       return leader.run(offer, { deadlineMs });
     });
+  }
+
+  /** Returns a move as an ordinary transaction while an older member is reachable. */
+  #withSupportedMove(command: Command): Command {
+    if (command.kind !== "transaction" || command.isMove !== true) return command;
+    return this.#features.isAvailable("markedMoves") ? command : { ...command, isMove: false };
   }
 
   /** Returns the range of the request that a deletion is a part of, if the members support it. */

@@ -78,16 +78,48 @@ Deno.test("Quotas refuses what adds to a full prefix, and lets deletes, reads an
   h.closing.abort();
 });
 
-Deno.test("Quotas lets no worker fill the disk by renaming its item", async () => {
-  const h = measured([0, hashCount, 4_000 + 64 * 1_048_576]);
+Deno.test("Quotas lets workers drain any backlog, but not fill the disk by moving items", async () => {
+  const backlogBytes = 1e10;
+  const h = measured([0, half, 10]);
   const send = (method: string, path: string) => h.send(method, path, { headers: root });
+  const measure = async (sizeBytes: number) => {
+    h.told.shards = [[0, half, 10], [half, hashCount, sizeBytes - 10]];
+    h.clock.advance(10_000);
+    await h.list();
+  };
   for (const _ of "12") await send("POST", "/v1/queue/a/q");
-  await h.set("a/", 1_000);
-  const { id } = await (await send("POST", "/v1/queue/a/q/take")).json();
-  await h.set("a/", 999);
+  // At first, only one shard answers.
+  await h.set("a/", 1);
+  await measure(backlogBytes);
+  await measure(4 * backlogBytes + 64 * 1_048_576);
+  const { id } = await (await send("POST", "/v1/queue/a/q/take?for=1h")).json();
+  await measure(4 * backlogBytes + 64 * 1_048_576 + 1);
   await problem(await send("PUT", `/v1/queue/a/q/${id}`), 507, "quota_exceeded");
   await problem(await send("POST", "/v1/queue/a/q/take"), 507, "quota_exceeded");
   equal((await (await send("DELETE", `/v1/queue/a/q/${id}`)).json()).deleted, true);
+  h.closing.abort();
+});
+
+Deno.test("Quotas lets a holder renew its lock after moves have stopped, up to a bound", async () => {
+  const h = measured([0, hashCount, 100]);
+  const write = (headers: Record<string, string>, body = "held") =>
+    h.send("PUT", "/v1/kv/a/lock?ttl=1h", { body, headers: { ...root, ...headers } });
+  let { versionstamp } = await (await write({})).json();
+  await h.set("a/", 1);
+  await problem(await write({}), 507, "quota_exceeded");
+  await problem(
+    await write({ "if-match": versionstamp }, "x".repeat(5_000)),
+    507,
+    "quota_exceeded",
+  );
+  for (const [sizeBytes, status] of [[100, 200], [1e9, 200], [2e9, 507]]) {
+    h.told.shards = [[0, hashCount, sizeBytes]];
+    h.clock.advance(10_000);
+    await h.list();
+    const response = await write({ "if-match": versionstamp });
+    equal(response.status, status, `at ${sizeBytes} bytes`);
+    ({ versionstamp } = await response.json());
+  }
   h.closing.abort();
 });
 

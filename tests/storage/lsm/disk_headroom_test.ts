@@ -1,13 +1,15 @@
-import { equal, match } from "node:assert/strict";
+import { equal, match, ok, throws } from "node:assert/strict";
 import { DiskHeadroom } from "../../../storage/lsm/disk_headroom.ts";
+import type { RewriteKind } from "../../../storage/lsm/headroom_allowance.ts";
 
-function open(threadCount: number) {
+function open(threadCount: number, scale = 1) {
   const state = {
     freeBytes: 0 as number | undefined,
     usedBytes: 10,
-    tableBytes: 9_000,
+    tableBytes: 9_000 * scale,
     nowMs: 0,
     callCount: 0,
+    isLogShort: false,
   };
   const headroom = new DiskHeadroom({
     disk: { freeSpaceBytes: () => (state.callCount++, state.freeBytes) },
@@ -15,9 +17,10 @@ function open(threadCount: number) {
     directory: "data",
     memory: state,
     tableSizeBytes: () => state.tableBytes,
-    memtableSizeBytesMax: 100,
-    segmentSizeBytes: 200,
+    memtableSizeBytesMax: 100 * scale,
+    segmentSizeBytes: 200 * scale,
     threadCount,
+    isLogShort: () => state.isLogShort,
   });
   return { state, headroom };
 }
@@ -54,4 +57,66 @@ Deno.test("DiskHeadroom asks for a flush before large memtables cause a shortage
     Object.assign(state, { usedBytes, freeBytes });
     equal(headroom.isFlushDue, isDue, `${usedBytes} used, ${freeBytes} free`);
   }
+});
+
+/** A disk with 60 MB of working space and a log segment of 20 MB. Each rewrite takes 0.1 MB. */
+function rewritten(freeBytes: number) {
+  const { state, headroom } = open(1, 100_000);
+  Object.assign(state, { freeBytes, usedBytes: 0 });
+  /** Rewrites until it is refused, and returns the count. @param stepMs The time between two rewrites. */
+  const exhaust = (kind: RewriteKind, stepMs = 1_000): number => {
+    for (let count = 0; count < 1_000; count++) {
+      state.nowMs += stepMs;
+      try {
+        headroom.admit({ kind, sizeBytes: 100_000 - 256 });
+      } catch (error) {
+        equal((error as { code?: string }).code, "disk_full");
+        return count;
+      }
+      // Without a pause, nothing has been applied yet.
+      if (stepMs > 0) state.usedBytes += 100_000;
+    }
+    return Infinity;
+  };
+  return { state, headroom, exhaust };
+}
+
+Deno.test("DiskHeadroom.admit() stops moves at half of the working space, and renewals later", () => {
+  const { state, exhaust } = rewritten(59e6);
+  // The space above the floor, and then an eighth or a sixteenth of a segment.
+  equal(exhaust("move"), 290 + 25);
+  equal(exhaust("renewal"), 125 + 12);
+  state.usedBytes = 0;
+  equal(exhaust("move"), 290 + 25, "after VACUUM");
+});
+
+Deno.test("DiskHeadroom.admit() counts rewrites that have not been applied yet", () => {
+  equal(rewritten(59e6).exhaust("move", 0), 290 + 25);
+});
+
+Deno.test("DiskHeadroom.admit() renews the allowance of a disk without space only once it is reclaimed", () => {
+  const { state, exhaust } = rewritten(0);
+  equal(exhaust("move"), 25);
+  equal(exhaust("move", 3_600_000), 0);
+  for (const [leftBytes, count] of [[500_000, 25], [1_000_000, 0], [0, 25]]) {
+    state.usedBytes = leftBytes;
+    equal(exhaust("move"), count, `${leftBytes} bytes are left`);
+  }
+});
+
+Deno.test("DiskHeadroom.admit() leaves most of a log that cannot grow to deletes", () => {
+  const { state, exhaust } = rewritten(1e9);
+  state.isLogShort = true;
+  equal(exhaust("move") + exhaust("renewal"), 25 + 12);
+  state.usedBytes = 0;
+  equal(exhaust("move"), 0);
+});
+
+Deno.test("DiskHeadroom.admit() limits the rate of rewrites while only other nodes are full", () => {
+  const { state, headroom, exhaust } = rewritten(1e9);
+  equal(exhaust("move"), 150);
+  throws(() => headroom.admit({ kind: "move", sizeBytes: 1 }), { code: "disk_full" });
+  ok(exhaust("renewal") > 0);
+  state.nowMs += 600_000;
+  equal(exhaust("move"), 150);
 });

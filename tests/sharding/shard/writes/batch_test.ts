@@ -138,6 +138,13 @@ Deno.test("runBatch() with an identity runs nothing more where the first has fai
   equal(proposed.length, 1);
 });
 
+Deno.test("runBatch() with an identity runs the others where a full disk has refused the first", async () => {
+  const { target, proposed } = recorder(() => new ShardError("disk_full", "Cannot"));
+  const operations = ["a", "b"].map((key) => ({ op: "delete" as const, key }));
+  await runBatch(operations, { ...options, request: identity(1, 1) }, target);
+  equal(proposed.length, 2);
+});
+
 function shown(results: readonly BatchOperationResult[]): string[] {
   return results.map((result) => {
     if (result.kind === "failed") return "failed";
