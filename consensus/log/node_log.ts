@@ -385,6 +385,11 @@ export class NodeLog {
     return this.#segments.isShort;
   }
 
+  /** The disk space that the log is about to take for its next segment. */
+  get growthBytes(): number {
+    return this.#segments.growthBytes;
+  }
+
   /** The failure for which the log takes no more, or only what frees room; undefined while it has room. */
   get shortage(): Error | undefined {
     if (this.#segments.isShort) return this.#segments.spareFailure;

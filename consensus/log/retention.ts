@@ -96,12 +96,14 @@ export class LogRetention {
       while (!this.#isClosed && segments.oldest !== segments.current) {
         const { number, groupIds } = segments.oldest;
         const isTooLarge = segments.sizeBytes > logSizeBytesMax;
+        // The groups share one disk, but the meta group does not watch its headroom.
+        const isShort = groups.values().some((group) => group.isShort);
         let isPinned = false;
         for (const groupId of groupIds) {
           const group = groups.get(groupId);
           if (group === undefined || group.segmentNeeded > number) continue;
           isPinned = true;
-          if (isTooLarge || group.isShort) this.#relieve(group);
+          if (isTooLarge || isShort) this.#relieve(group);
         }
         if (isPinned && isTooLarge) this.#retryLater();
         if (isPinned) return;

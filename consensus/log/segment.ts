@@ -320,6 +320,13 @@ export class SegmentList {
     return this.spareFailure !== undefined && this.isRunningOut;
   }
 
+  /** The size of the next segment if it is yet to be made and will be soon, and otherwise 0. */
+  get growthBytes(): number {
+    const isNear = this.#currentAt === this.#segments.length - 1 &&
+      this.#writer.position * 4 > this.current.sizeBytes;
+    return isNear ? this.#segmentSizeBytes : 0;
+  }
+
   /** It is time to make the next segment, and it is not in the making. */
   get wantsSpare(): boolean {
     return this.isRunningOut && this.#preparing === undefined;

@@ -143,7 +143,7 @@ export async function openStores(
     memtableSizeBytesMax: tree.memtableSizeBytesMax,
     segmentSizeBytes: log.payloadSizeBytesMax,
     threadCount: options.dataThreadCount,
-    isLogShort: () => log.isShort,
+    log,
   });
   let newestVersion = 0;
   const onVersion = (version: number): void => {

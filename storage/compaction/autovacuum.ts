@@ -129,7 +129,8 @@ export class Autovacuum {
     const { files } = this.#tree;
     const { state: tables, memory } = this.#merger;
     const { freeSpaceBytes } = tables;
-    const state = { ...tables, freeSpaceBytes, horizons: files.applied.horizons };
+    const hasShortage = this.#tree.headroom?.shortage !== undefined;
+    const state = { ...tables, freeSpaceBytes, hasShortage, horizons: files.applied.horizons };
     return pickReclaim({
       ...state,
       memory,
@@ -167,6 +168,8 @@ export interface ReclaimState extends CompactionState {
   readonly shadowShareOf: (level: number, table: TableMeta) => number;
   /** Undefined if it is not known. */
   readonly freeSpaceBytes: number | undefined;
+  /** Set while writes are refused for lack of headroom. They wait for any space that can be reclaimed. */
+  readonly hasShortage?: boolean;
 }
 
 interface Candidate {
@@ -201,9 +204,13 @@ export function autovacuumThreshold(
   return lowest + (autovacuumDeadRatio - lowest) * ease;
 }
 
-function thresholdOf({ levels, options, freeSpaceBytes }: CompactionState): number {
+function thresholdOf(
+  { levels, options, freeSpaceBytes, hasShortage }:
+    & CompactionState
+    & Pick<ReclaimState, "hasShortage">,
+): number {
   const sizeBytes = levels.flat().reduce((total, table) => total + table.sizeBytes, 0);
-  return autovacuumThreshold(options, { freeBytes: freeSpaceBytes, sizeBytes });
+  return autovacuumThreshold(options, { freeBytes: hasShortage ? 0 : freeSpaceBytes, sizeBytes });
 }
 
 function candidateOf(state: ReclaimState, level: number, table: TableMeta): Candidate {

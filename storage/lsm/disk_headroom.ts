@@ -6,7 +6,7 @@
  *
  *  1. The memtables, which have yet to be flushed.
  *  2. Working space for compactions and for the next log segment of each data thread. It is capped by the amount of
- *     data, so that a nearly empty node can use a small disk.
+ *     data plus the segment that the log is about to create, so that a nearly empty node can use a small disk.
  *
  * A shortage counts like a log that is running out of space: a shard refuses ordinary writes once no majority of its
  * replicas has space. Queue moves and lock renewals may use a part of the headroom (`headroom_allowance.ts`).
@@ -43,8 +43,8 @@ export interface DiskHeadroomConfig {
   readonly segmentSizeBytes: number;
   /** Data threads that write to the disk, this one included. */
   readonly threadCount: number;
-  /** Returns whether the log is running out of its last segment. */
-  isLogShort?(): boolean;
+  /** Whether the log is running out of its last segment, and the space that it is about to take for the next. */
+  readonly log: { readonly isShort: boolean; readonly growthBytes: number };
 }
 
 /** Watches the free space for all trees of one data thread. */
@@ -84,14 +84,18 @@ export class DiskHeadroom {
 
   /** Admits a rewrite that was refused as an ordinary write. @throws {StorageError} `disk_full`. */
   admit(rewrite: Rewrite): void {
-    const { memory, threadCount, isLogShort } = this.#config;
+    const { memory, threadCount, log } = this.#config;
     // Reading it refreshes the free space.
     const cause = this.shortage;
     const unflushedBytes = threadCount * memory.usedBytes;
+    const workingBytes = this.#workingBytes(unflushedBytes);
     const space = {
       availableBytes: this.#freeBytes - unflushedBytes,
-      workingBytes: this.#workingBytes(unflushedBytes),
-      isLogShort: isLogShort?.() === true,
+      workingBytes,
+      isCapped: workingBytes < this.#workingBytesMax,
+      hasShortage: cause !== undefined,
+      isLogShort: log.isShort,
+      logGrowthBytes: threadCount * log.growthBytes,
     };
     if (this.#allowance.take(rewrite, space)) return;
     const users = rewrite.kind === "move" ? "queue consumers" : "renewals";
@@ -111,14 +115,17 @@ export class DiskHeadroom {
   }
 
   #check(): StorageError | undefined {
-    const { disk, directory, memory, threadCount } = this.#config;
+    const { disk, directory, memory, threadCount, log } = this.#config;
     const freeBytes = disk.freeSpaceBytes(directory);
     this.#freeBytes = freeBytes ?? Infinity;
     if (freeBytes === undefined) return undefined;
     const unflushedBytes = threadCount * memory.usedBytes;
     // The size of the tables is a sum over all trees.
     if (freeBytes >= unflushedBytes + this.#workingBytesMax) return undefined;
-    const keptBytes = unflushedBytes + this.#workingBytes(unflushedBytes);
+    const keptBytes = unflushedBytes + Math.min(
+      this.#workingBytesMax,
+      this.#workingBytes(unflushedBytes) + threadCount * log.growthBytes,
+    );
     if (freeBytes >= keptBytes) return undefined;
     return new StorageError(
       "disk_full",

@@ -31,8 +31,14 @@ export interface DiskSpace {
   readonly availableBytes: number;
   /** The working space that ordinary writes must leave available. */
   readonly workingBytes: number;
+  /** The working space is just one copy of the data, and has no part for the log. */
+  readonly isCapped: boolean;
+  /** This node lacks the headroom for ordinary writes. */
+  readonly hasShortage: boolean;
   /** The log is in the second half of its last segment, and cannot create another. */
   readonly isLogShort: boolean;
+  /** The space that further appends will soon make the log allocate. */
+  readonly logGrowthBytes: number;
 }
 
 /** Bytes that one kind of rewrite has used since a time. */
@@ -83,7 +89,7 @@ export class HeadroomAllowance {
       this.#pendingBytes = 0;
     }
 
-    if (!isLogShort && availableBytes >= workingBytes) {
+    if (!isLogShort && !space.hasShortage) {
       this.#belowFloor.clear();
       let account = this.#ofPeers.get(kind) ?? fresh;
       if (nowMs - account.sinceMs >= peerPeriodMs) account = fresh;
@@ -91,8 +97,14 @@ export class HeadroomAllowance {
       return charge(account, costBytes, Math.max(allowanceBytes, peerFraction * workingBytes));
     }
 
-    const leftBytes = availableBytes - this.#pendingBytes - costBytes;
-    if (!isLogShort && leftBytes >= floorFraction * workingBytes) {
+    // Renewals fill a segment no faster than deletes do.
+    const growthBytes = kind === "move" ? space.logGrowthBytes : 0;
+    const leftBytes = availableBytes - growthBytes - this.#pendingBytes - costBytes;
+    // VACUUM may have to copy all live data. An acknowledged move shrinks that by what it uses; a segment does not.
+    const floorBytes = growthBytes > 0 && space.isCapped
+      ? workingBytes
+      : floorFraction * workingBytes;
+    if (!isLogShort && leftBytes >= floorBytes) {
       this.#belowFloor.delete(kind);
       this.#pendingBytes += costBytes;
       return true;

@@ -70,6 +70,26 @@ Deno.test("the group that pins the oldest segment is asked to flush once the log
   await log.close();
 });
 
+Deno.test("the group that pins the oldest segment is asked to flush once another lacks headroom", async () => {
+  const disk = new FaultDisk();
+  const { log } = await openLog(disk, smallLog);
+  await log.append([entryOf(1, "idle", 3)]);
+  log.onPinned(3, async () => {
+    await settle();
+    log.truncate(3, 1);
+  });
+  await fill(log, 1, 9);
+  log.truncate(2, 8);
+  await settle();
+  equal(disk.exists("log/0000000000000001.log"), true);
+  log.watchHeadroom(2, { shortage: new Error("full") });
+  log.truncate(2, 9);
+  await settle();
+  await settle();
+  equal(disk.exists("log/0000000000000001.log"), false);
+  await log.close();
+});
+
 Deno.test("a pinning group that cannot flush is asked again later", async () => {
   const { log } = await openLog(new FaultDisk(), { ...smallLog, logSizeBytesMax: 2_048 });
   await log.append([entryOf(1, "idle", 3)]);

@@ -9,7 +9,7 @@ function open(threadCount: number, scale = 1) {
     tableBytes: 9_000 * scale,
     nowMs: 0,
     callCount: 0,
-    isLogShort: false,
+    log: { isShort: false, growthBytes: 0 },
   };
   const headroom = new DiskHeadroom({
     disk: { freeSpaceBytes: () => (state.callCount++, state.freeBytes) },
@@ -20,7 +20,7 @@ function open(threadCount: number, scale = 1) {
     memtableSizeBytesMax: 100 * scale,
     segmentSizeBytes: 200 * scale,
     threadCount,
-    isLogShort: () => state.isLogShort,
+    log: state.log,
   });
   return { state, headroom };
 }
@@ -35,6 +35,15 @@ Deno.test("DiskHeadroom keeps space for the memtables and logs of all threads, a
     Object.assign(state, { nowMs: 100, freeBytes: keptBytes });
     equal(headroom.shortage, undefined);
   }
+});
+
+Deno.test("DiskHeadroom keeps space for the next log segment besides a copy of little data", () => {
+  const { state, headroom } = open(1);
+  Object.assign(state, { tableBytes: 5, freeBytes: 224 });
+  equal(headroom.shortage, undefined);
+  state.log.growthBytes = 200;
+  state.nowMs = 100;
+  match(String(headroom.shortage), /225 bytes are needed/);
 });
 
 Deno.test("DiskHeadroom asks the disk again after a burst of writes, and not for each write", () => {
@@ -90,6 +99,17 @@ Deno.test("DiskHeadroom.admit() stops moves at half of the working space, and re
   equal(exhaust("move"), 290 + 25, "after VACUUM");
 });
 
+Deno.test("DiskHeadroom.admit() keeps moves from giving the space of VACUUM to the next log segment", () => {
+  const { state, exhaust } = rewritten(59e6);
+  state.log.growthBytes = 20e6;
+  equal(exhaust("move"), 90 + 25);
+  // With little data, a copy of it must still fit.
+  const small = rewritten(59e6);
+  small.state.tableBytes = 40e6;
+  small.state.log.growthBytes = 20e6;
+  equal(small.exhaust("move"), 25);
+});
+
 Deno.test("DiskHeadroom.admit() counts rewrites that have not been applied yet", () => {
   equal(rewritten(59e6).exhaust("move", 0), 290 + 25);
 });
@@ -106,7 +126,7 @@ Deno.test("DiskHeadroom.admit() renews the allowance of a disk without space onl
 
 Deno.test("DiskHeadroom.admit() leaves most of a log that cannot grow to deletes", () => {
   const { state, exhaust } = rewritten(1e9);
-  state.isLogShort = true;
+  state.log.isShort = true;
   equal(exhaust("move") + exhaust("renewal"), 25 + 12);
   state.usedBytes = 0;
   equal(exhaust("move"), 0);
