@@ -110,6 +110,7 @@ export { type CachedView, type KeyGet, tryGet, tryGets, tryRead } from "./reads/
 export type { VisibleRange } from "./reads/visible_cursor.ts";
 export { ReadPolicy } from "./cache/read_policy.ts";
 export { DiskHeadroom } from "./lsm/disk_headroom.ts";
+export type { RewriteKind } from "./lsm/headroom_allowance.ts";
 export { MemoryBudget } from "./memtable/memory_budget.ts";
 export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
 export {

@@ -120,6 +120,8 @@ export const protocolSince = {
   jobs: 16,
   /** A transaction can check that a lock or a lease is still held (`sharding/shard/commands/holder_check.ts`). */
   holderChecks: 16,
+  /** A transaction is marked as a queue move, which runs on a full disk (`sharding/shard/commands/transaction.ts`). */
+  markedMoves: 16,
 } as const;
 
 /** The name of a protocol feature. */

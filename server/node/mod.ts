@@ -141,8 +141,8 @@ export {
 } from "../../sharding/shard/patches/limits.ts";
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
-export { clientPolicyOf, footprint } from "../../sharding/shard/commands/command.ts";
 export { isHolderCheck, leaseCheckOf } from "../../sharding/shard/commands/holder_check.ts";
+export { clientPolicyOf, footprint, rewriteKindOf } from "../../sharding/shard/commands/command.ts";
 export { filterOf } from "../../sharding/shard/commands/value_check.ts";
 export { commandOfOperation } from "../../sharding/shard/writes/batch.ts";
 export type * from "../../sharding/shard/api/database.ts";

@@ -90,6 +90,8 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   extendedMutations: { policy: "reachable", uses: [] },
   ttlRenewal: { policy: "reachable", uses: [] },
   rangeDeleteWithin: { policy: "reachable", uses: [] },
+  // An older replica applies a marked move correctly. Only as a leader does it ignore the mark.
+  markedMoves: { policy: "reachable", uses: [] },
   outlastingParts: { policy: "all", uses: [] },
   // Only the voters of the shard in question are checked.
   evenLeaders: { policy: "reachable", uses: [] },

@@ -98,8 +98,6 @@ const reverted: Row = {
   lock: { ...expiryDropped, ...orphaned },
 };
 
-const keepsWhatIsHeld = "a holder can renew what it already holds";
-const drainsQueue = "workers can drain a queue";
 const remote = { isRemote: true } as const;
 const notLinked = notApplicable("a leased key cannot be linked");
 
@@ -284,23 +282,14 @@ export const table: Readonly<Record<EventName, Row>> = {
     plain: refused("quota_exceeded"),
     expiring: refused("quota_exceeded"),
     indexed: refused("quota_exceeded"),
-    lock: { error: "quota_exceeded", intended: keepsWhatIsHeld },
   },
   quotaFinish: everyKind(gone),
   diskWrite: everyKind(refused("disk_full")),
   diskUse: {
+    ...used,
     plain: refused("disk_full"),
     expiring: refused("disk_full"),
-    leased: unchanged,
     indexed: refused("disk_full"),
-    delayed: unchanged,
-    ready: { error: "disk_full", intended: drainsQueue },
-    named: { error: "disk_full", intended: drainsQueue },
-    running: { error: "disk_full", intended: drainsQueue },
-    lastAttempt: { error: "disk_full", intended: drainsQueue },
-    retrying: unchanged,
-    dead: { error: "disk_full", intended: drainsQueue },
-    lock: { error: "disk_full", intended: keepsWhatIsHeld },
   },
   diskFinish: everyKind(gone),
   // A lease belongs to the token that granted it. Jobs and locks belong to whoever can write them.
