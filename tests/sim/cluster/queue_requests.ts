@@ -3,24 +3,35 @@
  *
  * @module
  */
+import { parseTime, parseVersionstamp } from "../../../server/wire/times.ts";
 import { type ClusterStage, sleep } from "./cluster_clients.ts";
-import { HttpConnections, type HttpRequest } from "./http_door.ts";
+import { type Broken, HttpConnections, type HttpRequest } from "./http_door.ts";
 
 /** A response that tells the outcome of a request. */
 export interface Reply<Body> {
-  readonly status: number;
   /** Undefined unless the status is 200. */
   readonly body: Body | undefined;
+  /** The code of an error. After `upgrading`, no attempt of the request was applied. */
+  readonly code?: string;
+  readonly failedAcks?: readonly number[];
 }
 
 /** Options of a request. */
 export interface CallOptions {
   readonly body?: unknown;
-  /** The statuses besides 200 that the request may have as its outcome. */
-  readonly others?: readonly number[];
+  /** The error codes that the request may have as its outcome. */
+  readonly codes?: readonly string[];
+}
+
+/** The part of a response that every write has. */
+export interface Committed {
+  readonly versionstamp: string;
 }
 
 const attemptCountMax = 6;
+const batchTarget = "/v1/batch";
+/** A node omits these while it cannot use job IDs, so one retry may have them and another not. */
+const jobIdFields: readonly string[] = ["jobId", "jobIds"];
 /** A request may meet these during any fault. With a short retention, a slow read gets 410. */
 const transientStatuses: ReadonlySet<number> = new Set([408, 410, 429, 503, 504, 507]);
 
@@ -44,11 +55,12 @@ export class QueueRequests {
   }
 
   /** Sends a request once. @param line The method and the target. */
-  once<Body>(line: string, options: CallOptions = {}): Promise<Reply<Body> | undefined> {
-    return this.#send(requestOf(line, options), options);
+  async once<Body>(line: string, options: CallOptions = {}): Promise<Reply<Body> | undefined> {
+    const reply = await this.#send<Body>(requestOf(line, options), options);
+    return typeof reply === "object" ? reply : undefined;
   }
 
-  /** Retries a request under one `Idempotency-Key`, and checks that all its replies are equal. */
+  /** Retries a request under one `Idempotency-Key`, each time on any node, and checks that all replies are equal. */
   async idempotent<Body>(
     line: string,
     options: CallOptions = {},
@@ -58,37 +70,89 @@ export class QueueRequests {
     const request = requestOf(line, options, { "idempotency-key": `queue.${++this.#keyCount}` });
     const wantedCount = random.below(6) === 0 ? 2 : 1;
     const replies: Reply<Body>[] = [];
+    let mayBeApplied = false;
     for (let count = 0; count < attemptCountMax && replies.length < wantedCount; count++) {
       if (count > 0 && stage.isOver && !this.#isReliable) break;
       const copies = random.below(8) === 0 ? [request, request] : [request];
       const answers = await Promise.all(copies.map((copy) => this.#send<Body>(copy, options)));
-      replies.push(...answers.filter((answer) => answer !== undefined));
+      const known = answers.filter((answer) => typeof answer === "object");
+      replies.push(...known.filter(({ code }) => code !== "upgrading"));
+      // The refusal of one attempt says nothing about the others.
+      mayBeApplied ||= answers.includes("unknown") || replies.length > 0;
+      if (!mayBeApplied && known.length > 0) return known[0];
     }
-    const texts = new Set(replies.map((reply) => JSON.stringify(reply)));
+    const withoutIds = replies.find(({ body }) =>
+      !jobIdFields.some((name) => name in Object(body))
+    );
+    const texts = new Set(
+      replies.map((reply) =>
+        JSON.stringify(
+          reply,
+          (name, value) => withoutIds && jobIdFields.includes(name) ? undefined : value,
+        )
+      ),
+    );
     if (texts.size > 1) notes.wrongs.push(`Retries of ${line} differ: ${[...texts].join(" and ")}`);
-    return replies.at(0);
+    return withoutIds ?? replies.at(0);
+  }
+
+  /** As `idempotent`, for the only operation of a batch. */
+  inBatch<Body>(operation: object, options: CallOptions = {}): Promise<Reply<Body> | undefined> {
+    return this.idempotent(`POST ${batchTarget}`, {
+      ...options,
+      body: { operations: [operation] },
+    });
+  }
+
+  /** Reads the entries under a prefix at one version, and retries until it succeeds. */
+  async list<Value>(prefix: string): Promise<Map<string, Value>> {
+    for (;;) {
+      const reply = await this.once<{ entries: { key: string; value: Value }[] }>(
+        `GET /v1/kv?prefix=${encodeURIComponent(prefix)}&limit=1000`,
+      );
+      if (reply?.body) return new Map(reply.body.entries.map(({ key, value }) => [key, value]));
+    }
   }
 
   async #send<Body>(
     request: HttpRequest,
-    { others = [] }: CallOptions,
-  ): Promise<Reply<Body> | undefined> {
+    { codes = [] }: CallOptions,
+  ): Promise<Reply<Body> | Broken> {
     const stage = this.#stage;
     const doors = stage.members().flatMap(({ door }) => door ?? []);
     const answer = doors.length === 0
       ? "unsent"
       : await this.#connections.send(doors[stage.random.below(doors.length)], request);
     if (typeof answer === "object") {
-      const { status, text } = answer;
-      if (status === 200) return { status, body: JSON.parse(text) };
-      if (others.includes(status)) return { status, body: undefined };
-      if (!transientStatuses.has(status) && !text.includes('"storage_failed"')) {
-        stage.notes.wrongs.push(`${request.method} ${request.target} is ${status}: ${text}`);
+      if (answer.status === 204) return { body: undefined };
+      const whole = JSON.parse(answer.text);
+      const isResult = request.target === batchTarget && answer.status === 200;
+      const body = isResult ? whole.results[0] : whole;
+      const status: number = isResult ? body.status : answer.status;
+      if (status === 200) return { body };
+      const { code, failedAcks } = body;
+      if (codes.includes(code)) return { body: undefined, code, failedAcks };
+      if (!transientStatuses.has(status) && code !== "storage_failed") {
+        stage.notes.wrongs.push(`${request.method} ${request.target} is ${status}: ${answer.text}`);
       }
     }
     await sleep(stage, 20);
-    return undefined;
+    return answer === "unsent" ? answer : "unknown";
   }
+}
+
+/** Returns the version of a write. */
+export function versionOf({ versionstamp }: Committed): number {
+  return parseVersionstamp(versionstamp) ?? unreadable(versionstamp);
+}
+
+/** Returns a time in a response as a version. */
+export function timeOf(text: string): number {
+  return parseTime(text) ?? unreadable(text);
+}
+
+function unreadable(text: string): never {
+  throw new Error(`A response has the invalid time or versionstamp ${text}`);
 }
 
 function requestOf(

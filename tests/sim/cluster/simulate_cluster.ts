@@ -16,8 +16,8 @@
  * Disk loss, corruption and quorum loss relax no check: they are injected only where an intact copy
  * survives. These faults do:
  * - If all clocks jump or some drift, expiry times and version ages are not checked.
- * - Clock errors widen the tolerance for early expiry, and for the end of an extended queue delivery. The signals of
- *   lock holders are not checked during a clock fault, or for 10 s afterwards.
+ * - Clock errors widen the tolerance for early expiry. The signals of lock holders are not checked during a clock
+ *   fault, or for 10 s afterwards.
  * - If the release of a Raft snapshot is lost, logs may exceed their bound until that snapshot expires.
  * - A Raft snapshot, or a leader that never learns of a snapshot pin, may end the pin. Its reads
  *   are still checked.
