@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { protocolSince } from "../../../consensus/mod.ts";
-import { parseItemName } from "../../../server/wire/queue_item.ts";
+import { markedId, parseRecord } from "../../../server/wire/job_keys.ts";
+import { isItemKey } from "../../../server/wire/queue_item.ts";
 import { leaseMsMin } from "../shards/queue_history.ts";
 import { leftCountMin, queueAnomalies } from "../shards/queue_history_ids.ts";
 import type { Delivery } from "../shards/queue_history_types.ts";
@@ -17,7 +17,7 @@ import { emptyQueue, type Queue, QueueLedger } from "./queue_ledger.ts";
 import { QueueOperator } from "./queue_operator.ts";
 import { QueueProducers } from "./queue_producers.ts";
 import { effectPrefix, QueueWorkers } from "./queue_workers.ts";
-import { forkStage } from "./workload_stage.ts";
+import { forkStage, readPrefix } from "./workload_stage.ts";
 
 type Depth = Readonly<Record<"ready" | "delayed" | "leased" | "dead", number>>;
 
@@ -26,6 +26,10 @@ const stepCount = 10;
 const drainMsMax = 60_000;
 /** With wrong clocks a lease may last for any time, so the remaining jobs are only counted. */
 const untimedDrainMsMax = 8_000;
+/** A take removes the record of a deleted item once that record is a minute old. */
+const sweptAfterMs = 61_000;
+/** The simulator limits the time of the final checks. */
+const judgedMsMax = 110_000;
 
 /** The queue clients of one run. */
 export class QueueClients {
@@ -62,6 +66,7 @@ export class QueueClients {
   async judge(): Promise<void> {
     const ledger = this.#ledger;
     const { queues, requests } = ledger;
+    const endMs = ledger.nowMs + judgedMsMax;
     requests.makeReliable();
     await this.#producers.resolveOutcomes();
     const [leftCounts] = await Promise.all([
@@ -80,6 +85,7 @@ export class QueueClients {
       }
       for (const anomaly of queueAnomalies(queue)) ledger.fail(anomaly);
     }
+    await Promise.all(queues.map((queue) => this.#expectNoKeys(queue, endMs)));
   }
 
   #deliveries(): Delivery[] {
@@ -101,11 +107,9 @@ export class QueueClients {
       const depth = (await requests.once<Depth>(`GET /v1/queue/${queue.name}?fresh`))?.body;
       if (depth === undefined) continue;
       const leftCount = depth.ready + depth.delayed + depth.leased + depth.dead;
-      if (leftCountMin(queue) > leftCount) return leftCount;
-      const strayKeys = leftCount === 0 ? await this.#strayKeys(queue) : [];
-      if (leftCount + strayKeys.length === 0) return 0;
+      if (leftCount === 0 || leftCountMin(queue) > leftCount) return leftCount;
       if (ledger.nowMs >= endMs) {
-        const state = JSON.stringify({ depth, strayKeys, queue });
+        const state = JSON.stringify({ depth, queue });
         if (stage.notes.isTimeKept) ledger.fail(`${queue.name} does not drain: ${state}`);
         return leftCount;
       }
@@ -115,25 +119,44 @@ export class QueueClients {
     }
   }
 
-  /** Returns the job records and markers of a queue without items. An enqueue may still have committed late. */
-  async #strayKeys({ name }: Queue): Promise<string[]> {
-    const keys = [...(await this.#ledger.requests.list(`${name}/`)).keys()];
-    const isItem = (key: string) => parseItemName(key.slice(name.length + 1)) !== undefined;
-    return keys.some(isItem) ? [] : keys;
+  /** Checks that a queue without items has no job record or marker. */
+  async #expectNoKeys(queue: Queue, endMs: number): Promise<void> {
+    const ledger = this.#ledger;
+    const { stage } = ledger;
+    let strayIds = await this.#strayIds(queue);
+    // A batch that cannot read an item deletes only its key, and leaves the rest to the sweep.
+    if (strayIds.length > 0 && strayIds.every((id) => queue.batchedIds.has(id))) {
+      if (!stage.notes.isTimeKept || ledger.nowMs + sweptAfterMs + drainMsMax / 4 > endMs) return;
+      await sleep(stage, sweptAfterMs);
+      while (strayIds.length > 0 && ledger.nowMs < endMs) {
+        await ledger.requests.once(`POST /v1/queue/${queue.name}/take`);
+        await ledger.requests.once(`GET /v1/queue/${queue.name}`);
+        await sleep(stage, 300);
+        strayIds = await this.#strayIds(queue);
+      }
+    }
+    if (strayIds.length > 0) ledger.fail(`${queue.name} is drained, but has keys of ${strayIds}`);
+  }
+
+  /** Returns the items that the keys of a queue name; none if it still has items, such as one that committed late. */
+  async #strayIds({ name }: Queue): Promise<string[]> {
+    const entries = await readPrefix(this.#ledger.stage, `${name}/`);
+    if (entries.some(({ key }) => isItemKey(key))) return [];
+    return entries.map((entry) => parseRecord(entry)?.id ?? markedId(`${name}/`, entry.key));
   }
 
   /** Checks QUE-2 in a queue of its own, where only reads follow the last attempt. */
   async #abandonJob(): Promise<void> {
     const ledger = this.#ledger;
-    const { notes, members } = ledger.stage;
-    const isUpgraded = members().every((one) => one.protocolVersion >= protocolSince.lastAttempts);
-    if (!isUpgraded || !notes.isTimeKept) return;
+    if (!ledger.stage.notes.isTimeKept) return;
     const queue = emptyQueue("queues/abandoned");
     const { name } = ledger.addJob(queue, { attempts: 1, delayMs: 0 });
     const line = `POST /v1/queue/${queue.name}?attempts=1`;
     if (await ledger.requests.idempotent(line, { body: name }) === undefined) return;
     const options = { durationMs: leaseMsMin, limit: 1, waitMs: 1_000 };
-    if ((await this.#workers.take(queue, options)).length !== 1) return;
+    const [lease] = await this.#workers.take(queue, options);
+    // Without a job ID it has no marker, and only a take finds that it has expired.
+    if (lease?.jobId === undefined) return;
     for (const endMs = ledger.nowMs + drainMsMax; ledger.nowMs < endMs;) {
       await sleep(ledger.stage, 2 * leaseMsMin);
       if ((await this.#operator.peekDead(queue))?.length === 1) return;

@@ -14,6 +14,8 @@ export interface Queue extends QueueHistory {
   readonly isOperated: boolean;
   /** The version of its last acknowledged enqueue. */
   version: number;
+  /** The items that a batch was asked to delete. */
+  readonly batchedIds: Set<string>;
 }
 
 /** A job in a response. */
@@ -97,6 +99,6 @@ export class QueueLedger {
 
 /** Returns a queue without a history. */
 export function emptyQueue(name: string, isOperated = false): Queue {
-  const history = { jobs: [], lookups: [], cancellations: [], purges: [], isRedriven: false };
-  return { name, isOperated, version: 0, ...history };
+  const history = { jobs: [], lookups: [], cancellations: [], purges: [] };
+  return { name, isOperated, version: 0, batchedIds: new Set(), ...history };
 }

@@ -81,11 +81,13 @@ export class QueueOperator {
   async peekDead(queue: Queue): Promise<Item[] | undefined> {
     const ledger = this.#ledger;
     const gone = new Set(queue.jobs.filter((job) => isAcknowledged(job) || !mayBeAdded(job)));
+    // A job that was stored without an ID is named by its item until it moves.
+    const named = new Set(queue.jobs.flatMap(({ name, jobIds }) => jobIds.length > 0 ? name : []));
     const reply = await ledger.requests.once<{ items: (Item & { due: string })[] }>(
       `GET /v1/queue/${queue.name}/dead?peek=100`,
     );
     for (const item of reply?.body?.items ?? []) {
-      const job = ledger.observe(queue, item);
+      const job = ledger.observe(queue, named.has(item.value) ? item : { value: item.value });
       if (job === undefined) continue;
       if (gone.has(job)) ledger.fail(`Job ${job.name} is dead twice, or does not exist`);
       gone.add(job);
@@ -96,7 +98,7 @@ export class QueueOperator {
 
   /** Redrives one job or all. Returns the version by which those that it moved were dead. */
   async redrive(queue: Queue, id?: string): Promise<number | undefined> {
-    queue.isRedriven = true;
+    queue.redrivenAtMs ??= this.#ledger.nowMs;
     const reply = await this.#ledger.requests.once<{ redriven: number; before: string }>(
       `POST /v1/queues/${queue.name}/redrive${id === undefined ? "" : `?id=${id}`}`,
       { codes: id === undefined ? [] : ["not_found"] },

@@ -27,7 +27,7 @@ interface NewJob {
 }
 
 type Enqueued = Committed & { readonly jobId?: string; readonly added?: boolean };
-type AllEnqueued = Committed & { readonly jobIds?: string[]; readonly added?: boolean[] };
+type AllEnqueued = Committed & { readonly jobIds?: (string | null)[]; readonly added?: boolean[] };
 
 /** Each enqueuing transaction adds 1 to a key here, named after its first job. */
 const receiptPrefix = "queues/receipt/";
@@ -132,8 +132,8 @@ export class QueueProducers {
     if (isFailing) return;
     for (const [at, item] of items.entries()) {
       const all = reply?.body;
-      const body = all && { ...all, jobId: all.jobIds?.[at], added: all.added?.[at] };
-      this.#record(item, reply && { body });
+      const body = all && { ...all, jobId: all.jobIds?.[at] ?? undefined, added: all.added?.[at] };
+      this.#record(item, reply && { ...reply, body });
     }
   }
 
@@ -144,10 +144,12 @@ export class QueueProducers {
     job.doneAtMs = ledger.nowMs;
     job.enqueue = body === undefined ? "failed" : body.added === false ? "duplicate" : "committed";
     if (body === undefined) return;
-    const { jobId, added } = body;
-    if (operation.jobId !== undefined && (jobId === undefined || added === undefined)) {
-      ledger.fail(`The enqueue of ${job.name} ignores its job ID: ${JSON.stringify(body)}`);
+    const { added } = body;
+    if (added === undefined || (operation.jobId !== undefined && body.jobId === undefined)) {
+      ledger.fail(`The enqueue of ${job.name} has the response ${JSON.stringify(body)}`);
     }
+    // A lost attempt may have stored the job before the first use of job IDs. Then only a take fixes its ID.
+    const jobId = operation.jobId === undefined && reply.isRetried ? undefined : body.jobId;
     ledger.observe(queue, { jobId, value: job.name });
     if (added === false) return;
     const version = versionOf(body);

@@ -14,6 +14,8 @@ export interface Reply<Body> {
   /** The code of an error. After `upgrading`, no attempt of the request was applied. */
   readonly code?: string;
   readonly failedAcks?: readonly number[];
+  /** Set if an attempt without a reply may have been applied. */
+  readonly isRetried?: boolean;
 }
 
 /** Options of a request. */
@@ -30,8 +32,6 @@ export interface Committed {
 
 const attemptCountMax = 6;
 const batchTarget = "/v1/batch";
-/** A node omits these while it cannot use job IDs, so one retry may have them and another not. */
-const jobIdFields: readonly string[] = ["jobId", "jobIds"];
 /** A request may meet these during any fault. With a short retention, a slow read gets 410. */
 const transientStatuses: ReadonlySet<number> = new Set([408, 410, 429, 503, 504, 507]);
 
@@ -70,30 +70,25 @@ export class QueueRequests {
     const request = requestOf(line, options, { "idempotency-key": `queue.${++this.#keyCount}` });
     const wantedCount = random.below(6) === 0 ? 2 : 1;
     const replies: Reply<Body>[] = [];
-    let mayBeApplied = false;
+    let isRetried = false;
     for (let count = 0; count < attemptCountMax && replies.length < wantedCount; count++) {
       if (count > 0 && stage.isOver && !this.#isReliable) break;
       const copies = random.below(8) === 0 ? [request, request] : [request];
       const answers = await Promise.all(copies.map((copy) => this.#send<Body>(copy, options)));
       const known = answers.filter((answer) => typeof answer === "object");
       replies.push(...known.filter(({ code }) => code !== "upgrading"));
+      isRetried ||= answers.includes("unknown");
       // The refusal of one attempt says nothing about the others.
-      mayBeApplied ||= answers.includes("unknown") || replies.length > 0;
-      if (!mayBeApplied && known.length > 0) return known[0];
+      if (!isRetried && replies.length === 0 && known.length > 0) return known[0];
     }
+    if (replies.length === 0) return undefined;
+    // A node omits job IDs while it cannot use them, so one reply may have them and another not.
     const withoutIds = replies.find(({ body }) =>
-      !jobIdFields.some((name) => name in Object(body))
+      !("jobId" in Object(body) || "jobIds" in Object(body))
     );
-    const texts = new Set(
-      replies.map((reply) =>
-        JSON.stringify(
-          reply,
-          (name, value) => withoutIds && jobIdFields.includes(name) ? undefined : value,
-        )
-      ),
-    );
+    const texts = new Set(replies.map((reply) => rememberedPart(reply, withoutIds === undefined)));
     if (texts.size > 1) notes.wrongs.push(`Retries of ${line} differ: ${[...texts].join(" and ")}`);
-    return withoutIds ?? replies.at(0);
+    return { ...withoutIds ?? replies[0], isRetried };
   }
 
   /** As `idempotent`, for the only operation of a batch. */
@@ -149,6 +144,20 @@ export function versionOf({ versionstamp }: Committed): number {
 /** Returns a time in a response as a version. */
 export function timeOf(text: string): number {
   return parseTime(text) ?? unreadable(text);
+}
+
+/**
+ * Returns what every retry must repeat. Where a request has changed nothing, its versionstamp and the `id` of the job
+ * that was in its way come from a new read.
+ */
+function rememberedPart({ body, ...refusal }: Reply<unknown>, hasJobIds: boolean): string {
+  const fields = { ...refusal, ...Object(body) };
+  if (!hasJobIds) fields.jobId = fields.jobIds = undefined;
+  if (fields.added === false || fields.deleted === false) {
+    fields.id = fields.versionstamp = undefined;
+  }
+  fields.ids &&= fields.ids.filter((_: string, at: number) => fields.added[at]);
+  return JSON.stringify(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
 function unreadable(text: string): never {

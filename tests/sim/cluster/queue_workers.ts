@@ -79,7 +79,7 @@ export class QueueWorkers {
       }
       const until = timeOf(item.until);
       const start = until - durationMs * 1_000;
-      const mayBeRedriven = queue.isRedriven;
+      const mayBeRedriven = queue.redrivenAtMs !== undefined;
       const delivery: Delivery = { sentAtMs, start, until, tries, mayBeRedriven, commits: [] };
       job.deliveries.push(delivery);
       const lease = { queue, job, delivery, durationMs, jobId, id };
@@ -107,16 +107,15 @@ export class QueueWorkers {
     const { queue, delivery, jobId, id } = lease;
     if (jobId !== undefined && random.below(6) === 0) {
       const reply = await this.#operator.lookUp(queue, jobId);
-      delivery.isShownRunning = reply && reply.body?.state === "running" && reply.body.id === id;
+      // The clock of the node decides whether the lease is shown as expired.
+      const isRunning = reply?.body?.state === "running" || reply?.body?.state === "ready";
+      delivery.isShownRunning = reply && isRunning && reply.body?.id === id;
     }
     const choice = random.below(8);
     if (choice < 3) return await this.#acknowledge(lease);
-    const codes = await Promise.all(
-      Array.from({ length: choice === 3 ? 2 : 1 }, () => this.#commit(lease, id)),
-    );
-    if (choice === 4) codes.push(await this.#commit(lease, id));
-    if (delivery.commits.some(mayHaveEffect)) return;
-    await (codes.includes("delivery_lost") ? this.#confirmLoss(lease) : this.#acknowledge(lease));
+    await Promise.all(Array.from({ length: choice === 3 ? 2 : 1 }, () => this.#commit(lease, id)));
+    if (choice === 4) await this.#commit(lease, id);
+    if (!delivery.commits.some(mayHaveEffect)) await this.#confirmLoss(lease);
   }
 
   /** Works on a job, sometimes beyond its lease. Then acknowledges, releases or abandons it. */
@@ -157,11 +156,8 @@ export class QueueWorkers {
     return this.take(queue, { durationMs: 400, limit: 1, waitMs: 0 });
   }
 
-  /** Without job IDs, a last attempt is stored among the dead letters. */
-  #checkPlace({ job, jobId, id }: Lease): void {
-    if (jobId !== undefined && id.startsWith(deadFolder)) {
-      this.#ledger.fail(`Job ${job.name} runs among the dead letters: ${id}`);
-    }
+  #checkPlace({ job, id }: Lease): void {
+    if (id.startsWith(deadFolder)) this.#ledger.fail(`Job ${job.name} runs among the dead: ${id}`);
   }
 
   /** Returns false if the worker no longer knows the `id` of its job. */
@@ -208,8 +204,8 @@ export class QueueWorkers {
     }
   }
 
-  /** Acknowledges an `id` together with an increment in another shard. Returns the code of a refusal. */
-  async #commit(lease: Lease, id: string): Promise<string | undefined> {
+  /** Acknowledges an `id` together with an increment in another shard. */
+  async #commit(lease: Lease, id: string): Promise<void> {
     const ledger = this.#ledger;
     const { name } = lease.queue;
     const key = keyApart(ledger.stage, `${effectPrefix}${++this.#commitCount}/`, `${name}/${id}`);
@@ -220,14 +216,13 @@ export class QueueWorkers {
     mutations.splice(ackAt, 0, { op: "ack", queue: name, id });
     const reply = await ledger.requests.idempotent<Committed>("POST /v1/txn", {
       body: { mutations },
-      codes: ["delivery_lost", "upgrading"],
+      codes: ["delivery_lost"],
     });
-    if (reply === undefined) return undefined;
+    if (reply === undefined) return;
     commit.outcome = reply.body === undefined ? "refused" : this.#done(reply.body);
-    if (reply.code === "delivery_lost" && String(reply.failedAcks) !== String(ackAt)) {
+    if (reply.body === undefined && String(reply.failedAcks) !== String(ackAt)) {
       ledger.fail(`The ack of ${id} is mutation ${ackAt}, but failedAcks is ${reply.failedAcks}`);
     }
-    return reply.code;
   }
 
   /** Acknowledges by the route, or as released clients do: by deleting the key in a batch. */
@@ -235,9 +230,11 @@ export class QueueWorkers {
     const { requests, stage: { random } } = this.#ledger;
     type Deleted = Committed & { readonly deleted: boolean };
     delivery.acknowledgement = {};
-    const reply = random.below(2) === 0
-      ? await requests.idempotent<Deleted>(`DELETE /v1/queue/${queue.name}/${id}`)
-      : await requests.inBatch<Deleted>({ op: "delete", key: `${queue.name}/${id}` });
+    const isBatched = random.below(2) === 0;
+    if (isBatched) queue.batchedIds.add(id);
+    const reply = isBatched
+      ? await requests.inBatch<Deleted>({ op: "delete", key: `${queue.name}/${id}` })
+      : await requests.idempotent<Deleted>(`DELETE /v1/queue/${queue.name}/${id}`);
     if (reply?.body === undefined) return;
     delivery.acknowledgement.result = { ...this.#done(reply.body), isDeleted: reply.body.deleted };
   }

@@ -28,7 +28,7 @@ interface IdHistory {
   readonly jobs: readonly Job[];
   readonly lookups: readonly Lookup[];
   readonly cancellations: readonly Cancellation[];
-  readonly isRedriven: boolean;
+  readonly redrivenAtMs: number | undefined;
 }
 
 /** Versions at which a job was certainly waiting or running, including both ends. */
@@ -59,12 +59,12 @@ export function leftCountMin(history: QueueHistory): number {
   return Math.max(0, counts.reduce((sum, count) => sum + count, -purgedCount));
 }
 
-function byId({ jobs, lookups, cancellations, isRedriven }: QueueHistory): IdHistory[] {
+function byId({ jobs, lookups, cancellations, redrivenAtMs }: QueueHistory): IdHistory[] {
   return [...Map.groupBy(jobs, (job) => job.jobIds.at(0) ?? job)].map(([id, jobs]) => ({
     jobs,
     lookups: lookups.filter(({ jobId }) => jobId === id),
     cancellations: cancellations.filter(({ jobId }) => jobId === id),
-    isRedriven,
+    redrivenAtMs,
   }));
 }
 
@@ -122,7 +122,7 @@ function mayExist(
 }
 
 function mayBeLive(history: IdHistory, job: Job, span: Span): boolean {
-  const isDead = !history.isRedriven &&
+  const isDead = (history.redrivenAtMs ?? Infinity) > (span.doneAtMs ?? Infinity) &&
     job.deliveries.some(({ release }) =>
       release?.result?.isDead === true && release.result.doneAtMs < span.sentAtMs
     );

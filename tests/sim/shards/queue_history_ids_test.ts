@@ -13,7 +13,7 @@ import { leftCountMin, queueAnomalies } from "./queue_history_ids.ts";
 import type { Cancellation, Delivery, Job, Lookup, QueueHistory } from "./queue_history_types.ts";
 
 function history(jobs: Job[], more: Partial<QueueHistory> = {}): QueueHistory {
-  return { jobs, lookups: [], cancellations: [], purges: [], isRedriven: false, ...more };
+  return { jobs, lookups: [], cancellations: [], purges: [], ...more };
 }
 
 function added(name: string, seconds: number, deliveries: Delivery[] = []): Job {
@@ -62,7 +62,8 @@ Deno.test("queueAnomalies() frees an ID once its job may have ended", () => {
 Deno.test("queueAnomalies() requires a live job for each duplicate", () => {
   equal(judge([finished, duplicate(2)]), "");
   equal(judge([job([], { enqueue: "unknown" }), duplicate(2)]), "");
-  equal(judge([dead, duplicate(3)], { isRedriven: true }), "");
+  equal(judge([dead, duplicate(3)], { redrivenAtMs: 2_750 }), "");
+  match(judge([dead, duplicate(3)], { redrivenAtMs: 4_000 }), /is free/);
   match(judge([duplicate(2)]), /is free/);
   match(judge([finished, duplicate(0.5)]), /is free/);
   match(judge([finished, duplicate(3)]), /is free/);

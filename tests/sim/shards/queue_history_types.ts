@@ -12,8 +12,8 @@ export interface QueueHistory {
   readonly lookups: Lookup[];
   readonly cancellations: Cancellation[];
   readonly purges: Purge[];
-  /** Set once a redrive was sent. */
-  isRedriven: boolean;
+  /** When the first redrive was sent. */
+  redrivenAtMs?: number;
 }
 
 /** The simulated times of a request and of its response. Without a response, it may take effect at any later time. */

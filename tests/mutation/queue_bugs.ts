@@ -1,0 +1,48 @@
+/**
+ * Mutants of the queue engine.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./mutant_runner.ts";
+
+const workload = { tests: ["tests/sim/cluster/workloads_test.ts"], filter: "Queues" };
+
+/** Every one of them. */
+export const queueBugs: readonly PlantedBug[] = [
+  {
+    name: "queues: an ack commits its effects although its item is gone",
+    file: "server/queues/transaction.ts",
+    find: "version: version ?? versionNever }",
+    replace: "version: version ?? null }",
+    ...workload,
+  },
+  {
+    name: "queues: an enqueue does not check that its job ID is free",
+    file: "server/queues/enqueue.ts",
+    find: "[...free, ...vacancyOf(prefix, jobId, null)]",
+    replace: "free",
+    ...workload,
+  },
+  {
+    name: "queues: a removed job leaves its record behind",
+    file: "server/queues/moves.ts",
+    find: 'if (key !== keptKey) mutations.push({ op: "delete", key });',
+    replace: "",
+    ...workload,
+  },
+  {
+    name: "queues: an interrupted release uses an attempt",
+    file: "server/queues/deliveries.ts",
+    find: "isInterrupted ? Math.max(0, usedCount - 1) : usedCount",
+    replace: "usedCount",
+    ...workload,
+  },
+  {
+    name: "queues: a purge of waiting jobs removes running ones",
+    file: "server/queues/removal.ts",
+    find: " && !isLeased(prefix, job, now)",
+    replace: "",
+    tests: ["tests/server/routes/keys/queue_jobs_test.ts"],
+    filter: "neither a purge",
+  },
+];
