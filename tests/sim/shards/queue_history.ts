@@ -27,11 +27,12 @@ export function jobAnomalies(job: Job, cancellations: readonly Cancellation[] = 
     whyNotDeliverable(job, deliveries[at - 1], delivery) ?? whyReleasedWrongly(job, delivery) ??
       whyDisturbed(delivery, cancellations) ?? []
   );
-  for (const due of job.deaths) {
+  // The time of a dead letter may be rounded down by a microsecond.
+  for (const due of job.deaths.map((time) => time + 1)) {
     const last = deliveries.findLast(({ start }) => start < due);
     // An interrupted release that comes late returns a job from the dead letters.
     const isReleasedLater = last?.release?.kind === "interrupted" &&
-      (last.release.result?.version ?? 0) >= due;
+      (last.release.result?.version ?? 0) >= due - 1;
     const states = statesAfter(job, isReleasedLater ? { ...last, release: undefined } : last);
     if (states.every((one) => one.leftCount > 0 && due < afterLeases(one, one.leftCount))) {
       anomalies.push(`is dead at ${due} with attempts left`);

@@ -20,7 +20,8 @@ Deno.test("jobAnomalies() accepts expiries, releases, redrives and lost response
   equal(judge([lease(3, 2, acknowledged(9, true)), lease(1, 1, acknowledged(4, false))]), "");
   equal(judge([lease(1, 1, released(1.25, false)), lease(1.25, 2)]), "");
   equal(judge([lease(1, 1, { release: { kind: "dead" } }), lease(1.25, 1, redriven)]), "");
-  equal(judge([lease(2, 3), lease(3, 1, redriven)], { deaths: [3 * second] }), "");
+  equal(judge([lease(2, 3), lease(3.5, 1, redriven)], { deaths: [3 * second] }), "");
+  equal(judge([lease(1, 1, released(1.5, true, "dead"))], { deaths: [second] }), "");
   equal(judge([lease(1, 1), lease(4, 3)], { enqueue: "unknown" }), "");
 });
 
