@@ -288,6 +288,8 @@ async function moveHeld(
     { prefix: isFiled ? prefix + deadFolder : prefix, id },
     reading,
   );
+  // Such a last attempt has no job ID. This job is dead, and another one may have its ID by now.
+  if (isFiled && found?.terms.jobId !== undefined) return undefined;
   let result: Committed | undefined;
   let numbers: readonly number[] = [];
   if (found !== undefined) {

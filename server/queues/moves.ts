@@ -15,6 +15,7 @@ import {
   trackedPrefixLengthMax,
 } from "../wire/job_keys.ts";
 import {
+  hasParameter,
   itemName,
   type ItemTerms,
   storedItem,
@@ -57,8 +58,10 @@ const choiceCountMax = 128;
 
 /** Returns the `jobId` that a job is stored with from its next move on; undefined if it cannot have one yet. */
 export async function trackedIdOf(store: QueueStore, job: Job): Promise<string | undefined> {
+  // The node that enqueued the job may have reported its ID before this one learned of the feature.
   const isTracked = job.terms.jobId !== undefined ||
-    (job.prefix.length <= trackedPrefixLengthMax && await store.enableJobIds());
+    (job.prefix.length <= trackedPrefixLengthMax &&
+      (hasParameter(job.entry) || await store.enableJobIds()));
   return isTracked ? jobIdOf(job) : undefined;
 }
 

@@ -154,6 +154,11 @@ export function withParameter(
   return isValid ? { bytes, contentType: type } : undefined;
 }
 
+/** Tells whether an item has terms in its content type, which it gets only once the cluster uses job IDs. */
+export function hasParameter({ contentType }: NewValue): boolean {
+  return contentType.includes(parameterName);
+}
+
 /** Returns the delays between the attempts of an item. There is one attempt more. */
 export function pausesOf({ pausesMs, retry, isDead }: ItemTerms): readonly number[] {
   if (retry === undefined || isDead) return pausesMs;

@@ -54,7 +54,7 @@ Deno.test("Range checks see deletes and no failed edits across a restart", long,
   ok(await runAlone(CheckingClients) >= 5);
 });
 
-// Guarantee: REQ-5, QUE-1, QUE-2
+// Guarantee: REQ-5, QUE-1, QUE-2, QUE-3, QUE-4, QUE-5
 Deno.test("Queues lose and repeat no job across a restart, and a seed replays", long, async () => {
   const deliveryCount = await runAlone(QueueClients);
   ok(deliveryCount >= 5);

@@ -447,3 +447,22 @@ Deno.test("a job that is leased to a poll whose client has just left costs no at
   await h.send("POST", "/v1/queue/jobs/take?wait=1m", { signal: client.signal });
   equal((await take(h))?.tries, 1);
 });
+
+Deno.test("a job keeps its ID on a node that has not learned of job IDs yet", async () => {
+  const h = harness();
+  const { jobIds: [jobId] } = await commit(h, [enqueue(undefined, { attempts: 2 })]);
+  Object.assign(h.server.context.cluster.features, { isAvailable: () => false });
+  equal((await take(h))?.jobId, jobId);
+  equal((await job(h, jobId)).state, "running");
+});
+
+Deno.test("a dead job is not released or extended as if it were on its last attempt", async () => {
+  const h = harness();
+  await commit(h, [enqueue("a")]);
+  const { id } = await release(h, { id: (await take(h))?.id, dead: true });
+  await commit(h, [enqueue("a")]);
+  const body = { id, interrupted: true };
+  await problem(await post(h, "/v1/queues/jobs/release", body), 404, "not_found");
+  await problem(await h.send("PUT", `/v1/queue/jobs/${id}`), 404, "not_found");
+  deepEqual(await depth(h), [1, 0, 0, 1]);
+});
