@@ -172,7 +172,8 @@ class Supervisor {
     this.#killsAtMs = Math.min(this.#killsAtMs, performance.now() + Math.max(limitMs, pollMs));
     if (this.#state === "stopping") return;
     this.#state = "stopping";
-    if (this.#watchdog) this.#watchdog.stop(limitMs);
+    // This replaces the watchdog's timer, and this process may not live to hurry it.
+    if (this.#watchdog) this.#watchdog.stop(Math.min(limitMs, this.#held.remainingMs));
     else signalChild(this.#child, "SIGTERM");
   }
 }

@@ -1,7 +1,9 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
+import { mock } from "node:test";
 import { runSupervised } from "../../../../server/cli/keys/supervised_command.ts";
+import { Watchdog } from "../../../../server/cli/keys/watchdog.ts";
 import { connect } from "../../../../client/mod.ts";
 import { canUse, untilPasses } from "../../../support/installed_programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
@@ -82,6 +84,23 @@ Deno.test("a command that the watchdog stops by its own timer counts as stopped"
     code: 143,
     wasStopped: true,
   });
+});
+
+// Guarantee: LCK-2
+Deno.test("the watchdog alone ends a stop before the lock can expire", slow, async () => {
+  using tree = family();
+  const loss = new AbortController();
+  const held = { signal: loss.signal, remainingMs: 600_000 };
+  const stop = mock.method(Watchdog.prototype, "stop");
+  using _restore = { [Symbol.dispose]: () => stop.mock.restore() };
+  const running = runSupervised(tree.command, held, { ttl: "1h", env: {} });
+  await tree.started();
+  // This process may be killed or paused before it can hurry the watchdog.
+  held.remainingMs = 200;
+  loss.abort();
+  await running;
+  deepEqual(stop.mock.calls.map((call) => call.arguments), [[200]]);
+  deepEqual(tree.living(), []);
 });
 
 /** Supervises a `family` that has been interrupted, and whose child still ignores SIGTERM. */
