@@ -214,7 +214,8 @@ export class QueueCalls {
 
   async adopt(from: string, options: Timed & { readonly force?: boolean }): Promise<number> {
     let count = 0;
-    for (let after: string | undefined;;) {
+    let after: string | undefined;
+    for (;;) {
       const page: { adopted: number; after: string | null } = await this.connection.send({
         path: pathOf(`/v1/queues/${this.#encoded}/adopt`, { from, force: options.force, after }),
         method: "POST",

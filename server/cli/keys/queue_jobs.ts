@@ -103,7 +103,8 @@ export async function runPurge(io: CliIo, queue: string, options: PurgeOptions):
 export async function runAdopt(io: CliIo, queue: string, options: AdoptOptions): Promise<void> {
   const client = clientOf(io, options);
   let adopted = 0;
-  for (let after: string | undefined;;) {
+  let after: string | undefined;
+  for (;;) {
     const query = queryOf({ from: options.from, force: options.force?.toString(), after });
     const page = await client.json(actionPathOf(queue, "adopt") + query, { method: "POST" });
     adopted += Number(page.adopted);

@@ -39,6 +39,8 @@ type Given = BatchOperation | Enqueue | RequestError;
 /** An operation that was planned here. Without a `plan`, it is an acknowledgement. */
 type Planned = Extract<BatchOperation, { readonly op: "transaction" }> & {
   readonly plan?: EnqueuePlan;
+  /** Set if it could not be planned. It then only reads, so that the later operations keep their identities. */
+  readonly error?: ShardError;
 };
 
 /** The result of an enqueue that had nothing to do. */
@@ -92,9 +94,10 @@ export function settleQueueResults(
 ): Promise<readonly BatchOperationResult[]> | readonly BatchOperationResult[] {
   const isFailed = (one: BatchOperationResult): one is typeof one & { result: CommandResult } =>
     one.kind === "write" && one.result.outcome === "check_failed";
-  if (!results.some(isFailed)) return results;
+  if (!results.some(isFailed) && !operations.some((one) => "error" in one)) return results;
   return Promise.all(results.map(async (one, at): Promise<BatchOperationResult> => {
-    const { op, key, plan } = operations[at] as Planned;
+    const { op, key, plan, error } = operations[at] as Planned;
+    if (error !== undefined) return { kind: "failed", error };
     // The retry of an acknowledgement is a plain delete, and gets the result of the first attempt.
     const isOwn = op === "transaction" || isAcknowledgement(operations[at]);
     if (!isOwn || !isFailed(one) || plan?.isDuplicate(one.result) === false) return one;
@@ -153,7 +156,13 @@ async function enqueuePlanner(
   const hasIds = await enableJobIds(exchange, hasGivenIds);
   const first = firstSerialOf(request);
   return async (job, at) => {
-    await clearStaleRecord(store, job, { deadlineMs });
+    try {
+      await clearStaleRecord(store, job, { deadlineMs });
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+      const command = { kind: "transaction", checks: [], mutations: [], reads: [job.key] } as const;
+      return { op: "transaction", key: job.key, command, error };
+    }
     const plan = planEnqueue(store, job, {
       now,
       serial: serialAt(first, hasGivenIds ? at * serialStride : at),

@@ -466,3 +466,13 @@ Deno.test("a dead job is not released or extended as if it were on its last atte
   await problem(await h.send("PUT", `/v1/queue/jobs/${id}`), 404, "not_found");
   deepEqual(await depth(h), [1, 0, 0, 1]);
 });
+
+Deno.test("an ID whose shard is unavailable fails only its own operation of a batch", async () => {
+  const h = harness();
+  h.database.getNow = () => undefined;
+  h.database.get = () => Promise.reject(new ShardError("no_leader", "The shard has no leader"));
+  const operations = [enqueue("a"), enqueue(undefined), count];
+  const { results } = await json(h, "POST /v1/batch", { body: { operations } });
+  deepEqual(results.map(({ status }: { status: number }) => status), [503, 200, 200]);
+  equal(await keyCount(h), 1);
+});
