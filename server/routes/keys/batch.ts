@@ -52,7 +52,7 @@ import { freshnessQuery } from "../../wire/parameters.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
-import { checkJobEdits } from "./queue_links.ts";
+import { refusingJobEdits } from "./queue_links.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { operationFields, parsedSizeOf, readOperation } from "./mutations.ts";
 import {
@@ -129,8 +129,8 @@ export const batchRoutes: readonly Route[] = [route({
     await warnOfJsonAsText(exchange, operations);
     const linked = warnOfLinkedIncrements(exchange, operations);
     if (linked !== undefined) await linked;
-    const edits = checkJobEdits(exchange, operations);
-    if (edits !== undefined) await edits;
+    const edits = refusingJobEdits(exchange, operations);
+    const editRefusalOf = edits && await edits;
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);
@@ -150,7 +150,7 @@ export const batchRoutes: readonly Route[] = [route({
           writer: caller.id,
           request,
           freshness,
-          refusalOf: exchange.quotas.refusalOf,
+          refusalOf: editRefusalOf ?? exchange.quotas.refusalOf,
         });
         // Others may have taken the room meanwhile.
         if (count > 0 && count === operations.length) exchange.resources.admitAnswer();

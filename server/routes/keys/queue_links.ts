@@ -6,7 +6,7 @@
 import type { Exchange } from "../../middleware/exchange.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
-import { linksOf, policyOf, traitsOf } from "../../node/mod.ts";
+import { type Command, linksOf, policyOf, ShardError, traitsOf } from "../../node/mod.ts";
 import { adopt, isItemId, readWithOwner, requireLocal } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { flag, integerText, required, text, unreadable } from "../../wire/fields.ts";
@@ -24,6 +24,8 @@ interface Write {
   readonly op: string;
   readonly key?: string;
 }
+
+const readCountAtOnce = 256;
 
 /** The route that adopts jobs. */
 export const adoptRoute: Route = route({
@@ -93,6 +95,26 @@ export function checkJobEdits(
   return writes.some(isItemEdit) ? checkOwners(exchange, writes.filter(isItemEdit)) : undefined;
 }
 
+/**
+ * As {@linkcode checkJobEdits}, for a batch. Returns its `refusalOf`, which fails only those edits. They stay in the
+ * batch, because the request identity of each operation depends on its position.
+ */
+export function refusingJobEdits(
+  exchange: Exchange,
+  operations: readonly Write[],
+): Promise<(command: Command) => Error | undefined> | undefined {
+  if (!operations.some(isItemEdit)) return undefined;
+  // One unavailable shard must leave time for the operations on the others.
+  const deadlineMs = (exchange.context.clock.monotonicMs() + exchange.deadlineMs) / 2;
+  return findRefusals(exchange, operations.filter(isItemEdit), deadlineMs).then(
+    (refusals) => (command) => {
+      const writes: readonly Write[] = command.kind === "transaction" ? command.mutations : [];
+      const edit = writes.length === 1 ? writes.find(isItemEdit) : undefined;
+      return (edit && refusals.get(edit.key)) ?? exchange.quotas.refusalOf?.(command);
+    },
+  );
+}
+
 function isItemEdit(write: Write): write is Required<Write> {
   const { key } = write;
   return key !== undefined && traitsOf(write)?.reads === "value" &&
@@ -100,13 +122,35 @@ function isItemEdit(write: Write): write is Required<Write> {
 }
 
 async function checkOwners(exchange: Exchange, edits: readonly Required<Write>[]): Promise<void> {
+  const [refusal] = (await findRefusals(exchange, edits, exchange.deadlineMs)).values();
+  if (refusal !== undefined) throw refusal;
+}
+
+/** Returns an error for each key whose job is remote or cannot be read. */
+async function findRefusals(
+  exchange: Exchange,
+  edits: readonly Required<Write>[],
+  deadlineMs: number,
+): Promise<Map<string, Error>> {
   const store = storeOf(exchange);
-  for (const key of new Set(edits.map(({ key }) => key))) {
-    // The write itself reports a missing permission.
-    if (!exchange.caller.rights.has("read", key)) continue;
-    const entry = await readWithOwner(store.database, key, { deadlineMs: store.deadlineMs });
-    if (entry !== undefined) requireLocal(store, entry);
+  const refusals = new Map<string, Error>();
+  const check = async (key: string): Promise<void> => {
+    try {
+      const entry = await readWithOwner(store.database, key, { deadlineMs });
+      if (entry !== undefined) requireLocal(store, entry);
+    } catch (error) {
+      if (!(error instanceof RequestError || error instanceof ShardError)) throw error;
+      refusals.set(key, error);
+    }
+  };
+  // The write itself reports a missing permission.
+  const keys = [...new Set(edits.map(({ key }) => key))]
+    .filter((key) => exchange.caller.rights.has("read", key));
+  for (let start = 0; start < keys.length; start += readCountAtOnce) {
+    if (start > 0) await store.clock.yield();
+    await Promise.all(keys.slice(start, start + readCountAtOnce).map(check));
   }
+  return refusals;
 }
 
 async function checkAdoption(
