@@ -228,9 +228,11 @@ export class QueueLine {
       await buryExpired(this.#store, queue, clock.monotonicMs() + timeoutMsDefault);
     }
     let look = await this.#look();
-    const isInDoubt = look.items.length === 0 && !look.isWhole &&
-      (clock.monotonicMs() >= this.#recheckAtMs ||
-        await this.#remote.hasBecomeLocal(this.#store, look.version));
+    const found = look.items.at(0)?.entry.key;
+    const isInDoubt = !look.isWhole &&
+      ((found === undefined && clock.monotonicMs() >= this.#recheckAtMs) ||
+        (this.#remote.owner !== undefined &&
+          await this.#remote.hasBecomeLocal(this.#store, look.version, found)));
     if (isInDoubt) {
       this.#wholeAtMs = -Infinity;
       look = await this.#look();

@@ -64,14 +64,18 @@ export class RemoteBacklog {
     }
   }
 
-  /** Reads the first of them again. Returns true if it is now local, through an adoption or a new home. */
-  async hasBecomeLocal(store: QueueStore, version: number): Promise<boolean> {
+  /**
+   * Reads the first of them again. Returns true if it is now local, through an adoption or a new home.
+   *
+   * @param found The key of the first item that the take has found. Only an earlier one counts.
+   */
+  async hasBecomeLocal(store: QueueStore, version: number, found?: string): Promise<boolean> {
     if (this.#first === undefined) return false;
     const range = { start: this.#first.key, end: itemsOf(this.#prefix).end };
     const { entries } = await store.database.scan(range, optionsOf(store, 1));
     const next = entries.find(({ key }) => key < keyAfter(this.#prefix, version));
     this.#first = next?.owner === undefined ? undefined : { key: next.key, owner: next.owner };
-    return next !== undefined && isLocal(next);
+    return next !== undefined && isLocal(next) && (found === undefined || next.key < found);
   }
 }
 
