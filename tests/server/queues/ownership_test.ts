@@ -12,7 +12,7 @@ interface Reply {
 }
 
 /** Sends a request, given as its method and target, to one cluster. */
-type Send = (line: string, body?: unknown, contentType?: string) => Promise<Reply>;
+type Send = (line: string, body?: unknown, headers?: Record<string, string>) => Promise<Reply>;
 
 interface Scene {
   readonly all: LinkedClusters;
@@ -34,7 +34,7 @@ async function withClusters(
   await using all = await LinkedClusters.open(shapes);
   const closing = new AbortController();
   const doors = new Map<Node, HttpDoor>();
-  const sender = (nodeName: string): Send => async (line, body, type = "application/json") => {
+  const sender = (nodeName: string): Send => async (line, body, given) => {
     const { node } = all.site(nodeName);
     const door = doors.get(node) ?? openDoor({
       ...{ node, nodeName, clock: all.clock, logger: silentLogger, closing: closing.signal },
@@ -43,7 +43,8 @@ async function withClusters(
     });
     doors.set(node, door);
     const [method, target] = line.split(" ");
-    const init = { method, headers: { "content-type": type }, body: JSON.stringify(body) };
+    const headers = { "content-type": "application/json", ...given };
+    const init = { method, headers, body: JSON.stringify(body) };
     const response = await door(new Request(`http://localhost${target}`, init));
     const warning = response.headers.get("ankylo-warning") ?? "";
     return { status: response.status, body: JSON.parse(await response.text() || "null"), warning };
@@ -99,8 +100,9 @@ Deno.test("no queue operation changes the job of another cluster", () =>
       await west("DELETE /v1/queues/mail/jobs/ready"),
       await west("POST /v1/txn", { mutations: [{ op: "ack", queue: "mail", id }] }),
       await west("POST /v1/txn", { mutations: [edit] }),
-      await west("POST /v1/batch", { operations: [edit] }),
-      await west(`PATCH /v1/kv/${edit.key}`, edit.value, "application/merge-patch+json"),
+      await west(`PATCH /v1/kv/${edit.key}`, edit.value, {
+        "content-type": "application/merge-patch+json",
+      }),
     ];
     for (const { body } of refusals) {
       deepEqual([body.code, body.home], ["not_home", "east"], body.detail);
@@ -235,6 +237,90 @@ Deno.test("takes do not read a remote backlog again, and notice its adoption", (
     };
     for (const value of [2, 3]) equal((await west(take)).body.value, value);
     ok(readCount > 0 && readCount < 50, `${readCount} entries were read`);
+    await west(enqueue, 4);
     await west(`${adopt}&force=true&limit=1`);
-    await all.until("adopted", async () => (await west(take)).body?.value === "remote");
+    for (const value of ["remote", 4]) equal((await west(take)).body.value, value);
+  }));
+
+Deno.test("an edit of a remote job fails alone in its batch", () =>
+  withClusters(pair, async ({ all, east, west }) => {
+    await all.link("east", "west");
+    const { id } = (await east(enqueue, {})).body;
+    await all.settled();
+    const edit = { op: "merge", key: `mail/${id}`, value: { n: 1 } };
+    const operations = [edit, { op: "add", key: "n", value: 1 }];
+    const run = async (headers?: Record<string, string>): Promise<unknown> => {
+      const { body } = await west("POST /v1/batch", { operations }, headers);
+      const [edited, added] = body.results;
+      return [edited.code, added.value];
+    };
+    const once = { "idempotency-key": "a" };
+    deepEqual(await run(), ["not_home", 1]);
+    deepEqual(await run(once), ["not_home", 2]);
+    deepEqual(await countsIn(west), { remote: 1 });
+    await west(`${adopt}&force=true`);
+    deepEqual(await run(once), [undefined, 2]);
+  }));
+
+Deno.test("a job that ran while its link was removed does not return with a new link", () =>
+  withClusters(pair, async ({ all, east, west }) => {
+    await east(enqueue, "before the link");
+    await all.link("east", "west");
+    for (const value of ["linked", "running", "waiting"]) await east(enqueue, value);
+    await all.settled();
+    await all.site("east").links.order("west", "remove", all.site("east").soon);
+    await all.until("removed", async () => await all.site("west").view("east") === undefined);
+    for (const value of ["before the link", "linked"]) {
+      const { body } = await east(take);
+      equal(body.value, value);
+      await east(`DELETE /v1/queue/mail/${body.id}`);
+    }
+    equal((await east(take)).body.value, "running");
+    await all.clock.sleep(5_000);
+    await all.link("west", "east");
+    await all.settled();
+    deepEqual([await countsIn(east), await countsIn(west)], [{ ready: 1, leased: 1 }, {
+      remote: 2,
+    }]);
+  }));
+
+Deno.test("an adoption continues among the dead jobs", () =>
+  withClusters(
+    { east: {}, west: { nodeCount: 3, shardCount: 2, replicaCount: 1 } },
+    async ({ all, east, west }) => {
+      await all.link("east", "west");
+      for (const value of [1, 2, 3]) {
+        await east(enqueue, value);
+        await east(release, { id: (await east(take)).body.id, dead: true });
+      }
+      await all.settled();
+      deepEqual(await countsIn(west), { remote: 3 });
+      const { after } = (await west(`${adopt}&force=true&limit=1`)).body;
+      match(after, /^dead\//);
+      equal((await west(`${adopt}&force=true&after=${after}`)).body.adopted, 2);
+      deepEqual(await countsIn(west), { dead: 3 });
+    },
+  ));
+
+Deno.test("a new home runs the jobs of a lost one, and adopts the rest after the link is removed", () =>
+  withClusters(pair, async ({ all, east, west }) => {
+    const policy = "PUT /v1/admin/conflicts?prefix=mail/";
+    await all.link("east", "west");
+    await east(policy, { policy: "home", home: "east" });
+    await east(`${enqueue}?attempts=1&job_id=last`, 0);
+    await east("POST /v1/queue/mail/take?for=1ms");
+    for (const value of [1, 2]) await east(enqueue, value);
+    await all.settled();
+    for (
+      const path of ["queue/mail", "queue/mail/dead?peek=1", "queues", "queues/mail/jobs/last"]
+    ) {
+      equal((await west(`GET /v1/${path}`)).status, 200, path);
+    }
+    await all.site("east").stop();
+    equal((await west(policy, { policy: "home", home: "west", force: true })).status, 200);
+    equal((await west(take)).body.value, 1);
+    await all.site("west").links.order("east", "remove", all.site("west").soon);
+    match((await west(take)).warning, /^remote_jobs/);
+    equal((await west(adopt)).body.adopted, 2);
+    equal((await west(take)).body.value, 2);
   }));
