@@ -148,7 +148,13 @@ async function runIdempotent(
     (first?.kind === "write" && first.result.outcome === "request_mismatch");
   if (isRefused) return operations.map(() => first);
   const results: Results = new Array(operations.length);
-  const others = operations.map((_, index) => index).slice(1);
+  const others: number[] = [];
+  // A retry may apply the first, which must not then follow the later operations on its key.
+  const isKeyRefused = first?.kind === "failed" && isDiskFull(first.error);
+  for (let index = 1; index < operations.length; index++) {
+    if (isKeyRefused && operations[index].key === operations[0].key) results[index] = first;
+    else others.push(index);
+  }
   await runInOrder(others, operations, {
     results,
     run,

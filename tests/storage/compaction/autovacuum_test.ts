@@ -140,6 +140,17 @@ Deno.test("autovacuumThreshold() falls in a line as the disk fills up", () => {
   equal(shown(reclaimStateOf(few, { freeSpaceBytes: 900 })), "nothing");
 });
 
+Deno.test("pickReclaim() uses the lowest threshold while writes are refused, whatever is free", () => {
+  const found = (deadCount: number, hasShortage: boolean) =>
+    shown(reclaimStateOf([[], [tableOf(1, "ka-kb", shadowed(deadCount))]], {
+      freeSpaceBytes: 1e9,
+      hasShortage,
+    }));
+  equal(found(6, false), "nothing");
+  equal(found(6, true), "1 > 1");
+  equal(found(4, true), "nothing");
+});
+
 const drawnTable = fc.record({
   range: fc.tuple(fc.nat({ max: 25 }), fc.nat({ max: 25 })),
   deaths: fc.uniqueArray(

@@ -46,6 +46,7 @@ Deno.test("rewriteKindOf() rejects writes that may add lasting or large data", (
     { kind: "put", key, value: { ...value, bytes: new Uint8Array(4_097) }, condition },
     { kind: "put", key: waiter, value: { ...value, ttlMicros: 6e6 } },
     transactionOf([set], null),
+    { ...transactionOf([set]), reads: ["large"] },
     transactionOf([{ ...set, key: "other" }]),
     transactionOf([set, { ...set, key: "other" }]),
     transactionOf([{ op: "delete", key }, { ...set, key: "other" }]),
