@@ -59,6 +59,8 @@ export interface EnqueuePlan {
   outcomeOf(result: Committed): Enqueued;
   /** Returns the outcome of a duplicate. */
   readDuplicate(reading: Reading): Promise<Enqueued>;
+  /** Returns that outcome only if the job of another request has the ID now. */
+  findDuplicate(reading: Reading): Promise<Enqueued | undefined>;
 }
 
 /** How the item of one enqueue is named. */
@@ -203,6 +205,13 @@ export function planEnqueue(
         ? undefined
         : await readHolder(store, { prefix, jobId }, reading);
       return { id: holder?.job?.id ?? id, jobId, isAdded: false };
+    },
+    async findDuplicate(reading) {
+      if (jobId === undefined) return undefined;
+      const { job: holder } = await readHolder(store, { prefix, jobId }, reading);
+      if (holder === undefined) return undefined;
+      const isOwn = (parseInt(holder.serial, 16) - serial) >>> 0 < serialStride;
+      return isOwn ? undefined : { id: holder.id, jobId, isAdded: false };
     },
     outcomeOf(result) {
       const [firstDue, firstShift = 0] = result.numbers?.map(Number) ?? numbers;

@@ -31,17 +31,26 @@ import {
 } from "../../queues/mod.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { isItemKey } from "../../wire/queue_item.ts";
-import { type Enqueue, enqueuedFields, isEnqueue, versionAt } from "./queue_enqueue.ts";
+import {
+  type Enqueue,
+  enqueuedFields,
+  isEnqueue,
+  isOutOfSpace,
+  versionAt,
+} from "./queue_enqueue.ts";
 import { enableJobIds, storeOf } from "./queue_store.ts";
 
 type Given = BatchOperation | Enqueue | RequestError;
 
-/** An operation that was planned here. Without a `plan`, it is an acknowledgement. */
-type Planned = Extract<BatchOperation, { readonly op: "transaction" }> & {
+/** What is known about an operation that was planned here. An acknowledgement has neither field. */
+interface Planned {
   readonly plan?: EnqueuePlan;
   /** Set if it could not be planned. It then only reads, so that the later operations keep their identities. */
   readonly error?: ShardError;
-};
+}
+
+/** An operation cannot hold these fields, because an HTTP worker sends it to a data thread as plain data. */
+const plans = new WeakMap<BatchOperation, Planned>();
 
 /** The result of an enqueue that had nothing to do. */
 type Unchanged = Committed & { readonly duplicate: Enqueued };
@@ -94,26 +103,38 @@ export function settleQueueResults(
 ): Promise<readonly BatchOperationResult[]> | readonly BatchOperationResult[] {
   const isFailed = (one: BatchOperationResult): one is typeof one & { result: CommandResult } =>
     one.kind === "write" && one.result.outcome === "check_failed";
-  if (!results.some(isFailed) && !operations.some((one) => "error" in one)) return results;
+  const isRefused = (one: BatchOperationResult): boolean =>
+    one.kind === "failed" && isOutOfSpace(one.error);
+  const isUnsettled = (one: BatchOperationResult, at: number): boolean =>
+    isFailed(one) || isRefused(one) || plans.get(operations[at])?.error !== undefined;
+  if (!results.some(isUnsettled)) return results;
   return Promise.all(results.map(async (one, at): Promise<BatchOperationResult> => {
-    const { op, key, plan, error } = operations[at] as Planned;
+    const { op, key } = operations[at];
+    const { plan, error } = plans.get(operations[at]) ?? {};
     if (error !== undefined) return { kind: "failed", error };
     // The retry of an acknowledgement is a plain delete, and gets the result of the first attempt.
     const isOwn = op === "transaction" || isAcknowledgement(operations[at]);
-    if (!isOwn || !isFailed(one) || plan?.isDuplicate(one.result) === false) return one;
+    const isOpen = isFailed(one)
+      ? isOwn && plan?.isDuplicate(one.result) !== false
+      : plan !== undefined && isRefused(one);
+    if (!isOpen) return one;
     try {
       if (plan === undefined) {
         const { caller: { id: writer }, context: { database }, deadlineMs } = exchange;
         const result = await database.run({ kind: "delete", key }, { deadlineMs, writer });
         return { kind: "write", result };
       }
+      const reading = { deadlineMs: exchange.deadlineMs };
+      const duplicate =
+        await (isRefused(one) ? plan.findDuplicate(reading) : plan.readDuplicate(reading));
+      if (duplicate === undefined) return one;
       const version = await versionAt(exchange, key);
       const result: Unchanged = {
         outcome: "committed",
         version,
         deletedCount: 0,
         reads: [],
-        duplicate: await plan.readDuplicate({ deadlineMs: exchange.deadlineMs }),
+        duplicate,
       };
       return { kind: "write", result };
     } catch (error) {
@@ -124,7 +145,7 @@ export function settleQueueResults(
 
 /** Returns the fields of the response to an operation that was planned here. */
 export function queueResultOf(operation: BatchOperation, result: Committed | Unchanged): object {
-  const { plan } = operation as Planned;
+  const plan = plans.get(operation)?.plan;
   if (plan === undefined) return { deleted: isAcknowledged(result) };
   return enqueuedFields("duplicate" in result ? result.duplicate : plan.outcomeOf(result));
 }
@@ -142,7 +163,7 @@ async function enqueuePlanner(
     readonly request: RequestIdentity | undefined;
     readonly deadlineMs: number;
   },
-): Promise<(job: Enqueue, at: number) => Promise<Planned>> {
+): Promise<(job: Enqueue, at: number) => Promise<BatchOperation>> {
   const { database } = store;
   // After an outage, each write succeeds or fails by itself, and a retry still finds its remembered result.
   const versions = await Promise.all(
@@ -161,7 +182,7 @@ async function enqueuePlanner(
     } catch (error) {
       if (!(error instanceof ShardError)) throw error;
       const command = { kind: "transaction", checks: [], mutations: [], reads: [job.key] } as const;
-      return { op: "transaction", key: job.key, command, error };
+      return withPlan({ op: "transaction", key: job.key, command }, { error });
     }
     const plan = planEnqueue(store, job, {
       now,
@@ -169,8 +190,13 @@ async function enqueuePlanner(
       hasIds: hasIds(job.prefix),
       anchor: request && anchorOf(job.prefix, request, at),
     });
-    return { op: "transaction", key: plan.key, command: plan.transaction, plan };
+    return withPlan({ op: "transaction", key: plan.key, command: plan.transaction }, { plan });
   };
+}
+
+function withPlan(operation: BatchOperation, planned: Planned): BatchOperation {
+  plans.set(operation, planned);
+  return operation;
 }
 
 function ignoreOutage(error: unknown): undefined {

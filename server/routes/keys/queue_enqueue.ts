@@ -3,7 +3,13 @@
  *
  * @module
  */
-import type { Mutation, NewValue, RequestIdentity } from "../../node/mod.ts";
+import {
+  type CommandResult,
+  type Mutation,
+  type NewValue,
+  type RequestIdentity,
+  ShardError,
+} from "../../node/mod.ts";
 import { admitCommand } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
@@ -200,13 +206,28 @@ export async function runEnqueue(
     // Older releases look for the request beside this key.
     anchor: request && `${prefix}0-put`,
   });
-  const result = await store.submit(plan.transaction, { purpose: "write", request });
+  let result: CommandResult;
+  try {
+    result = await store.submit(plan.transaction, { purpose: "write", request });
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+    const duplicate = await plan.findDuplicate({ deadlineMs: store.deadlineMs });
+    if (duplicate === undefined) throw error;
+    return { ...duplicate, version: await versionAt(exchange, plan.key) };
+  }
   if (plan.isDuplicate(result)) {
     const duplicate = await plan.readDuplicate({ deadlineMs: store.deadlineMs });
     return { ...duplicate, version: await versionAt(exchange, plan.key) };
   }
   const committed = committedOf(exchange, plan.transaction, result, plan.key);
   return { ...plan.outcomeOf(committed), version: committed.version };
+}
+
+/** Returns whether a full disk or a quota has refused a write. A duplicate enqueue needs no space. */
+export function isOutOfSpace(error: unknown): boolean {
+  return error instanceof ShardError
+    ? error.code === "disk_full"
+    : error instanceof RequestError && error.code === "quota_exceeded";
 }
 
 /** As `runCommand`, for a transaction that may enqueue and acknowledge. */

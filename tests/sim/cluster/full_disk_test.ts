@@ -76,6 +76,67 @@ Deno.test("a full disk keeps the order of renewals and deletes of one key", long
   deepEqual(await cluster.keys(), []);
 });
 
+Deno.test(
+  "a retried batch keeps the order of a key that a full disk has refused",
+  long,
+  async () => {
+    using cluster = await LeaseCluster.open(alone);
+    await fill(cluster);
+    const operations = [{ op: "set", key: "k", value: 1 }, { op: "delete", key: "k" }];
+    const send = async () => {
+      const headers = { "idempotency-key": "set-then-delete" };
+      return (await batch(cluster, operations, { headers })).map(({ status }) => status);
+    };
+    equal((await send())[0], 507);
+    for (const { disk } of cluster.members) {
+      if (disk !== undefined) {
+        disk.freeSpaceBytes = () => 1e12;
+      }
+    }
+    await cluster.scheduler.run(2_000);
+    deepEqual(await send(), [200, 200]);
+    deepEqual(await cluster.keys(), []);
+  },
+);
+
+for (const limit of ["disk", "quota"]) {
+  Deno.test(`requests that add no job succeed on a full ${limit}`, long, async () => {
+    using cluster = await LeaseCluster.open({ ...alone, shardCount: 4 });
+    const keyed = (key: string): Sending => ({ headers: { "idempotency-key": `request-${key}` } });
+    await cluster.ok("POST queue/q?job_id=running", 1);
+    const taken = await cluster.ok("POST queue/q/take");
+    const { id } = await cluster.ok("POST queue/q?job_id=waiting", 1, keyed("first"));
+    const [{ versionstamp }] = await batch(cluster, [{ ...lock, ifNoneMatch: "*" }]);
+    if (limit === "disk") await fill(cluster);
+    else {
+      await cluster.ok("PUT admin/quotas?prefix=", { bytes: 0 });
+      await cluster.scheduler.run(11_000);
+    }
+    equal((await cluster.call("POST queue/q?job_id=new", { body: 1 })).status, 507);
+
+    const checks = [{ key: lock.key, versionstamp }];
+    await cluster.ok("POST txn", { checks, mutations: [lock], label: "lock 1" }, keyed("renew"));
+    const ack = { op: "ack", queue: "q", id: taken.id };
+    await cluster.ok("POST txn", { mutations: [ack] }, keyed("ack"));
+
+    const enqueue = { op: "enqueue", queue: "q", value: 2, jobId: "waiting" };
+    for (const sending of [() => ({}), keyed]) {
+      const joint = await cluster.ok("POST txn", { mutations: [enqueue] }, sending("joint"));
+      deepEqual([joint.ids, joint.added], [[id], [false]]);
+      const single = await cluster.ok("POST queue/q?job_id=waiting", 2, sending("single"));
+      deepEqual([single.id, single.added], [id, false]);
+      const operations = [enqueue, { ...enqueue, jobId: "new" }];
+      const { results } = await cluster.ok("POST batch", { operations }, sending("batch"));
+      deepEqual([results[0].id, results[0].added, results[1].status], [id, false, 507]);
+    }
+    // The retry of the request that added the job is no duplicate.
+    const retry = await cluster.call("POST queue/q?job_id=waiting", { ...keyed("first"), body: 1 });
+    ok(limit === "disk" ? retry.status === 507 : retry.body.added);
+    ok((await cluster.ok("DELETE queues/q/jobs/waiting", undefined, keyed("cancel"))).cancelled);
+    deepEqual(await cluster.keys(), [lock.key]);
+  });
+}
+
 Deno.test("endless moves leave a full disk to renewals and deletes", long, async () => {
   using cluster = await LeaseCluster.open(alone);
   await cluster.ok("POST queue/q", "x".repeat(500_000));

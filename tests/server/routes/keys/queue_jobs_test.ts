@@ -476,3 +476,12 @@ Deno.test("an ID whose shard is unavailable fails only its own operation of a ba
   deepEqual(results.map(({ status }: { status: number }) => status), [503, 200, 200]);
   equal(await keyCount(h), 1);
 });
+
+Deno.test("the operations of a batch with jobs can be sent to another thread", async () => {
+  const h = harness();
+  const batch = h.database.batch.bind(h.database);
+  h.database.batch = (operations, options) => batch(structuredClone(operations), options);
+  const body = { operations: [enqueue("a"), enqueue("a"), enqueue(undefined)] };
+  const { results } = await json(h, "POST /v1/batch", { body });
+  deepEqual(results.map(({ added }: { added: boolean }) => added), [true, false, true]);
+});
