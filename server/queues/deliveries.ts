@@ -1,50 +1,23 @@
 /**
- * A delivery of a job: its lease, extensions, and its end by a release or an acknowledgement.
+ * A delivery of a job: its extensions, and its end by a release.
  *
  * @module
  */
-import type { Check, NewValue, RequestIdentity } from "../node/mod.ts";
-import type { QueueCounts } from "../telemetry/queue_counts.ts";
-import { recordKey } from "../wire/job_keys.ts";
+import type { NewValue, RequestIdentity } from "../node/mod.ts";
 import { queueReasonLengthMax, timeoutMsDefault } from "../wire/limits.ts";
-import {
-  deadFolder,
-  isDeadQueue,
-  itemName,
-  parseItemName,
-  pausesOf,
-  termsOf,
-} from "../wire/queue_item.ts";
-import { versionNever } from "../wire/times.ts";
+import { deadFolder, itemName, parseItemName, pausesOf, termsOf } from "../wire/queue_item.ts";
 import { deadTarget } from "./dead_letters.ts";
-import {
-  isExhausted,
-  type Job,
-  jobIdOf,
-  type Reading,
-  readJob,
-  readRecord,
-  withReason,
-  withRecord,
-} from "./jobs.ts";
+import { isExhausted, type Job, type Reading, readJob, withReason } from "./jobs.ts";
 import {
   choiceCountOf,
   inOwnShard,
   mayMoveWrapped,
   move,
-  ownCheckCount,
-  removalOf,
   type Target,
   trackedIdOf,
 } from "./moves.ts";
 import { requireLocal } from "./ownership.ts";
-import {
-  attemptOf,
-  type Committed,
-  type QueueStore,
-  remembering,
-  type Transaction,
-} from "./store.ts";
+import { attemptOf, type Committed, probeOf, type QueueStore } from "./store.ts";
 import { presentVersion } from "./time.ts";
 
 /** A job that a worker has for some time. */
@@ -60,15 +33,6 @@ export interface Delivery {
   /** Version from which on another worker may get it. */
   readonly until: number;
   readonly reason: string | undefined;
-}
-
-/** The terms of a lease. */
-export interface Lease {
-  readonly now: number;
-  readonly until: number;
-  /** The job's position among those that are leased together. They keep that order if their leases expire. */
-  readonly place: number;
-  readonly counts: QueueCounts;
 }
 
 /** A delivery that a worker names. */
@@ -90,28 +54,6 @@ export interface Release {
 
 /** A move of a held job, and the version that its worker is told. */
 type Plan = Target & { readonly told: number };
-
-/** Leases a job. Returns undefined if another node was faster, or the job was not to be delivered. */
-export async function lease(
-  store: QueueStore,
-  found: Job,
-  terms: Lease,
-): Promise<Delivery | undefined> {
-  const jobId = await trackedIdOf(store, found);
-  // Most jobs have no record before their first move. A check confirms that, and saves the read.
-  if (found.terms.jobId === undefined) {
-    const checks = jobId === undefined
-      ? []
-      : [{ key: recordKey(found.prefix, jobId, found.serial), version: null }];
-    const delivery = await deliver(store, found, { ...terms, jobId, checks });
-    if (delivery !== "recorded") return delivery;
-  }
-  const reading = readingOf(store);
-  const record = await readRecord(store, found, reading);
-  if (record !== undefined && await dropCopy(store, found, record.id)) return undefined;
-  const delivery = await deliver(store, withRecord(found, record), { ...terms, jobId, checks: [] });
-  return delivery === "recorded" ? undefined : delivery;
-}
 
 /** Extends a lease, which changes the ID. Returns undefined if the job is not the worker's any more. */
 export async function extend(
@@ -178,96 +120,6 @@ export async function giveBack(
   );
 }
 
-/** Reads the job whose item has a key. */
-export function readItem(
-  store: QueueStore,
-  key: string,
-  reading: Reading,
-): Promise<Job | undefined> {
-  const length = key.lastIndexOf("/") + 1;
-  return readJob(store, { prefix: key.slice(0, length), id: key.slice(length) }, reading);
-}
-
-/**
- * Returns the transaction that acknowledges an item with a record; undefined if deleting its key is enough. Both have
- * that key first, so a retry finds the result of either. After a failed check, delete the key: it was either gone or
- * patched.
- */
-export async function planAcknowledgement(
-  store: QueueStore,
-  key: string,
-  reading: Reading,
-): Promise<Transaction | undefined> {
-  const job = await readItem(store, key, reading);
-  if (job?.terms.jobId === undefined) return undefined;
-  const [first, ...others] = removalOf(job);
-  return {
-    kind: "transaction",
-    checks: [{ key, version: job.entry.version }],
-    mutations: [first, ...remembering(key, [1]), ...others],
-    reads: [],
-  };
-}
-
-/** Returns whether either form of an acknowledgement has deleted its item. A transaction says so with a number. */
-export function isAcknowledged({ deletedCount, numbers }: Committed): boolean {
-  return deletedCount > 0 || numbers !== undefined;
-}
-
-/** Returns `recorded` if the job's ID has a record after all. */
-async function deliver(
-  store: QueueStore,
-  job: Job,
-  { now, until, place, counts, jobId, checks }: Lease & {
-    readonly jobId: string | undefined;
-    readonly checks: readonly Check[];
-  },
-): Promise<Delivery | "recorded" | undefined> {
-  const { prefix, serial, value, tryCount: before } = job;
-  const terms = { ...job.terms, jobId };
-  const pausesMs = pausesOf(terms);
-  const isDead = before > pausesMs.length;
-  const tryCount = before + 1;
-  const due = leaseDue(until + (pausesMs[before] ?? 0) * 1_000) + place * slackOf(store);
-  const target = isDead
-    ? deadTarget(store, { prefix, terms }, now)
-    : inOwnShard(store, job, { prefix, due, tryCount, terms }, 1);
-  const result = await move(store, job, target, { checks });
-  if (result.outcome === "check_failed") {
-    return result.failedChecks.every((at) => at >= ownCheckCount) ? "recorded" : undefined;
-  }
-  if (isDead) return undefined;
-  counts.takeCount++;
-  if (before > 0) counts.retakeCount++;
-  if (before === pausesMs.length) counts.lastAttemptCount++;
-  counts.waitMs += (now - job.due) / 1_000;
-  const id = itemName({ due: target.due, serial, tryCount });
-  return { id, jobId, value, version: result.version, tryCount, until, reason: terms.reason };
-}
-
-/**
- * Deletes an item if the job's record names another item of the same job. Such a copy comes from writing an old key
- * back. Returns whether the item is not to be delivered.
- */
-async function dropCopy(store: QueueStore, job: Job, recordedId: string): Promise<boolean> {
-  if (recordedId === job.id || parseItemName(recordedId)?.serial !== job.serial) return false;
-  // Different dead jobs can share a given ID, and also a serial if an Idempotency-Key was used again.
-  if (isDeadQueue(job.prefix) && parseItemName(jobIdOf(job)) === undefined) return false;
-  const reading = readingOf(store);
-  const current = await readJob(store, { prefix: job.prefix, id: recordedId }, reading);
-  // The job may have moved on since its record was read.
-  if (current === undefined) return (await readRecord(store, job, reading))?.id !== recordedId;
-  const { key, version } = job.entry;
-  const result = await store.submit({
-    kind: "transaction",
-    checks: [{ key, version }, { key: current.entry.key, version: current.entry.version }],
-    mutations: [{ op: "delete", key }],
-    reads: [],
-  }, { purpose: "move" });
-  if (result.outcome === "committed" || result.outcome === "check_failed") return true;
-  throw store.errorOf(result, key);
-}
-
 /**
  * Moves the job that a worker names. A retry with the same identity no longer finds its key, so the remembered result
  * carries the numbers of the response.
@@ -321,12 +173,7 @@ async function recall(
   key: string,
   request: RequestIdentity,
 ): Promise<Committed | undefined> {
-  const probe: Transaction = {
-    kind: "transaction",
-    checks: [{ key, version: versionNever }],
-    mutations: [{ op: "delete", key }],
-    reads: [],
-  };
+  const probe = probeOf(key);
   let result = await store.submit(probe, { request, purpose: "move" });
   if (mayMoveWrapped(result)) {
     result = await store.submit(probe, { request: attemptOf(request, 1), purpose: "move" });
@@ -336,16 +183,18 @@ async function recall(
   return result;
 }
 
-function readingOf({ clock }: QueueStore): Reading {
+/** Returns the deadline of a read that belongs to a move. */
+export function readingOf({ clock }: QueueStore): Reading {
   return { deadlineMs: clock.monotonicMs() + timeoutMsDefault };
 }
 
 /** Returns the span of versions within which `inOwnShard` shifts a due time. */
-function slackOf(store: QueueStore): number {
+export function slackOf(store: QueueStore): number {
   return 2 * choiceCountOf(store);
 }
 
-function leaseDue(version: number): number {
+/** Rounds up to the even time of a leased item. */
+export function leaseDue(version: number): number {
   return version + version % 2;
 }
 

@@ -14,8 +14,9 @@ import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { queueItemCountMax, timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
 import { deadFolder, isDeadQueue, parseItemName } from "../wire/queue_item.ts";
 import { buryExpired } from "./dead_letters.ts";
-import { type Delivery, lease } from "./deliveries.ts";
+import type { Delivery } from "./deliveries.ts";
 import { type Job, jobOf } from "./jobs.ts";
+import { lease } from "./leasing.ts";
 import { isLocal } from "./ownership.ts";
 import { RemoteBacklog } from "./remote_backlog.ts";
 import { sweepRecords } from "./removal.ts";
@@ -46,6 +47,13 @@ export interface Taker {
   reject(error: unknown): void;
   /** Called instead if its deadline passes in line. Nothing was taken then. */
   expire(): void;
+}
+
+/** Consecutive workers with the same caller and lease duration, and their jobs. They can share transactions. */
+interface Party {
+  readonly takers: Taker[];
+  readonly jobs: Job[];
+  readonly firstPlace: number;
 }
 
 /** The state of a queue at one version. */
@@ -310,38 +318,46 @@ export class QueueLine {
       ? Math.max(version, await presentVersion(store, { prefix: this.#prefix, deadlineMs }))
       : version;
     this.#shedLate();
-    const shares: (readonly Job[])[] = [];
-    const places: number[] = [];
-    for (let at = 0; at < items.length && shares.length < this.#takers.length;) {
-      places.push(at);
-      shares.push(items.slice(at, at += this.#takers[shares.length].countMax));
+    let takerCount = 0;
+    const parties: Party[] = [];
+    for (let at = 0; at < items.length && takerCount < this.#takers.length;) {
+      const taker = this.#takers[takerCount++];
+      const jobs = items.slice(at, at + taker.countMax);
+      let party = parties.at(-1);
+      const [first] = party?.takers ?? [];
+      if (
+        party === undefined || first.store.caller !== taker.store.caller ||
+        first.heldMicros !== taker.heldMicros
+      ) {
+        parties.push(party = { takers: [], jobs: [], firstPlace: at });
+      }
+      party.takers.push(taker);
+      party.jobs.push(...jobs);
+      at += jobs.length;
     }
-    const takers = this.#takers.splice(0, shares.length);
-    const isServed = await Promise.all(
-      takers.map((taker, at) => this.#lease(shares[at], { taker, now, first: places[at] })),
-    );
-    const others = takers.filter((_, at) => !isServed[at]);
+    this.#takers.splice(0, takerCount);
+    const others = (await Promise.all(parties.map((party) => this.#lease(party, now)))).flat();
     this.#takers.unshift(...others);
     for (const taker of others) if (this.#gone.has(taker)) this.leave(taker);
     this.#shedLate();
   }
 
-  /** Returns false if the worker still waits: another node was faster, or the items had no attempts left. */
-  async #lease(
-    items: readonly Job[],
-    { taker, now, first }: { readonly taker: Taker; readonly now: number; readonly first: number },
-  ): Promise<boolean> {
-    const until = now + taker.heldMicros;
-    const counts = this.#counts;
-    const results = await Promise.allSettled(
-      items.map((job, at) => lease(taker.store, job, { now, until, counts, place: first + at })),
-    );
-    const taken = results.flatMap((one) => one.status === "fulfilled" && one.value || []);
-    const failure = results.find((one) => one.status === "rejected");
-    // A failure must not strand the items that were leased.
-    if (taken.length > 0) taker.resolve(taken);
-    else if (failure !== undefined) taker.reject(failure.reason);
-    return taken.length > 0 || failure !== undefined;
+  /** Returns the workers who still wait: another node was faster, or their items had no attempts left. */
+  async #lease({ takers, jobs, firstPlace }: Party, now: number): Promise<Taker[]> {
+    const [{ store, heldMicros }] = takers;
+    const terms = { now, until: now + heldMicros, counts: this.#counts, firstPlace };
+    const { deliveries, failures } = await lease(store, jobs, terms);
+    let end = 0;
+    return takers.filter((taker) => {
+      const start = end;
+      end += taker.countMax;
+      const taken = deliveries.slice(start, end).filter((one) => one !== undefined);
+      const failure = failures.slice(start, end).find((one) => one !== undefined);
+      // A failure must not strand the items that were leased.
+      if (taken.length > 0) taker.resolve(taken);
+      else if (failure !== undefined) taker.reject(failure.reason);
+      return taken.length === 0 && failure === undefined;
+    });
   }
 
   /** Waits until something may be due, or another worker comes. */

@@ -4,16 +4,15 @@
  *
  * @module
  */
-export { adopt, isItemId } from "./adoption.ts";
-export { buryAround, redrive } from "./dead_letters.ts";
 export {
-  type Delivery,
-  extend,
-  giveBack,
+  acknowledgeTogether,
   isAcknowledged,
   planAcknowledgement,
-  release,
-} from "./deliveries.ts";
+  recallTogether,
+} from "./acknowledgement.ts";
+export { adopt, isItemId } from "./adoption.ts";
+export { buryAround, redrive } from "./dead_letters.ts";
+export { type Delivery, extend, giveBack, release } from "./deliveries.ts";
 export { oldestAgeMs, peek, QueueDepths } from "./depth.ts";
 export {
   clearStaleRecord,

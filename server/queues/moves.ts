@@ -117,13 +117,12 @@ export async function move(
   target: Target,
   options: MoveOptions = {},
 ): Promise<Moved> {
-  const { key, version } = job.entry;
+  const { key } = job.entry;
   const { request, numbers = [], checks = [], isMaintenance } = options;
-  const newKey = target.prefix + itemName({ ...target, serial: job.serial });
   const run = (attempt: number, [first, ...others]: readonly Mutation[]): Promise<CommandResult> =>
     store.submit({
       kind: "transaction",
-      checks: [{ key, version }, { key: newKey, version: null }, ...checks],
+      checks: [...checksOf(job, target), ...checks],
       mutations: [first, ...request === undefined ? [] : remembering(key, numbers), ...others],
       reads: [],
     }, { request: attemptOf(request, attempt), purpose: isMaintenance ? "maintenance" : "move" });
@@ -140,6 +139,23 @@ export async function move(
   throw store.errorOf(result, key);
 }
 
+/** Moves several jobs, all or none. */
+export function moveTogether(
+  store: QueueStore,
+  moves: readonly {
+    readonly job: Job;
+    readonly target: Target;
+    readonly checks: readonly Check[];
+  }[],
+): Promise<CommandResult> {
+  const [checks, mutations]: [Check[], Mutation[]] = [[], []];
+  for (const { job, target, checks: more } of moves) {
+    checks.push(...checksOf(job, target), ...more);
+    mutations.push(...renaming(store, job, target, false));
+  }
+  return store.submit({ kind: "transaction", checks, mutations, reads: [] }, { purpose: "move" });
+}
+
 /** Returns whether {@linkcode move} makes a second attempt after a result. */
 export function mayMoveWrapped({ outcome }: CommandResult): boolean {
   return outcome === "not_unique" || outcome === "refused";
@@ -150,9 +166,17 @@ function hasMarker(job: Pick<Job, "tryCount" | "terms">): boolean {
   return job.terms.undelivered.length === 0 && isExhausted(job);
 }
 
+function checksOf(
+  { entry: { key, version }, serial }: Job,
+  { prefix, due, tryCount }: Target,
+): Check[] {
+  const newKey = prefix + itemName({ due, serial, tryCount });
+  return [{ key, version }, { key: newKey, version: null }];
+}
+
 function renaming(store: QueueStore, job: Job, target: Target, isWrapped: boolean): Mutation[] {
-  const { prefix, terms } = target;
-  const id = itemName({ ...target, serial: job.serial });
+  const { prefix, due, tryCount, terms } = target;
+  const id = itemName({ due, serial: job.serial, tryCount });
   const { value, jobId } = fitted(store, job.value, { terms, isWrapped });
   const item: Mutation = { op: "set", key: prefix + id, value };
   if (jobId === undefined) return [...removalOf(job), item];

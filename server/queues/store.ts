@@ -14,6 +14,7 @@ import type {
   Watch,
   WatchRequest,
 } from "../node/mod.ts";
+import { versionNever } from "../wire/times.ts";
 
 /** Every change of a job is one of these. */
 export type Transaction = Extract<Command, { readonly kind: "transaction" }>;
@@ -47,6 +48,8 @@ export interface QueueStore {
   readonly valueSizeBytesMax: number;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
+  /** The same object for all stores that have the same permissions and write under the same name. */
+  readonly caller: object;
   /** Names the caller in the list of snapshots. */
   readonly owner: string;
   /** Returns whether jobs may be stored with IDs. They may not while a member runs an older release. */
@@ -72,6 +75,16 @@ export function attemptOf(
   id[8] ^= attempt;
   id[9] ^= attempt >>> 8;
   return { id, fingerprint: request.fingerprint };
+}
+
+/** Returns a transaction that cannot commit. With an identity, it returns the result that is remembered beside a key. */
+export function probeOf(key: string): Transaction {
+  return {
+    kind: "transaction",
+    checks: [{ key, version: versionNever }],
+    mutations: [{ op: "delete", key }],
+    reads: [],
+  };
 }
 
 /** Returns a key that depends only on the request. A request is remembered beside its first key, which is then this. */

@@ -21,7 +21,7 @@ import {
 } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { versionNever } from "../wire/times.ts";
-import { readItem } from "./deliveries.ts";
+import { readItem } from "./acknowledgement.ts";
 import {
   type Enqueued,
   firstSerialOf,

@@ -96,8 +96,8 @@ export const apiBugs: readonly PlantedBug[] = [
   },
   {
     name: "an item that fails comes again without a pause",
-    file: "server/queues/deliveries.ts",
-    find: "until + (pausesMs[before] ?? 0) * 1_000",
+    file: "server/queues/leasing.ts",
+    find: "until + (pausesMs[tryCount] ?? 0) * 1_000",
     replace: "until",
     tests: line,
   },

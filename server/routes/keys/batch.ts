@@ -61,6 +61,7 @@ import {
   queueResultOf,
   settleQueueResults,
 } from "./queue_batch.ts";
+import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
 import { type Enqueue, enqueueSchema, readEnqueue } from "./queue_enqueue.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 
@@ -124,6 +125,9 @@ export const batchRoutes: readonly Route[] = [route({
       clock,
     );
     const hasQueues = given.some(isOfQueue);
+    const ackedKeys = hasQueues ? acknowledgedKeysOf(given) : undefined;
+    const together = ackedKeys && await runTogether(exchange, ackedKeys, request);
+    if (together !== undefined) return answerUnlessMismatch(exchange, given as Asked, together);
     const asked = hasQueues ? await planQueueOperations(exchange, given, request) : given as Asked;
     const operations = asked.filter(isOperation);
     await warnOfJsonAsText(exchange, operations);
@@ -154,14 +158,11 @@ export const batchRoutes: readonly Route[] = [route({
         });
         // Others may have taken the room meanwhile.
         if (count > 0 && count === operations.length) exchange.resources.admitAnswer();
-        // Then nothing has run.
-        if (results.length > 0 && results.every(isMismatch)) {
-          throw refusalOf({ outcome: "request_mismatch" });
-        }
-        const settled = hasQueues
-          ? await settleQueueResults(exchange, operations, results)
-          : results;
-        return answerResults(exchange, asked, settled);
+        if (!hasQueues) return answerUnlessMismatch(exchange, asked, results);
+        const settled = await settleQueueResults(exchange, operations, results);
+        const final = ackedKeys &&
+          await orEarlierResults(exchange, ackedKeys, { request, results: settled });
+        return answerUnlessMismatch(exchange, asked, final ?? settled);
       },
     );
   },
@@ -200,6 +201,18 @@ function isOperation<One>(one: One | RequestError): one is One {
 
 function isMismatch(result: BatchOperationResult): boolean {
   return result.kind === "write" && result.result.outcome === "request_mismatch";
+}
+
+function answerUnlessMismatch(
+  exchange: Exchange,
+  asked: Asked,
+  results: readonly BatchOperationResult[],
+): Response | Promise<Response> {
+  // Then nothing has run.
+  if (results.length > 0 && results.every(isMismatch)) {
+    throw refusalOf({ outcome: "request_mismatch" });
+  }
+  return answerResults(exchange, asked, results);
 }
 
 /** @param results One for each operation that could be read. */

@@ -150,7 +150,8 @@ export function queueResultOf(operation: BatchOperation, result: Committed | Unc
   return enqueuedFields("duplicate" in result ? result.duplicate : plan.outcomeOf(result));
 }
 
-function isAcknowledgement(given: Given): given is BatchOperation {
+/** Returns whether an operation is the unconditional delete of an item. */
+export function isAcknowledgement(given: Given): given is BatchOperation {
   return "op" in given && traitsOf(given)?.writes === "tombstone" && isItemKey(given.key) &&
     !("condition" in given && given.condition !== undefined);
 }

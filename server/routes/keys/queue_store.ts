@@ -27,6 +27,7 @@ export function storeOf(exchange: Exchange): QueueStore {
     shardMap: cluster.shardMap,
     valueSizeBytesMax,
     deadlineMs: exchange.deadlineMs,
+    caller,
     owner: exchange.owner,
     enableJobIds: () => tryJobIds(context),
     mayWrite: (key) => caller.rights.has("write", key),

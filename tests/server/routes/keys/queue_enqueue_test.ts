@@ -132,3 +132,38 @@ Deno.test("a delete in a batch acknowledges a job with its record, and a retry s
   deepEqual(await added(), [true, false]);
   equal((await json(b, "GET /v1/kv?count_only")).count, 0);
 });
+
+Deno.test("acknowledgements that share a transaction give a retry the same results", async () => {
+  await using cluster = await unplacedCluster();
+  const { node: { database }, clock } = cluster.member("b");
+  const fetch = fetchOf(cluster, { database, clock });
+  const b: Pick<Harness, "send"> = {
+    send: (method, path, init) =>
+      cluster.world.scheduler.until(fetch(`http://127.0.0.1${path}`, { ...init, method })),
+  };
+  const mutations = [1, 2, 3, 4].map((value) => enqueue(value, { queue: "{q}", attempts: 1 }));
+  await json(b, "POST /v1/txn", { body: { mutations } });
+  const { items } = await json(b, "POST /v1/queue/%7Bq%7D/take?limit=4");
+  const acknowledge = async (places: number[], key: string) => {
+    const operations = places.map((at) => ({ op: "delete", key: `{q}/${items[at].id}` }));
+    return (await json(b, "POST /v1/batch", { body: { operations }, key })).results as {
+      deleted: boolean;
+      versionstamp: string;
+    }[];
+  };
+  const first = await acknowledge([0, 1], "a");
+  deepEqual(first, [{ ...first[1], deleted: true }, first[0]]);
+  deepEqual(await acknowledge([0, 1], "a"), first);
+  for (
+    const [places, key, expected] of [[[0, 1], "b", "false,false"], [
+      [1, 2, 3],
+      "c",
+      "false,true,true",
+    ]] as const
+  ) {
+    for (const _ of [1, 2]) {
+      equal((await acknowledge([...places], key)).map(({ deleted }) => deleted).join(), expected);
+    }
+  }
+  equal((await json(b, "GET /v1/kv?count_only")).count, 0);
+});

@@ -207,7 +207,10 @@ Deno.test("a redrive restores the attempts and the order, and stops at items tha
   const h = harness();
   const failAll = async () => {
     const items = await takeAll(h);
-    for (const { id } of items) equal((await release(h, { id, reason: "no" })).dead, true);
+    for (const { id } of items) {
+      h.clock.advance(1);
+      equal((await release(h, { id, reason: "no" })).dead, true);
+    }
     return items.map(({ value, tries }) => value + tries).join(" ");
   };
   for (const value of "abcd") await add(h, value, "?attempts=1");
