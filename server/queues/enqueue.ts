@@ -117,7 +117,8 @@ export function serialAt(first: number, at: number): number {
 
 /** Returns the name of a new item. */
 export function newItemName(due: number, serial: number): string {
-  return itemName({ due, serial: (serial >>> 0).toString(16).padStart(8, "0"), tryCount: 0 });
+  const half = (bits: number): string => (bits & 0xffff).toString(16).padStart(4, "0");
+  return itemName({ due, serial: half(serial >>> 16) + half(serial), tryCount: 0 });
 }
 
 /** Returns what to add to the serial of a job with a given ID, so that its item and its record share a shard. */

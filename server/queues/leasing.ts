@@ -46,6 +46,7 @@ interface Grant {
   readonly checks: readonly Check[];
 }
 
+const copyMicrosMin = 1_000_000;
 const groupCountMax = 128;
 const groupSizeBytesMax = 131_072;
 
@@ -96,9 +97,10 @@ function grantOf(
   const target = tryCount > pausesMs.length
     ? deadTarget(store, { prefix, terms }, now)
     : inOwnShard(store, job, { prefix, due, tryCount: tryCount + 1, terms }, 1);
-  // Most jobs have no record before their first move. A check confirms that, and saves the read.
-  const isFirstMove = jobId !== undefined && job.terms.jobId === undefined;
-  const checks = isFirstMove ? [{ key: recordKey(prefix, jobId, serial), version: null }] : [];
+  // A job has no record before its first move, unless this item is a copy. That is written well after it was due.
+  const mayBeCopy = jobId !== undefined && job.terms.jobId === undefined &&
+    job.entry.version > job.due + copyMicrosMin;
+  const checks = mayBeCopy ? [{ key: recordKey(prefix, jobId, serial), version: null }] : [];
   return { job, place, target, checks };
 }
 

@@ -12,8 +12,9 @@
  *
  * @module
  */
+import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { KeyRange, NewValue } from "../node/mod.ts";
-import { isDeadQueue, jobIdToken, parseItemName } from "./queue_item.ts";
+import { isDeadQueue, isItemName, jobIdToken } from "./queue_item.ts";
 
 /** The content of a job's record. */
 export interface JobRecord {
@@ -35,7 +36,7 @@ const decoder = new TextDecoder();
 
 /** Returns the key of a job's record. @param serial Without it, the prefix of the records of dead jobs with that ID. */
 export function recordKey(prefix: string, jobId: string, serial = ""): string {
-  const tag = parseItemName(jobId) === undefined ? jobIdToken(jobId) : prefix + jobId;
+  const tag = isItemName(jobId) ? prefix + jobId : jobIdToken(jobId);
   return `${prefix}0~{${tag}}${isDeadQueue(prefix) ? serial : ""}`;
 }
 
@@ -65,7 +66,10 @@ export const markerValue: NewValue = { bytes: new Uint8Array(0), contentType: re
 
 /** Returns a record as it is stored. */
 export function recordValue(record: JobRecord): NewValue {
-  return { bytes: encoder.encode(JSON.stringify(record)), contentType: recordType };
+  const bytes = record.reason === undefined
+    ? latin1Bytes(`{"id":"${record.id}"}`)
+    : encoder.encode(JSON.stringify(record));
+  return { bytes, contentType: recordType };
 }
 
 /** Returns the content of a record; undefined for any other value. */
@@ -73,7 +77,7 @@ export function parseRecord({ bytes, contentType }: NewValue): JobRecord | undef
   if (contentType !== recordType) return undefined;
   try {
     const { id, reason } = JSON.parse(decoder.decode(bytes)) ?? {};
-    if (typeof id !== "string" || parseItemName(id) === undefined) return undefined;
+    if (typeof id !== "string" || !isItemName(id)) return undefined;
     return typeof reason === "string" ? { id, reason } : { id };
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;

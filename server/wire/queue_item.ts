@@ -90,8 +90,10 @@ export const termsDefault: ItemTerms = {
 
 /** Returns the name of an item. */
 export function itemName({ due, serial, tryCount }: ItemName): string {
-  const digits = due.toString(16).padStart(16, "0");
-  return `${digits}-${serial}-${String(tryCount).padStart(2, "0")}`;
+  // Small integers are formatted much faster.
+  const high = (due / 0x1000_0000 | 0).toString(16).padStart(9, "0");
+  const low = (due % 0x1000_0000 | 0).toString(16).padStart(7, "0");
+  return `${high}${low}-${serial}-${String(tryCount).padStart(2, "0")}`;
 }
 
 /** Returns the parts of a name; undefined for any other text. */
@@ -104,6 +106,11 @@ export function parseItemName(text: string): ItemName | undefined {
 /** Tells whether a prefix is that of a dead-letter queue. */
 export function isDeadQueue(prefix: string): boolean {
   return prefix.endsWith("/dead/");
+}
+
+/** Tells whether a text is the name of an item. */
+export function isItemName(text: string): boolean {
+  return namePattern.test(text);
 }
 
 /** Tells whether a key ends in the name of an item. */

@@ -59,6 +59,7 @@ const contentTypes: readonly string[] = [
 ];
 const codes = new Map(contentTypes.map((name, code) => [name, code]));
 const codeExplicit = 0;
+const asciiText = /^[\x20-\x7e]*$/;
 const codeMask = 0x3f;
 const codeExtended = 63;
 const fieldLease = 0x4c;
@@ -123,7 +124,10 @@ export function encodeHead(out: ByteWriter, head: EnvelopeHead): void {
     out.latin1Prefixed(lease);
     out.u8(code);
   }
-  if (code === codeExplicit) out.bytesPrefixed(new TextEncoder().encode(contentType));
+  if (code !== codeExplicit) return;
+  // Every running job has such a type, and the encoder is slow for short texts.
+  if (asciiText.test(contentType)) out.latin1Prefixed(contentType);
+  else out.bytesPrefixed(new TextEncoder().encode(contentType));
 }
 
 /** Kept for all calls: the first view of a new small array takes as long as the rest of a put's encoding. */
@@ -158,7 +162,7 @@ export function valueContentType(source: Uint8Array, start: number, end: number)
   if (isExtended(source[start])) return extendedHead(source, position, end).contentType;
   const code = checkedCode(source[start]);
   if (code !== codeExplicit) return contentTypes[code];
-  return new TextDecoder().decode(new ByteReader(source, position, end).bytesPrefixed());
+  return decodeType(new ByteReader(source, position, end));
 }
 
 /** Returns the expiry of the envelope [start, end) of `source`; `Infinity` if it has none. */
@@ -281,9 +285,7 @@ function extendedHead(
   }
   const lease = reader.latin1Prefixed();
   const code = checkedCode(reader.u8());
-  const contentType = code === codeExplicit
-    ? new TextDecoder().decode(reader.bytesPrefixed())
-    : contentTypes[code];
+  const contentType = code === codeExplicit ? decodeType(reader) : contentTypes[code];
   return { lease, contentType, bodyStart: reader.position };
 }
 
@@ -372,4 +374,10 @@ export function writerNames(writer: string): WriterNames {
     : { node: who.slice(0, slash), token: who.slice(slash + 1) };
   if (cluster !== undefined) return { ...names, ...label !== "" && { label }, cluster };
   return label === undefined ? names : { ...names, label };
+}
+
+/** Reads a content type that is stored in full. Nearly all are ASCII, and need no decoder. */
+function decodeType(reader: ByteReader): string {
+  const text = reader.latin1Prefixed();
+  return asciiText.test(text) ? text : new TextDecoder().decode(latin1Bytes(text));
 }

@@ -319,6 +319,7 @@ Deno.test("an old key that is written back does not double its job", async () =>
   const h = harness();
   const id = await add(h, "a");
   const item = await take(h);
+  h.clock.advance(2_000);
   await h.send("PUT", `/v1/kv/jobs/${id}`, { body: "a" });
   deepEqual([await take(h), await end(h, item?.id), await keyCount(h)], [undefined, true, 0]);
 });
