@@ -12,6 +12,7 @@ import {
   ShardError,
   traitsOf,
 } from "../../node/mod.ts";
+import { submit } from "../../access/gate.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import {
   anchorOf,
@@ -120,9 +121,7 @@ export function settleQueueResults(
     if (!isOpen) return one;
     try {
       if (plan === undefined) {
-        const { caller: { id: writer }, context: { database }, deadlineMs } = exchange;
-        const result = await database.run({ kind: "delete", key }, { deadlineMs, writer });
-        return { kind: "write", result };
+        return { kind: "write", result: await submit(exchange, { kind: "delete", key }) };
       }
       const reading = { deadlineMs: exchange.deadlineMs };
       const duplicate =

@@ -87,6 +87,8 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["POST", "PUT", "DELETE"].map((method) => `${method} /v1/queue/{queue}`),
     ...["POST /v1/queue/{queue}/take", "GET /v1/queue/{queue}", "GET /v1/queues"],
     ...["POST /v1/queues/{queue}/release", "POST /v1/queues/{queue}/redrive"],
+    ...["POST /v1/queues/{queue}/purge", "POST /v1/queues/{queue}/adopt"],
+    ...["GET /v1/queues/{queue}/jobs/{jobId}", "DELETE /v1/queues/{queue}/jobs/{jobId}"],
     ...["POST /v1/leases", "GET /v1/leases"],
     ...["GET", "PUT", "DELETE"].map((method) => `${method} /v1/leases/{id}`),
     "GET /v1/admin/quotas",
@@ -366,8 +368,8 @@ Deno.test("an item whose keys its worker may not write goes to the dead ones", a
   equal((await send("PUT", `/v1/queue/shop/jobs/${id}?for=1s`)).status, 200);
   h.clock.advance(2_000);
   equal((await send("POST", "/v1/queue/shop/jobs/take")).status, 204);
-  const found = (await keys()).map((key) => key.replace(/[^/]{28}$/, ""));
-  deepEqual(found, ["news/1", "secret/1", "shop/1", "shop/jobs/dead/"]);
+  const found = (await keys()).map((key) => key.slice(0, 17));
+  deepEqual(found, ["news/1", "secret/1", "shop/1", "shop/jobs/dead/00", "shop/jobs/dead/0~"]);
 });
 
 // Guarantee: SEC-1
@@ -522,4 +524,26 @@ Deno.test("a tenant uses the command line and Deno KV through a router, and sees
       );
     }, { ...member, name: "router", role: "router", join });
   }, member);
+});
+
+// Guarantee: SEC-1
+Deno.test("the routes of jobs need a permission on their queue", async () => {
+  const { send, asRoot } = await tenancy({ "shop/": "write", "news/": "read" });
+  const statuses = async (queue: string) => {
+    await asRoot("POST", `/v1/queue/${queue}?job_id=a`, "job");
+    const id = "0006639c134632d2-3c58b014-01";
+    const responses = [
+      await send("GET", `/v1/queues/${queue}/jobs/a`),
+      await send("DELETE", `/v1/queues/${queue}/jobs/a`),
+      await send("POST", `/v1/queues/${queue}/purge`),
+      await send("POST", "/v1/txn", { mutations: [{ op: "ack", queue, id }] }),
+    ];
+    return responses.map(({ status }) => status);
+  };
+  deepEqual(await statuses("shop/jobs"), [200, 200, 200, 409]);
+  deepEqual(await statuses("news/jobs"), [200, 403, 403, 403]);
+  deepEqual(await statuses("secret/jobs"), [403, 403, 403, 403]);
+  for (const queue of ["news/jobs", "secret/jobs"]) {
+    equal((await send("POST", `/v1/queues/${queue}/adopt?from=east`)).status, 403);
+  }
 });
