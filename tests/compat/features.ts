@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { until, untilHolds } from "../cluster/cluster_life.ts";
 
 /** The generated IDs of one set of features. */
@@ -190,7 +190,8 @@ async function checkJobs(call: Call, { jobs }: FeatureIds): Promise<void> {
   deepEqual([retried.value, retried.tries, retried.reason], ["retried", 2, "failed"]);
   await call("POST queues/~retried/release", { id: retried.id, delay: "0s" });
   // The third of its three attempts.
-  match((await take("retried")).id, /^dead\//);
+  const last = await take("retried");
+  equal((await call("POST queues/~retried/release", { id: last.id })).dead, true);
 
   for (const name of ["running", "last"] as const) {
     const { id } = await call(`PUT queue/~${name}/${jobs[name]}`);
