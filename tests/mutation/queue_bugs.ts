@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const workload = { tests: ["tests/sim/cluster/workloads_test.ts"], filter: "Queues" };
+const jobs = ["tests/server/routes/keys/queue_jobs_test.ts"];
 
 /** Every one of them. */
 export const queueBugs: readonly PlantedBug[] = [
@@ -14,35 +14,35 @@ export const queueBugs: readonly PlantedBug[] = [
     file: "server/queues/transaction.ts",
     find: "version: version ?? versionNever }",
     replace: "version: version ?? null }",
-    ...workload,
+    tests: jobs,
   },
   {
     name: "queues: an enqueue does not check that its job ID is free",
     file: "server/queues/enqueue.ts",
     find: "[...free, ...vacancyOf(prefix, jobId, null)]",
     replace: "free",
-    ...workload,
+    tests: jobs,
   },
   {
     name: "queues: a removed job leaves its record behind",
     file: "server/queues/moves.ts",
     find: 'if (key !== keptKey) mutations.push({ op: "delete", key });',
     replace: "",
-    ...workload,
+    tests: jobs,
   },
   {
     name: "queues: an interrupted release uses an attempt",
     file: "server/queues/deliveries.ts",
     find: "isInterrupted ? Math.max(0, usedCount - 1) : usedCount",
     replace: "usedCount",
-    ...workload,
+    tests: jobs,
   },
   {
     name: "queues: a purge of waiting jobs removes running ones",
     file: "server/queues/removal.ts",
     find: " && !isLeased(prefix, job, now)",
     replace: "",
-    tests: ["tests/server/routes/keys/queue_jobs_test.ts"],
+    tests: jobs,
     filter: "neither a purge",
   },
 ];
