@@ -16,6 +16,7 @@
  */
 import { atomicOver } from "./atomic.ts";
 import { CallQueue } from "./call_queue.ts";
+import { abortWorkers } from "./queue_worker.ts";
 import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
@@ -60,6 +61,8 @@ export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
 export { Liveness, SilenceError, type SilenceLimits, type SilenceWatch } from "./liveness.ts";
 export { awaitedLockOf } from "./lock_queue.ts";
 export type {
+  Acknowledges,
+  AddedJob,
   AddOptions,
   ArithmeticOptions,
   Atomic,
@@ -87,6 +90,8 @@ export type {
   Index,
   Input,
   Job,
+  JobState,
+  JobStatus,
   Key,
   KeyOf,
   Keys,
@@ -102,6 +107,7 @@ export type {
   Page,
   PatchOperation,
   Plan,
+  Purging,
   Queue,
   QueueItem,
   QueueStats,
@@ -227,8 +233,10 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return holdLock(db, connection, { name, run, options });
     },
     async [Symbol.asyncDispose]() {
+      const closed = new AnkyloError("invalid", "Cannot call a closed client");
+      abortWorkers(connection, closed);
       while (!queue.isIdle || connection.callCount > 0) await pauseBefore(0);
-      connection.closing.abort(new AnkyloError("invalid", "Cannot call a closed client"));
+      connection.closing.abort(closed);
       await connection.search;
     },
   };
