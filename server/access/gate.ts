@@ -53,8 +53,9 @@ export function submit(
   return running.then((result) => {
     if (result.outcome === "condition_failed") exchange.failedChecks(footprint(command).reads);
     if (result.outcome === "check_failed" && "checks" in command) {
+      // A retry can have fewer checks than the command whose result it gets.
       exchange.failedChecks(
-        result.failedChecks.map((at) => command.checks[at])
+        result.failedChecks.flatMap((at) => command.checks[at] ?? [])
           .map((check) => "key" in check ? check.key : check.range.start ?? ""),
       );
     }

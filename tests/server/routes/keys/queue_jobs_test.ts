@@ -494,3 +494,21 @@ Deno.test("a take that loses one job to another node still gets the others", asy
   deepEqual((await takeAll(h)).map(({ value }) => value), ["a", "c"]);
   deepEqual([await depth(h), await keyCount(h)], [[0, 0, 2, 0], 4]);
 });
+
+Deno.test("a retry with fewer checks than its failed first attempt gets the same refusal", async () => {
+  const h = harness();
+  await add(h, "a");
+  const id = (await take(h))?.id;
+  const run = h.database.run.bind(h.database);
+  // Another item takes the new name, so that the move's second check fails.
+  h.database.run = async (command, options) => {
+    h.database.run = run;
+    ok(command.kind === "transaction" && "key" in command.checks[1]);
+    await commit(h, [{ op: "set", key: command.checks[1].key, value: 1 }]);
+    await end(h, id);
+    return run(command, options);
+  };
+  for (const _ of [1, 2]) {
+    await problem(await post(h, "/v1/queues/jobs/release", { id }, "once"), 404, "not_found");
+  }
+});
