@@ -232,5 +232,27 @@ Deno.test({
       await scheduler.until(strandOracle(nemesis), 30_000);
     }
     deepEqual(notes.wrongs, []);
+    ok(members.every(({ quorumSuspendedMs }) => quorumSuspendedMs === 0));
+  },
+});
+
+Deno.test({
+  name: "stranding two of three voters beside reserves counts as lost cluster time",
+  ignore: !isLongRun,
+  async fn() {
+    const zones = ["a", "b", "c", "a", "a"];
+    using cluster = await ExpiringCluster.open({
+      roles: Array(5).fill("data"),
+      shardCount: 3,
+      zones,
+    });
+    const { scheduler, members, nemesis } = cluster;
+    const suspended = () => members.filter(({ quorumSuspendedMs }) => quorumSuspendedMs > 0);
+    for (let count = 0; count < 8 && suspended().length === 0; count++) {
+      await cluster.settle();
+      await cluster.write(members[0], 30_000);
+      await scheduler.until(strandOracle(nemesis), 30_000);
+    }
+    equal(suspended().length, 2);
   },
 });
