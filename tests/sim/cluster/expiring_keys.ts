@@ -46,7 +46,6 @@ export async function runExpiringKeys(stage: ClusterStage): Promise<void> {
 class ExpiringKeys {
   readonly #stage: ClusterStage;
   #clockErrorMsMax = 0;
-  #quorumSuspendedMs = 0;
 
   constructor(stage: ClusterStage) {
     this.#stage = stage;
@@ -126,15 +125,12 @@ class ExpiringKeys {
   /** Returns how early a key may expire because of the clocks. Their errors outlast the faults that caused them. */
   #toleranceMs(): number {
     let drift = 0;
-    for (const member of this.#stage.members()) {
-      const { clockErrorMsMax, quorumSuspendedMs, setting: { rate } } = member;
-      this.#quorumSuspendedMs = Math.max(this.#quorumSuspendedMs, quorumSuspendedMs);
+    for (const { clockErrorMsMax, setting: { rate } } of this.#stage.members()) {
       this.#clockErrorMsMax = Math.max(this.#clockErrorMsMax, clockErrorMsMax);
       drift = Math.max(drift, Math.abs(rate - 1));
     }
     // A key may be written by a clock that is behind, and expire by one that is ahead.
     const errorMs = Math.min(2 * this.#clockErrorMsMax, versionsAheadMsMax);
-    // A suspended majority stays behind the other voters, and may later leap to their time. No bound applies to that.
-    return roundingMs + errorMs + this.#quorumSuspendedMs + drift * roundTripMsMax;
+    return roundingMs + errorMs + drift * roundTripMsMax;
   }
 }

@@ -232,27 +232,31 @@ Deno.test({
       await scheduler.until(strandOracle(nemesis), 30_000);
     }
     deepEqual(notes.wrongs, []);
-    ok(members.every(({ quorumSuspendedMs }) => quorumSuspendedMs === 0));
   },
 });
 
 Deno.test({
-  name: "stranding two of three voters beside reserves counts as lost cluster time",
+  name: "stranding the oracle beside reserves leaves a majority of the votes running",
   ignore: !isLongRun,
   async fn() {
     const zones = ["a", "b", "c", "a", "a"];
-    using cluster = await ExpiringCluster.open({
-      roles: Array(5).fill("data"),
-      shardCount: 3,
-      zones,
-    });
-    const { scheduler, members, nemesis } = cluster;
-    const suspended = () => members.filter(({ quorumSuspendedMs }) => quorumSuspendedMs > 0);
-    for (let count = 0; count < 8 && suspended().length === 0; count++) {
+    const roles = Array(5).fill("data");
+    using cluster = await ExpiringCluster.open({ roles, shardCount: 3, zones });
+    const { scheduler, members, nemesis, notes } = cluster;
+    let strandedCount = 0;
+    for (let count = 0; count < 6; count++) {
       await cluster.settle();
       await cluster.write(members[0], 30_000);
+      const view = await scheduler.until(members[0].node!.cluster.view(members[0].deadline(3_000)));
+      const voters = view.members.filter(({ isReserve }) => isReserve !== true);
+      equal(voters.length, 3);
+      const errorsMs = new Map(members.map((member) => [member.name, member.clockErrorMsMax]));
       await scheduler.until(strandOracle(nemesis), 30_000);
+      const suspended = members.filter((one) => one.clockErrorMsMax > errorsMs.get(one.name)!);
+      if (suspended.length === 2) strandedCount++;
+      ok(voters.filter(({ name }) => suspended.some((one) => one.name === name)).length <= 1);
     }
-    equal(suspended().length, 2);
+    ok(strandedCount > 0);
+    deepEqual(notes.wrongs, []);
   },
 });

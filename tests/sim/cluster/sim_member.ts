@@ -118,8 +118,6 @@ export class SimMember {
   segmentSizeBytesMax = 0;
   /** Largest error that its clocks have had: an offset of the wall clock, or time lost in suspensions. */
   clockErrorMsMax = 0;
-  /** Total time for which it was suspended while the running voters were no majority. Cluster time loses that much. */
-  quorumSuspendedMs = 0;
   /** Number of starts. */
   startCount = 0;
   /** Raft snapshots that it has installed. The count of its node falls when a shard goes. */

@@ -18,7 +18,6 @@
  * - If all clocks jump or some drift, expiry times and version ages are not checked.
  * - Clock errors widen the tolerance for early expiry. The signals of lock holders are not checked during a clock
  *   fault, or for 10 s afterwards.
- * - If the oracle is stranded with a majority of the voters, the suspension widens that tolerance too.
  * - If the release of a Raft snapshot is lost, logs may exceed their bound until that snapshot expires.
  * - A Raft snapshot, or a leader that never learns of a snapshot pin, may end the pin. Its reads
  *   are still checked.

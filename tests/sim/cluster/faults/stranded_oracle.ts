@@ -29,7 +29,7 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   for (let count = 0; count < attemptCountMax && !canEndorse(oracleOf(stage)); count++) {
     await transferGroup(stage, metaGroupId);
   }
-  const { minority, leavesQuorum } = await drawMinority(stage);
+  const minority = await drawMinority(stage);
   const writers = members.filter((one) => !minority.includes(one) && one.node?.cluster.holdsData);
   const reader = minority.at(-1);
   if (reader === undefined || writers.length === 0) return;
@@ -44,7 +44,6 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
 
   cut(stage, minority);
   for (const member of minority) member.suspend();
-  const suspendedAtMs = scheduler.nowMs;
   const written = new Set<string>();
   for (let count = 0; count < attemptCountMax && written.size === 0; count++) {
     const writer = writers[random.below(writers.length)];
@@ -57,10 +56,7 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   }
   // A shorter suspension would not be noticed, and the lease could outlive it.
   await sleepExactly(stage, 200);
-  for (const member of minority) {
-    member.resume();
-    if (!leavesQuorum) member.quorumSuspendedMs += scheduler.nowMs - suspendedAtMs;
-  }
+  for (const member of minority) member.resume();
   await sleepExactly(stage, 1 + random.below(20));
 
   const expected = new Set(written);
@@ -75,28 +71,22 @@ export async function strandOracle(stage: ClusterNemesis): Promise<void> {
   }
 }
 
-/**
- * Returns the oracle and, if the other voters are still a majority, one follower. Empty if the oracle is unknown.
- * Reserves count as voters here, but have no vote: `leavesQuorum` tells whether a majority of the votes remains.
- */
-async function drawMinority(
-  stage: ClusterNemesis,
-): Promise<{ minority: SimMember[]; leavesQuorum: boolean }> {
+/** Returns the oracle and, if the other voters are still a majority, one follower. Empty if the oracle is unknown. */
+async function drawMinority(stage: ClusterNemesis): Promise<SimMember[]> {
   const { members, random } = stage;
   const oracle = oracleOf(stage);
   const asking = oracle?.node?.cluster.view(oracle.deadline(requestMs)).catch(() => {});
   const view = await Promise.race([asking, sleepExactly(stage, requestMs)]);
-  if (oracle === undefined || !view) return { minority: [], leavesQuorum: true };
-  const voters = view.members.filter(({ state }) => state === "voter" || state === "witness");
+  if (oracle === undefined || !view) return [];
+  // A reserve has no vote. To suspend a majority of the votes would be a clock step.
+  const voters = view.members.filter(({ state, isReserve }) =>
+    (state === "voter" || state === "witness") && isReserve !== true
+  );
   const followers = members.filter((member) =>
     member !== oracle && member.node?.cluster.holdsData && canEndorse(member) &&
     (voters.length >= 5 || voters.every(({ name }) => name !== member.name))
   );
-  const minority = [oracle];
-  if (followers.length > 0) minority.push(followers[random.below(followers.length)]);
-  const voting = voters.filter(({ isReserve }) => isReserve !== true);
-  const remaining = voting.filter(({ name }) => minority.every((member) => member.name !== name));
-  return { minority, leavesQuorum: 2 * remaining.length > voting.length };
+  return followers.length === 0 ? [oracle] : [oracle, followers[random.below(followers.length)]];
 }
 
 function oracleOf({ members }: ClusterNemesis): SimMember | undefined {
