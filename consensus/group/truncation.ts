@@ -55,7 +55,9 @@ export class GroupTruncation {
     for (const { nodeId, state, matchIndex } of node.followers()) {
       const count = machine.durableIndex - matchIndex;
       const before = this.#behind.get(nodeId);
-      if (state !== "replicate" || count <= 0) {
+      // A lost append makes a follower probe for one round trip, which must not cost it a snapshot.
+      const isFollowing = state === "replicate" || (state === "probe" && before !== undefined);
+      if (!isFollowing || count <= 0) {
         this.#behind.delete(nodeId);
         continue;
       }

@@ -51,6 +51,20 @@ Deno.test("a log past its bound keeps entries for a follower only while that gai
   deepEqual(truncated, [30, 31, 110]);
 });
 
+Deno.test("a follower that catches up keeps its entries through a lost append, but not for good", () => {
+  const { clock, state, truncation, truncated } = open();
+  state.list = [follower(2, 100, 0), follower(3, 30, 0)];
+  truncation.relieve();
+  state.list = [follower(2, 100, 0), { ...follower(3, 40, 0), state: "probe" }];
+  truncation.relieve();
+  deepEqual(truncated, [30, 40]);
+  for (const waitMs of [4_000, 1_000]) {
+    clock.advance(waitMs);
+    truncation.relieve();
+  }
+  deepEqual(truncated, [30, 40, 100]);
+});
+
 Deno.test("entries behind a raft snapshot in use stay, whatever the log's size", () => {
   const { state, truncation, truncated } = open();
   state.heldIndex = 50;
