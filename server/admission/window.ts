@@ -156,7 +156,7 @@ export class AdmissionWindow {
   }
 
   #adjust(meanMs: number, nowMs: number): void {
-    const { peakCost, peakCount } = this.#round;
+    const { peakCost, peakCount, sampleCount, startMs } = this.#round;
     const requestCost = peakCost / peakCount;
     this.latencyMs = Math.max(meanMs, (this.latencyMs + meanMs) / 2);
     this.#serviceMs += (meanMs / peakCount - this.#serviceMs) / 4;
@@ -180,9 +180,15 @@ export class AdmissionWindow {
     // Only a window that was used is known to be safe, and the latest peak has not been measured yet.
     const safeCost = Math.max(windowInitial, 2 * Math.min(peakCost, this.#previousPeakCost));
     this.#previousPeakCost = peakCost;
+    // Requests that wait in a queue are no samples yet, but the rate of completions shows how long they will take.
+    const drainedCost = requestCost * sampleCount * latencyMsMax / (nowMs - startMs);
+    const grownCostMax = Math.min(
+      safeCost,
+      isCapped ? Math.max(this.limit, drainedCost) : Infinity,
+    );
     const limit = factor < 1
       ? factor * Math.min(this.limit, peakCost)
-      : Math.min(factor * Math.max(this.limit, requestCost), safeCost);
+      : Math.min(factor * Math.max(this.limit, requestCost), grownCostMax);
     // The ceiling rises slowly enough for the next late request to come before the first timeout.
     const ceiling = this.#ceiling * 2 ** ((nowMs - this.#lateAtMs) / lateMs);
     this.limit = Math.min(windowMax, ceiling, Math.max(windowMin, limit));

@@ -66,3 +66,13 @@ Deno.test("AdmissionWindow stays open beside a few slow requests, unless they ne
     ok(isLate ? window.limit < 200 : window.limit > 4_000, `${window.limit}`);
   }
 });
+
+Deno.test("AdmissionWindow does not grow on the few requests that overtake a queue", () => {
+  const window = new AdmissionWindow(false);
+  // 300 requests complete per second, each at once. All others wait.
+  for (let nowMs = 0; nowMs < 1_000; nowMs += 10) {
+    while (window.cost < window.limit) window.start(1, nowMs);
+    for (let count = 0; count < 3; count++) window.end(1, nowMs + 10, 10);
+  }
+  ok(window.limit > 2 * windowInitial && window.limit <= 310, `${window.limit}`);
+});
