@@ -18,7 +18,16 @@ import { brokenLinks } from "../lint/document_rules.ts";
 import { locked } from "../support/lockfile.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
-const manual: readonly string[] = ["operations", "scaling", "backup", "replication", "security"]
+const manual: readonly string[] = [
+  "operations",
+  "scaling",
+  "backup",
+  "replication",
+  "security",
+  "standby",
+  "reference/operational-limits",
+  "reference/protocol-versions",
+]
   .map((name) => `docs/${name}.md`);
 const files = new Map(
   [...["deploy", "docs/runbooks"].flatMap(filesBelow), ...manual].map((
