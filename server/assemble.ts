@@ -253,7 +253,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       links: {
         caller,
         logSizeBytesMax: config.number("linkLogMax"),
-        awayMs: config.number("linkAway"),
+        awayMs: config.number("linkRetention"),
       },
       onFatal,
     });

@@ -17,7 +17,8 @@ import { frameAlignmentBytes } from "../node/mod.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
 import { archiveUrls } from "./archive_url.ts";
-import { type ConfigField, type ConfigValue, environmentNameOf, flagOf } from "./field.ts";
+import { correctionOf } from "./corrections.ts";
+import { type ConfigField, type ConfigValue, environmentNameOf, flagOf, namesOf } from "./field.ts";
 import { configFields } from "./fields.ts";
 import { memorySettings } from "./memory_settings.ts";
 import {
@@ -29,6 +30,7 @@ import {
   type SwitchSettingName,
 } from "./settings.ts";
 import {
+  addressHint,
   formatHostPort,
   formatSize,
   isLoopback,
@@ -127,7 +129,8 @@ export class ServerConfig {
   }
 
   #setting(name: string): Setting {
-    const setting = this.#settings.get(name);
+    const setting = this.#settings.get(name) ??
+      this.settings.find(({ field }) => field.formerName === name);
     if (setting === undefined) throw new TypeError(`Unknown setting ${name}`);
     return setting;
   }
@@ -180,6 +183,7 @@ export function formatBounds(field: ConfigField): string {
     const [smallest, largest] = field.bounds;
     return `${formatValue(field, smallest)} to ${formatValue(field, largest)}`;
   }
+  if (field.format !== undefined) return `${field.format.rule}, such as ${field.format.example}`;
   if (field.kind === "switch") return "true or false";
   return field.kind === "address" ? "HOST:PORT" : "text";
 }
@@ -236,7 +240,7 @@ function parseFile(file: { path: string; text: string }): Readonly<Record<string
 /** Returns `dataDir` for `data-dir` or `DATA_DIR`. An unknown name is unchanged. */
 function settingName(given: string): string {
   const letters = given.replaceAll(/[-_]/g, "").toLowerCase();
-  return configFields.find(({ name }) => name.toLowerCase() === letters)?.name ?? given;
+  return configFields.flatMap(namesOf).find((name) => name.toLowerCase() === letters) ?? given;
 }
 
 function jsonHint(text: string): string {
@@ -256,7 +260,7 @@ function jsonHint(text: string): string {
 
 function refuseUnknown(given: Readonly<Record<string, unknown>>, source: () => string): void {
   for (const name of Object.keys(given)) {
-    if (configFields.some((field) => field.name === name)) continue;
+    if (configFields.some((field) => namesOf(field).includes(name))) continue;
     throw new ConfigError(
       "invalid_config",
       `Unknown setting ${JSON.stringify(name)} (${source()})`,
@@ -271,15 +275,14 @@ function readField(
 ): Setting {
   const found = findField(field, sources, file);
   if (found === undefined) return { field, value: field.default, source: "default" };
-  const { raw, source } = found;
+  const { name, raw, source } = found;
   const value = isSetting(field, "advertise") && typeof raw === "string"
     ? parseValue(field, serverUrl(raw, hasTls(sources, file) ? "https" : "http"))
     : parseValue(field, raw);
   if (value === undefined) {
-    const shown = field.isSecret ? "this value" : oneLine(JSON.stringify(raw) ?? String(raw));
     throw new ConfigError(
       "invalid_config",
-      `Cannot use ${field.name}=${shown} (${source}): expected ${describe(field)}${
+      `Cannot use ${name}=${shownValue(field, raw)} (${source}): expected ${describe(field)}${
         hintOf(field, typeof raw === "object" ? "" : String(raw))
       }`,
     );
@@ -303,7 +306,8 @@ function hintOf(field: ConfigField, text: string): string {
     return "; an empty value does not turn off a security setting, so unset it instead";
   }
   if (field.kind === "duration") return durationHint(text);
-  return field.kind === "size" ? sizeHint(text) : "";
+  if (field.kind === "address") return addressHint(text);
+  return field.kind === "size" ? sizeHint(text) : correctionOf(field, text);
 }
 
 /** A secret that failed to reach its variable must not start a node without authentication or encryption. */
@@ -311,19 +315,51 @@ function isProtective(field: ConfigField): boolean {
   return field.deprecation === undefined && (field.isSecret === true || field.shape === "FILE");
 }
 
+/** A value as it was given, under the name of its field or the former one. */
+interface Found {
+  readonly name: string;
+  readonly raw: unknown;
+  readonly source: string;
+}
+
+/** Returns the value of the nearest source. @throws {ConfigError} if that has different values under both names. */
 function findField(
   field: ConfigField,
   sources: ConfigSources,
   file: Readonly<Record<string, unknown>>,
-): { raw: unknown; source: string } | undefined {
-  const flag = sources.flags?.[field.name];
-  if (flag !== undefined) return { raw: flag, source: `flag ${flagOf(field)}` };
-  const variable = environmentNameOf(field);
-  const text = sources.environment?.(variable);
-  const isUnset = text === undefined || (text === "" && !isProtective(field));
-  if (!isUnset) return { raw: text, source: `environment ${variable}` };
-  if (!Object.hasOwn(file, field.name)) return undefined;
-  return { raw: file[field.name], source: `file ${sources.file?.path}` };
+): Found | undefined {
+  const fromFlags = (name: string): Found[] => {
+    const raw = sources.flags?.[name];
+    return raw === undefined ? [] : [{ name, raw, source: `flag ${flagOf({ name })}` }];
+  };
+  const fromEnvironment = (name: string): Found[] => {
+    const variable = environmentNameOf({ name });
+    const raw = sources.environment?.(variable);
+    const isUnset = raw === undefined || (raw === "" && !isProtective(field));
+    return isUnset ? [] : [{ name, raw, source: `environment ${variable}` }];
+  };
+  const fromFile = (name: string): Found[] =>
+    Object.hasOwn(file, name)
+      ? [{ name, raw: file[name], source: `file ${sources.file?.path}` }]
+      : [];
+  for (const from of [fromFlags, fromEnvironment, fromFile]) {
+    const [found, former] = namesOf(field).flatMap(from);
+    if (former !== undefined && parseValue(field, found.raw) !== parseValue(field, former.raw)) {
+      const shown = ({ name, raw, source }: Found): string =>
+        `${name}=${shownValue(field, raw)} (${source})`;
+      throw new ConfigError(
+        "invalid_config",
+        `Cannot use both ${shown(found)} and ${shown(former)}: ${former.name} is the former name ` +
+          `of ${found.name}, so remove it`,
+      );
+    }
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
+function shownValue(field: ConfigField, raw: unknown): string {
+  return field.isSecret ? "this value" : oneLine(JSON.stringify(raw) ?? String(raw));
 }
 
 function describe(field: ConfigField): string {
@@ -335,9 +371,9 @@ function describe(field: ConfigField): string {
     case "integer":
       return `an integer, ${formatBounds(field)}`;
     case "text":
-      return field.pattern === undefined
-        ? "a non-empty string"
-        : `a string matching ${field.pattern.source}`;
+      return field.format === undefined ? "a non-empty string" : formatBounds(field);
+    case "address":
+      return `HOST:PORT, such as 127.0.0.1:${isSetting(field, "listen") ? 4512 : 4513}`;
     default:
       return formatBounds(field);
   }

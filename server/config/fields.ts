@@ -46,6 +46,9 @@ const dayMs = 86_400_000;
 /** The default of `tableFilesMax`. With logs, workers and the reserve, it leaves half of the common limit of 1,024 to connections. */
 export const tableFileCountDefault = 352;
 
+const nameRule = "up to 63 letters, digits, dots, hyphens and underscores that begin with a " +
+  "letter or digit";
+
 /** The shapes of the fields that name none, by kind. */
 const usualShapes = {
   address: "HOST:PORT",
@@ -193,6 +196,7 @@ const identityFields = [
     description: "name of the node, unique in its cluster",
     default: "node1",
     pattern: memberNamePattern,
+    format: { rule: nameRule, example: "node2" },
   },
   {
     name: "dataDir",
@@ -221,6 +225,7 @@ const identityFields = [
     description:
       "API URL advertised to clients in the member list (default: derived from --listen)",
     pattern: /^https?:\/\/\S+$/,
+    format: { rule: "an HTTP or HTTPS URL", example: "https://db1.example:4512" },
   },
   {
     name: "peerAdvertise",
@@ -234,6 +239,7 @@ const identityFields = [
     description:
       "failure domain, such as a rack or availability zone; replicas are spread across zones",
     pattern: memberNamePattern,
+    format: { rule: nameRule, example: "eu-west-1a" },
   },
 ] as const satisfies FieldGroup;
 
@@ -245,6 +251,10 @@ const clusterFields = [
     description:
       "names and peer addresses of the initial members; must be identical on all of them",
     pattern: /^[^=,\s]+=[^=,\s]+(,[^=,\s]+=[^=,\s]+)*$/,
+    format: {
+      rule: "NAME=HOST:PORT for each member, separated by commas without spaces",
+      example: "node1=10.0.0.1:4513,node2=10.0.0.2:4513",
+    },
   },
   {
     name: "join",
@@ -409,7 +419,8 @@ const linkFields = [
     bounds: [mebibyte, 1_024 * gibibyte],
   },
   {
-    name: "linkAway",
+    name: "linkRetention",
+    formerName: "linkAway",
     kind: "duration",
     description: "how long changes and deletions are retained for an unreachable linked cluster",
     default: linksConfigDefault.awayMs,
@@ -443,6 +454,10 @@ const securityFields = [
     description: "API access token; without any token, the API is unauthenticated and " +
       "restricted to loopback",
     pattern: /^[\x21-\x7e]{1,512}$/,
+    format: {
+      rule: "1 to 512 printable ASCII characters without spaces",
+      example: "YOUR-RANDOM-SECRET",
+    },
     isSecret: true,
   },
   {
@@ -544,6 +559,10 @@ const securityFields = [
     description:
       "origin allowed to call the API from a browser (CORS), such as https://app.example",
     pattern: /^https?:\/\/[^\s/]+$/,
+    format: {
+      rule: "one origin: http:// or https://, a host and an optional port",
+      example: "http://localhost:3000",
+    },
   },
   {
     name: "metricsAuth",
@@ -657,6 +676,7 @@ const scalingFields = [
       "segments; fixed at cluster creation",
     default: plainLayout.partition.kind,
     pattern: /^(tag|whole|segments=[1-9]\d?)$/,
+    format: { rule: "tag, whole, or segments=N with N from 1 to 99", example: "segments=2" },
   },
   {
     name: "dataThreads",
@@ -667,13 +687,15 @@ const scalingFields = [
     bounds: [1, 64],
   },
   {
-    name: "fronts",
+    name: "httpWorkers",
+    formerName: "fronts",
     kind: "text",
     shape: "N|auto",
     description: "number of HTTP worker threads, 0 to 64; auto uses spare cores, up to four per " +
       "data thread, and none on one or two cores",
     default: "auto",
     pattern: /^(auto|[1-5]?\d|6[0-4])$/,
+    format: { rule: "auto, or an integer from 0 to 64", example: "4" },
   },
 ] as const satisfies FieldGroup;
 

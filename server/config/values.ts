@@ -70,6 +70,16 @@ export function parseHostPort(text: string): HostPort | undefined {
   return port <= 65_535 ? { host: match[1] ?? match[2], port } : undefined;
 }
 
+/** Returns the end of an error message that explains why a text is not `HOST:PORT`, or "". */
+export function addressHint(text: string): string {
+  const bare = text.trim().replace(/^\w+:\/\/([^/@]*)\/?$/, "$1");
+  if (parseHostPort(bare) !== undefined) return `; this is not a URL: did you mean ${bare}?`;
+  if (/^\d+$/.test(bare) || /^:\d+$/.test(bare)) return "";
+  if (/^[\w.-]+$/.test(bare)) return "; the port is missing";
+  if (bare.includes(",")) return "; give only one address";
+  return /^[\da-f]*:[\da-f]*:[\da-f:.]*$/i.test(bare) ? "; write an IPv6 host in brackets" : "";
+}
+
 /** Reads an address to listen on. `:PORT` means all interfaces, and a port alone means loopback. */
 export function parseListenAddress(text: string): HostPort | undefined {
   const address = text.replace(/^http:\/\/([^/]*)\/?$/i, "$1");

@@ -49,11 +49,11 @@ export function adviceOf({ threads, cores, holdsData, hotRatio }: MachineLoad): 
     const mean = fronts.reduce((sum, { busyRatio }) => sum + busyRatio, 0) / fronts.length;
     return mean < 0.75 * fullRatio
       ? `${name} is saturated, but other HTTP workers are not: use more client connections`
-      : `the HTTP workers are saturated: start with --fronts ${fronts.length + 1} or more`;
+      : `the HTTP workers are saturated: start with --http-workers ${fronts.length + 1} or more`;
   }
   if (!holdsData) return `${full.name} is saturated: add nodes, or connect clients to data nodes`;
   if (fronts.length === 0) {
-    return `${full.name} is saturated, but cores are idle: start with --fronts 2`;
+    return `${full.name} is saturated, but cores are idle: start with --http-workers 2`;
   }
   const more = `start with --data-threads ${data.length + 1}`;
   if (full.ledShardCount !== 1) return `${full.name} is saturated: ${more}`;

@@ -1,5 +1,5 @@
 /**
- * The number of fronts: the field `fronts`, and what the machine and the process allow.
+ * The number of fronts: the setting `httpWorkers`, and what the machine and the process allow.
  *
  * @module
  */
@@ -39,7 +39,7 @@ export function frontCountOf(
   config: ServerConfig,
   { coreCount = navigator.hardwareConcurrency, denoVersion = Deno.version.deno } = {},
 ): { readonly count: number; readonly lack?: string } {
-  const given = config.word("fronts");
+  const given = config.word("httpWorkers");
   // The runtime counts the cores that the process may use: it minds affinity and the quota of a container.
   const count = given === "auto"
     ? autoFrontCount(coreCount, config.number("dataThreads"))
@@ -47,7 +47,7 @@ export function frontCountOf(
   const lack = count === 0 ? undefined : lackForFronts(denoVersion);
   if (lack === undefined) return { count };
   if (given === "auto") return { count: 0, lack };
-  const message = `Cannot use fronts=${given} (${config.source("fronts")}): ${lack}`;
+  const message = `Cannot use httpWorkers=${given} (${config.source("httpWorkers")}): ${lack}`;
   throw new ConfigError("invalid_config", message);
 }
 
@@ -57,7 +57,7 @@ function lackForFronts(denoVersion: string): string | undefined {
   }
   if (denoVersion.localeCompare(denoVersionMin, "en", { numeric: true }) < 0) {
     return `HTTP workers require Deno ${denoVersionMin} or later, because a cancelled request can ` +
-      `abort Deno ${denoVersion}; run "deno upgrade" or use --fronts 0`;
+      `abort Deno ${denoVersion}; run "deno upgrade" or use --http-workers 0`;
   }
   // Without the flag the runtime ends the process at the first shared port.
   if (!("listenDatagram" in Deno)) return "give deno --unstable-net";

@@ -125,12 +125,20 @@ function settings(): string[] {
 }
 
 function settingRow(field: ConfigField): string[] {
-  const values = field.kind === "text" ? code(field.shape) : prose(formatBounds(field));
+  const values = field.kind === "text" && field.format === undefined
+    ? code(field.shape)
+    : prose(formatBounds(field));
+  const name = field.formerName;
+  const former = name === undefined
+    ? ""
+    : `. The former names ${
+      [flagOf({ name }), environmentNameOf({ name }), name].map(code).join(", ")
+    } still work`;
   return [
     [flagOf(field), environmentNameOf(field), field.name].map(code).join("<br>"),
     field.default === undefined ? "" : code(formatValue(field, field.default)),
     field.isList ? `${values}; repeatable` : values,
-    prose(field.description),
+    prose(field.description) + former,
   ];
 }
 

@@ -32,11 +32,11 @@ Deno.test({
           ...["--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", ca, ...flags],
         ]);
       };
-      await using a = start("a", ["--listen", apiA, "--peer-listen", peerA, "--fronts", "0"]);
+      await using a = start("a", ["--listen", apiA, "--peer-listen", peerA, "--http-workers", "0"]);
       ok(await a.ready, a.lines.join("\n"));
       await using b = start("b", [
         ...["--listen", apiB, "--peer-listen", "127.0.0.1:0", "--join", peerA],
-        ...["--fronts", "2", "--data-threads", "2"],
+        ...["--http-workers", "2", "--data-threads", "2"],
       ]);
       ok(await b.ready, b.lines.join("\n"));
       const get = async (address: string, path: string) => {

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { keyBytes, type Prefixed, prefixShown } from "../support/key_argument.ts";
@@ -103,12 +103,14 @@ export function addToken(program: Command, io: CliIo): void {
       const answer = await client.json(`${await pathOf(client, named)}/rotate`, request);
       await printSecret(io, answer, options);
     });
-  verb("revoke", "revoke a token and close its open streams", "token revoke shop --made")
+  verb("revoke", "revoke a token and close its open streams", "token revoke shop --cascade")
     .argument("<token-name>", "name or id of the token")
-    .option("--made", "also revoke the tokens that it created, recursively")
-    .action(async (named: string, options: ServerVerbOptions & { readonly made?: boolean }) => {
+    .option("--cascade", "also revoke the tokens that it created, recursively")
+    // The former name.
+    .addOption(new Option("--made").hideHelp().implies({ cascade: true }))
+    .action(async (named: string, options: ServerVerbOptions & { readonly cascade?: boolean }) => {
       const client = clientOf(io, options);
-      const query = options.made === true ? "?made=true" : "";
+      const query = options.cascade === true ? "?made=true" : "";
       const answer = await client.json(await pathOf(client, named) + query, { method: "DELETE" });
       if (options.output === "json") return await printJson(io, answer);
       await io.write(`revoked ${(answer.revoked as readonly string[]).join(", ")}\n`);

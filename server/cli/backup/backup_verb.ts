@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { openScratch } from "../../node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { readQuery } from "../../wire/fields.ts";
@@ -124,15 +124,26 @@ function addUpkeep(command: Command, io: CliIo): void {
       "minimum number of full backups to keep, regardless of age",
       wholeNumber(...settingBounds("backupKeepFull")),
     )
-    .option("--drop-past <name>", "delete this entire timeline instead, as named by `backup list`")
+    .option(
+      "--drop-timeline <name>",
+      "delete this entire timeline instead, as named by `backup list`",
+    )
+    // The former name.
+    .addOption(new Option("--drop-past <name>").hideHelp())
     .option("--dry-run", "show what would be deleted, without deleting it");
   withExamples(withArchive(expire), ["backup expire --dry-run", "backup expire --keep 90d"]);
   expire.action(async (options: ArchiveOptions & ExpireOptions) => {
-    const { keep, keepFull, dropPast, dryRun } = options;
+    const { keep, keepFull, dropPast, dropTimeline = dropPast, dryRun } = options;
+    if (dropPast !== undefined && dropPast !== dropTimeline) {
+      throw usageError(
+        "--drop-timeline and --drop-past name different timelines: --drop-past is the former " +
+          "name of --drop-timeline, so remove it",
+      );
+    }
     const given = {
       keep,
       keep_full: keepFull === undefined ? undefined : String(keepFull),
-      drop_past: dropPast,
+      drop_past: dropTimeline,
       dry_run: dryRun === true ? "true" : undefined,
     };
     await print(io, await runTask(io, "expire", given, options), options, expireText);
@@ -168,6 +179,7 @@ function readTime(text: string): string | undefined {
 interface ExpireOptions {
   readonly keep?: string;
   readonly keepFull?: number;
+  readonly dropTimeline?: string;
   readonly dropPast?: string;
   readonly dryRun?: boolean;
 }

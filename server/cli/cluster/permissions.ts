@@ -67,7 +67,7 @@ export function narrowestCommand(
       .map(({ value }) => resolve(String(value)));
 
   const chain = chainPermissions(environment, places.flatMap(({ region }) => region ?? []));
-  const hasFronts = config.word("fronts") !== "0";
+  const hasFronts = config.word("httpWorkers") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
   // A data thread also loads the file with the version.

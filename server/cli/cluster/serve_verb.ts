@@ -20,7 +20,7 @@ import {
   readConfig,
   type ServerConfig,
 } from "../../config/config.ts";
-import { type ConfigField, flagOf } from "../../config/field.ts";
+import { type ConfigField, flagOf, namesOf } from "../../config/field.ts";
 import { configFields, configGroups } from "../../config/fields.ts";
 import { readTextFile } from "../../config/text_file.ts";
 import { servedPath } from "../support/caller_paths.ts";
@@ -56,7 +56,11 @@ export function addServe(program: Command, io: CliIo): void {
   );
   withOutput(command);
   for (const [heading, fields] of Object.entries(configGroups)) {
-    for (const field of fields) command.addOption(optionOf(field).helpGroup(`${heading}:`));
+    for (const field of fields) {
+      command.addOption(optionOf(field).helpGroup(`${heading}:`));
+      if (field.formerName === undefined) continue;
+      command.addOption(optionOf({ ...field, name: field.formerName }).hideHelp());
+    }
   }
   withExamples(command, [
     "serve",
@@ -106,7 +110,7 @@ function optionOf(field: ConfigField): Option {
  */
 export function readServeConfig(options: Readonly<Record<string, unknown>>, io: CliIo) {
   const flags: Record<string, unknown> = {};
-  for (const { name } of configFields) {
+  for (const name of configFields.flatMap(namesOf)) {
     if (options[name] !== undefined) flags[name] = options[name];
   }
   const path = configPathOf(options, io);

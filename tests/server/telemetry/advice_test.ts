@@ -10,13 +10,13 @@ interface Case extends Partial<Omit<MachineLoad, "threads">> {
 
 const cases: readonly (readonly [Case, string | undefined])[] = [
   [{ data: [0.79], fronts: [0.79], hotRatio: 1 }, undefined],
-  [{ data: [0.8] }, "d0 is saturated, but cores are idle: start with --fronts 2"],
-  [{ data: [1], hotRatio: 1 }, "d0 is saturated, but cores are idle: start with --fronts 2"],
+  [{ data: [0.8] }, "d0 is saturated, but cores are idle: start with --http-workers 2"],
+  [{ data: [1], hotRatio: 1 }, "d0 is saturated, but cores are idle: start with --http-workers 2"],
   [{ data: [1], cores: { count: 2, busy: 1.2 } }, "d0 is saturated: add nodes or cores"],
   [{ data: [1], holdsData: false }, "d0 is saturated: add nodes, or connect clients to data nodes"],
   [
     { data: [0.5], fronts: [0.7, 0.9] },
-    "the HTTP workers are saturated: start with --fronts 3 or more",
+    "the HTTP workers are saturated: start with --http-workers 3 or more",
   ],
   [
     { data: [0.5], fronts: [0.1, 0.9] },
