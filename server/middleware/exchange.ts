@@ -34,6 +34,7 @@ import type { freshnessQuery } from "../wire/parameters.ts";
 import { RequestHeaders } from "../wire/fast_request.ts";
 import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
+import { wellFormedJson } from "../wire/portable_json.ts";
 import { type WarningCode, Warnings } from "../wire/warnings.ts";
 import {
   type Message,
@@ -319,7 +320,7 @@ export class Exchange implements RequestView {
     this.answered = body;
     return this.form === "msgpack"
       ? this.answer(status, mediaTypes.msgpack[0], packMessage(body))
-      : this.answer(status, mediaTypes.json[0], JSON.stringify(body));
+      : this.answer(status, mediaTypes.json[0], wellFormedJson(body));
   }
 
   /** Returns a problem as the answer. */

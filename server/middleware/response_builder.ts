@@ -8,6 +8,7 @@ import type { Freshness } from "../node/mod.ts";
 import type { ProblemBody } from "../wire/errors.ts";
 import type { RequestHeaders } from "../wire/fast_request.ts";
 import { appendGenerated, okResponse } from "../wire/fast_response.ts";
+import { wellFormedJson } from "../wire/portable_json.ts";
 import { versionstampText } from "../wire/times.ts";
 import { answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
@@ -102,7 +103,7 @@ export class ResponseBuilder {
   /** Returns a problem, with the headers that its status needs. */
   problem(problem: ProblemBody): Response {
     const { status } = problem;
-    const response = this.build(status, "application/problem+json", JSON.stringify(problem));
+    const response = this.build(status, "application/problem+json", wellFormedJson(problem));
     if (status === 429 || status === 503) {
       response.headers.append("retry-after", String(problem.retryAfter ?? 1));
     }

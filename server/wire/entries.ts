@@ -30,6 +30,7 @@ import { contentTypeLengthMax } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
 import { exactNumber, isRawNumber } from "./exact_json.ts";
 import { doubleOf, numberText, packableJson } from "./numbers.ts";
+import { unportablePart } from "./portable_json.ts";
 
 /** Flags in the result of `checkJson`. Only a bigint needs a replacer, which slows down `JSON.stringify`. */
 const [hasRawNumber, hasBigint] = [1, 2];
@@ -43,7 +44,7 @@ const encoder = new TextEncoder();
 export interface EntryShape {
   /** Leaves the value out. */
   readonly isKeysOnly?: boolean;
-  /** Shows a value as bytes if the answer cannot contain it as it is stored. */
+  /** Shows a value as bytes if the answer cannot contain it as it is stored, or if strict parsers would reject it. */
   readonly isExact?: boolean;
 }
 
@@ -101,9 +102,25 @@ function valueJson({ bytes, contentType }: StoredValue, isExact: boolean): strin
   if (text !== undefined && tryParseJson(text) !== undefined) {
     // Line breaks stand between JSON's tokens only: inside a string they are escapes.
     const line = /[\r\n]/.test(text) ? text.replace(/[\r\n]/g, " ") : text;
-    if (line === text || !isExact) return `"value":${line}`;
+    if (!isExact || (line === text && unportablePart(bytes) === undefined)) {
+      return `"value":${line}`;
+    }
   }
   return `"valueBase64":"${bytes.toBase64()}"`;
+}
+
+/** Returns what strict parsers would reject if a response embedded this value as JSON; undefined if nothing. */
+export function unportablePartOf(
+  { bytes, contentType }: Pick<StoredValue, "bytes" | "contentType">,
+): string | undefined {
+  const form = contentType === "application/json" ? "json" : valueForm(contentType);
+  if (form === "v8") {
+    // Only a string of two-byte characters, which has the tag "c", can have a surrogate.
+    const json = bytes.includes(0x63) ? jsonOfV8(bytes) : undefined;
+    return json?.includes("\\ud") ? unportablePart(encoder.encode(json)) : undefined;
+  }
+  const part = form === "json" ? unportablePart(bytes) : undefined;
+  return part !== undefined && tryParseJson(utf8Text(bytes) ?? "") !== undefined ? part : undefined;
 }
 
 /** Returns the text or the JSON that stands for stored bytes; `undefined` if there is none. */
@@ -137,7 +154,7 @@ export function contentObject(
   const text = shownText(bytes, form, isExact);
   const value = form === "text" || text === undefined
     ? text
-    : isExact
+    : isExact || unportablePart(form === "json" ? bytes : encoder.encode(text)) !== undefined
     ? undefined
     : packableJson(text);
   return { value: value === undefined ? bytes : value, contentType };

@@ -23,6 +23,8 @@ const packr = new Packr({
   // As in JSON. The default for undefined is an extension type.
   skipValues: [undefined],
   encodeUndefinedAsNil: true,
+  // A document may have a field named `toJSON`.
+  useToJSON: false,
 } as Options);
 const textDecoder = new TextDecoder("utf-8", { ignoreBOM: true });
 /** Strings with a leading byte order mark that `skipText` has passed. A change shows that a value contains one. */
@@ -30,11 +32,15 @@ let markCount = 0;
 
 /** Returns a value in MessagePack. The caller may keep the bytes. */
 export function packMessage(value: unknown): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(packr.pack(withWideIntegers(value)));
+  return new Uint8Array(packr.pack(packable(value)));
 }
 
-/** Replaces integers beyond 32 bits, which msgpackr writes as floats, with bigints. Copies only what changes. */
-function withWideIntegers(value: unknown): unknown {
+/**
+ * Replaces what msgpackr writes wrongly: integers beyond 32 bits, which become floats, and unpaired surrogates, which
+ * become invalid UTF-8. Stored values with such surrogates arrive here as bytes. Copies only what changes.
+ */
+function packable(value: unknown): unknown {
+  if (typeof value === "string") return value.toWellFormed();
   if (typeof value === "number") {
     const isWide = (value >= 2 ** 32 || value < -(2 ** 31)) && Number.isSafeInteger(value);
     return isWide ? BigInt(value) : value;
@@ -43,7 +49,7 @@ function withWideIntegers(value: unknown): unknown {
   if (Array.isArray(value)) {
     let copy: unknown[] | undefined;
     for (let at = 0; at < value.length; at++) {
-      const item = withWideIntegers(value[at]);
+      const item = packable(value[at]);
       if (item !== value[at]) (copy ??= value.slice())[at] = item;
     }
     return copy ?? value;
@@ -51,7 +57,7 @@ function withWideIntegers(value: unknown): unknown {
   const fields = value as Record<string, unknown>;
   let copy: typeof fields | undefined;
   for (const name in fields) {
-    const item = withWideIntegers(fields[name]);
+    const item = packable(fields[name]);
     if (item !== fields[name]) (copy ??= { ...fields })[name] = item;
   }
   return copy ?? value;

@@ -10,6 +10,8 @@ import type { BodyForm } from "./forms.ts";
 
 /** Matches all JSON that has a number beyond 2^53. */
 const largeNumberPattern = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17}|[\d.]+[eE]\+?\d)/;
+/** Matches all JSON that has the name `__proto__`, also with escaped letters. */
+const prototypeNamePattern = /__proto__|\\u00[5-7]/;
 const safeIntegerMax = BigInt(Number.MAX_SAFE_INTEGER);
 const int64Min = -(2n ** 63n);
 const uint64Max = 2n ** 64n - 1n;
@@ -35,15 +37,24 @@ export function responseNumber(number: number | bigint | string, form: BodyForm)
   return form === "msgpack" ? packableNumber(text) ?? text : exactNumber(text);
 }
 
-/** Parses JSON for a MessagePack response. Returns undefined if it is invalid or has a number that does not fit. */
+/**
+ * Parses JSON for a MessagePack response. Returns undefined if it is invalid, has a number that does not fit, or
+ * has a field named `__proto__`, for which JavaScript decoders reject the message or rename the field.
+ */
 export function packableJson(text: string): unknown {
   try {
-    return largeNumberPattern.test(text)
+    const value = largeNumberPattern.test(text)
       ? finishSteps(parseExactJsonInSteps(text, requirePackable))
       : parseUserJson(text);
+    return prototypeNamePattern.test(text) && hasPrototypeName(value) ? undefined : value;
   } catch {
     return undefined;
   }
+}
+
+function hasPrototypeName(value: unknown): boolean {
+  return typeof value === "object" && value !== null &&
+    (Object.hasOwn(value, "__proto__") || Object.values(value).some(hasPrototypeName));
 }
 
 function requirePackable(text: string): number | bigint {

@@ -14,6 +14,7 @@ import { plainEnd, scanJson, type StoredEntry } from "../node/mod.ts";
 import { ByteWriter, latin1Bytes } from "../../storage/env/mod.ts";
 import { entryJson, type EntryShape, expiresAtJson, leaseJson } from "./entries.ts";
 import { hasControl } from "./json_bytes.ts";
+import { unportablePart } from "./portable_json.ts";
 import { writeVersionstamp } from "./times.ts";
 
 const jsonType = "application/json";
@@ -76,7 +77,8 @@ function entriesJson(
     for (const entry of entries) {
       if (view.byteLength !== out.buffer.length) view = new DataView(out.buffer.buffer);
       if (out.length > head.length) out.u8(comma);
-      if (!copyEntry(out, entry, view)) {
+      const needsCheck = shape.isExact === true && unportablePart(entry.bytes) !== undefined;
+      if (needsCheck || !copyEntry(out, entry, view)) {
         out.bytes(encoder.encode(entryJson(entry.key, entry, shape)));
       }
     }

@@ -66,6 +66,7 @@ import { durationText, timeText, versionstampText } from "../../wire/times.ts";
 import { refusalOf, runCommand } from "./commands.ts";
 import { belongsToJob, checkLostDeletion, mayBelongToJob, prepareLostJob } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, readCondition } from "./key.ts";
+import { warnOfUnportableJson } from "./portability_warnings.ts";
 
 const pathPrefix = "/v1/conflicts/";
 const policyPath = "/v1/admin/conflicts";
@@ -164,6 +165,9 @@ export const conflictRoutes: readonly Route[] = tagged("Replication", [
           conflicts: conflicts.map((one) => conflictObject(one, { isExact })),
           cursor,
         });
+      }
+      for (const side of conflicts.flatMap(({ shown, lost }) => [shown, lost])) {
+        warnOfUnportableJson(exchange, side.value, { isExact });
       }
       const texts = conflicts.map((one) => conflictJson(one, { isExact }));
       return exchange.answerJson(`{"conflicts":[${texts}],"cursor":${JSON.stringify(cursor)}}`);

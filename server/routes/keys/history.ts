@@ -67,6 +67,7 @@ import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "..
 import { runCommand } from "./commands.ts";
 import { belongsToJob, revertJob } from "./job_revert.ts";
 import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
+import { warnOfUnportableJson } from "./portability_warnings.ts";
 
 const pathPrefix = "/v1/history/";
 const revertFields = { revertTo: required(givenMoment), ttl, keepLease: boolean };
@@ -263,6 +264,7 @@ function* answerHistory(
       ...rest,
     }, isLarge);
   }
+  for (const { value } of versions) warnOfUnportableJson(exchange, value, shape);
   return yield* jsonAnswer(exchange, {
     head: `{${keyJson(key)},"versions":[`,
     texts: versions.values().map((entry) => keyVersionJson(entry, shape)),

@@ -13,6 +13,8 @@ import { keySizeBytesMax } from "../../wire/limits.ts";
 import { deadFolder, itemName } from "../../wire/queue_item.ts";
 import { described, valueProperties } from "../../wire/schemas.ts";
 import { percentDecode } from "../../wire/url.ts";
+import { warnOfUnportableJson } from "./portability_warnings.ts";
+import { wellFormedJson } from "../../wire/portable_json.ts";
 
 /** An item in a response. */
 export interface ShownItem {
@@ -72,6 +74,7 @@ export function prefixInPath(
 
 /** Responds with one item. */
 export function answerItem(exchange: Exchange, item: ShownItem, shape: EntryShape): Response {
+  warnOfUnportableJson(exchange, item.value, shape);
   return exchange.form === "msgpack"
     ? exchange.answerObject(itemObject(item, shape))
     : exchange.answerJson(itemJson(item, shape));
@@ -86,7 +89,8 @@ export function answerItems(
   if (exchange.form === "msgpack") {
     return exchange.answerObject({ ...head, items: items.map((one) => itemObject(one, shape)) });
   }
-  const start = JSON.stringify({ ...head, items: [] }).slice(0, -"]}".length);
+  for (const { value } of items) warnOfUnportableJson(exchange, value, shape);
+  const start = wellFormedJson({ ...head, items: [] }).slice(0, -"]}".length);
   return exchange.answerJson(`${start}${items.map((one) => itemJson(one, shape))}]}`);
 }
 
@@ -103,5 +107,5 @@ function itemObject({ id, value, fields }: ShownItem, shape: EntryShape): object
 
 function itemJson({ id, value, fields }: ShownItem, shape: EntryShape): string {
   const content = contentJson({ ...value, ...unversioned }, shape);
-  return `{"id":"${id}",${content},${JSON.stringify(fields).slice(1)}`;
+  return `{"id":"${id}",${content},${wellFormedJson(fields).slice(1)}`;
 }

@@ -1,0 +1,26 @@
+/**
+ * Warns when a JSON response embeds a stored document that strict parsers reject.
+ *
+ * The document stays in `value`, because JavaScript and Python programs read it there. With `exact`, and in
+ * MessagePack, it is returned as bytes.
+ *
+ * @module
+ */
+import type { Exchange } from "../../middleware/exchange.ts";
+import type { StoredValue } from "../../node/mod.ts";
+import { type EntryShape, unportablePartOf } from "../../wire/entries.ts";
+
+/** Adds the warning `unportable_json` if a value of the response needs it. */
+export function warnOfUnportableJson(
+  exchange: Exchange,
+  value: Pick<StoredValue, "bytes" | "contentType"> | undefined,
+  shape: EntryShape,
+): void {
+  if (value === undefined || exchange.form !== "json" || shape.isExact || shape.isKeysOnly) return;
+  const part = unportablePartOf(value);
+  if (part === undefined) return;
+  exchange.warn(
+    "unportable_json",
+    `a value has ${part}, which strict JSON parsers reject; add exact=true to receive such values as valueBase64`,
+  );
+}
