@@ -1,6 +1,9 @@
 /**
  * The OpenAPI 3.1 document, made from the declarations of the routes.
  *
+ * Generators make one function of an operation. Given a choice of request bodies, Orval sends no `Content-Type`, and
+ * given NDJSON as one of several responses, it parses none. So by default the document offers no such choices.
+ *
  * @module
  */
 import { type ProblemCode, problemKinds } from "../wire/errors.ts";
@@ -27,13 +30,31 @@ const anyJson: JsonSchema = {
   description: "Any JSON value; queries and indexes see the fields of an object",
 };
 
-/** Returns the document of some routes. */
-export function openApiDocument(routes: readonly Route[]): OpenApiDocument {
+/** Operations that may be sent without their body. */
+const optionalBodies: readonly string[] = [
+  "createIndex",
+  "startAnalyze",
+  "startVacuum",
+  "promoteStandby",
+  "checkPromotion",
+  "resumeStandby",
+  "rotateToken",
+  "runClusterVerb",
+];
+
+/** Returns the document of some routes. @param options.hasAllTypes Lists every media type. */
+export function openApiDocument(
+  routes: readonly Route[],
+  { hasAllTypes = false }: { readonly hasAllTypes?: boolean } = {},
+): OpenApiDocument {
   const schemas: Record<string, object> = {};
   const paths: Record<string, Record<string, unknown>> = {};
   for (const route of routes) {
     paths[route.path] ??= {};
-    paths[route.path][route.method.toLowerCase()] = withReferences(operationOf(route), schemas);
+    paths[route.path][route.method.toLowerCase()] = withReferences(
+      operationOf(route, hasAllTypes),
+      schemas,
+    );
   }
   return {
     openapi: "3.1.0",
@@ -81,14 +102,20 @@ function needsToken({ access }: Route): boolean {
   return access === undefined || access === "token";
 }
 
-function operationOf(route: Route): object {
+function operationOf(route: Route, hasAllTypes: boolean): object {
   const { operation, tag, summary, body, forms, answer, line, status = 200, others = {} } = route;
   const example = examples[operation];
   const values = exampleValues(route, example?.url ?? "");
   const responses: Record<string, object> = {
     [status]: {
       description: status === 202 ? "The job has started, or was already running" : "Success",
-      content: contentOf(forms, { schema: answer, line, example: example?.response }),
+      content: forms[0] === "bytes"
+        ? storedContent(example?.response, hasAllTypes)
+        : contentOf(forms.filter((form) => hasAllTypes || form !== "ndjson"), {
+          schema: answer,
+          line,
+          example: example?.response,
+        }),
     },
     ...Object.fromEntries(
       Object.entries(others).map(([status, other]) => [
@@ -112,8 +139,14 @@ function operationOf(route: Route): object {
     })),
     ...(body === undefined ? {} : {
       requestBody: {
+        ...!optionalBodies.includes(operation) && { required: true },
         content: body === "bytes"
-          ? valueContent(route, example?.body)
+          ? Object.fromEntries(
+            Object.entries(valueContent(route, example?.body)).slice(
+              0,
+              hasAllTypes ? undefined : 1,
+            ),
+          )
           : contentOf(["json", "msgpack"], { schema: body, example: example?.body }),
       },
     }),
@@ -122,6 +155,15 @@ function operationOf(route: Route): object {
         [status, response],
       ) => [status, { ...response, headers: headersOf(route, Number(status)) }]),
     ),
+  };
+}
+
+/** A stored value has the type that it was written with. */
+function storedContent(example: unknown, hasAllTypes: boolean): object {
+  if (hasAllTypes) return { "*/*": { schema: { type: "string", format: "binary" }, example } };
+  return {
+    "application/json": { schema: anyJson, example },
+    "text/plain": { schema: { type: "string" }, example },
   };
 }
 
@@ -176,6 +218,8 @@ function contentOf(
   forms: Route["forms"],
   { schema, line, example }: { schema?: JsonSchema; line?: JsonSchema; example?: unknown },
 ): object {
+  // Without a schema, Orval parses text as JSON.
+  if (forms[0] === "text" || forms[0] === "html") schema ??= { type: "string" };
   return Object.fromEntries(forms.map((form, index) => [
     mediaTypes[form][0],
     { schema: form === "ndjson" ? line : schema, ...index === 0 && { example } },

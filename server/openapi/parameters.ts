@@ -15,11 +15,13 @@ export interface Parameter {
   readonly in: "path" | "query" | "header";
   readonly description: string | undefined;
   readonly required?: true;
+  /** Set if each item of an array is sent as a parameter of its own. That is the default, but Orval 7 ignores it. */
+  readonly explode?: true;
   readonly schema: JsonSchema;
 }
 
 const descriptions: Readonly<Record<string, string>> = {
-  key: "The key, percent-encoded",
+  key: "The key, which may contain slashes. The client must percent-encode it in the URL",
   prefix: "Key prefix",
   start: "First key of the range, inclusive",
   end: "End of the range, exclusive",
@@ -28,7 +30,8 @@ const descriptions: Readonly<Record<string, string>> = {
   at: "Read as of this version or time",
   limit: "Maximum number of results",
   cursor: "The cursor returned by the previous page",
-  exact: "Return the stored bytes wherever decoding a value would change them",
+  exact:
+    "Return the stored bytes wherever decoding a value would change them, or strict parsers would reject it",
   queue: "Queue name",
   for: "Lease duration; 30s by default",
   fields: "Indexed fields, separated by commas",
@@ -82,6 +85,7 @@ export function parametersOf(
     ...Object.entries(query === "any" ? {} : query).map(([name, field]) => ({
       ...parameter(name, "query"),
       required: field.isRequired,
+      explode: field.isRepeated,
       schema: describedSchema(field),
     })),
     ...[...headers, ...commonHeaders].map((name) => parameter(name, "header")),

@@ -99,7 +99,9 @@ export function readFields<Shape extends Fields>(
   const placeOf = (name: string) => ({ field: where === "" ? name : `${where}.${name}` });
   const values: Record<string, unknown> = {};
   for (const name in object) {
-    if (!Object.hasOwn(shape, name)) throw unreadable(placeOf(name), "there is no such field");
+    if (!Object.hasOwn(shape, name)) {
+      throw unreadable(placeOf(name), `there is no such field${spellingHint(shape, name)}`);
+    }
     const given = (object as Record<string, unknown>)[name];
     const value = shape[name].parse(given);
     if (value === undefined) throw ruleBroken(placeOf(name), shape[name], given);
@@ -125,20 +127,33 @@ export function readQuery<Shape extends Fields>(
   times?: TimeSource,
 ): ValuesOf<Shape> {
   const values: Record<string, unknown> = {};
+  let repeated: Record<string, string[]> | undefined;
   for (const part of query.split("&")) {
     if (part === "") continue;
     const mark = part.indexOf("=");
     const name = percentDecode(mark < 0 ? part : part.slice(0, mark), "the name of a parameter");
     const place = { parameter: name };
-    if (!Object.hasOwn(shape, name)) throw unreadable(place, "there is no such parameter");
+    if (!Object.hasOwn(shape, name)) {
+      throw unreadable(place, `there is no such parameter${spellingHint(shape, name)}`);
+    }
     const { isRepeated } = shape[name];
     if (!isRepeated && Object.hasOwn(values, name)) throw unreadable(place, "it is given twice");
     const given = mark < 0 ? "" : percentDecode(part.slice(mark + 1), name);
-    const value = shape[name].parse(isRepeated ? [values[name] ?? [], given].flat() : given, times);
+    const all = isRepeated ? ((repeated ??= {})[name] ??= []) : undefined;
+    all?.push(given);
+    const value = shape[name].parse(all ?? given, times);
     if (value === undefined) throw ruleBroken(place, shape[name], given);
     values[name] = value;
   }
   return values as ValuesOf<Shape>;
+}
+
+/** Suggests the name that differs only in case, separators or brackets, as `job_id` does from `jobId`. */
+function spellingHint(shape: Fields, given: string): string {
+  const lettersOf = (name: string): string => name.replaceAll(/[-_ ]|\[\d*\]$/g, "").toLowerCase();
+  const letters = lettersOf(given);
+  const meant = Object.keys(shape).find((name) => lettersOf(name) === letters);
+  return meant === undefined ? "" : `; did you mean ${meant}?`;
 }
 
 /** Refuses fields that an operation has no use for. @throws {RequestError} `invalid_request`. */

@@ -23,6 +23,8 @@ export const mediaTypes: Readonly<Record<BodyForm, readonly string[]>> = {
 /** Media types of the bodies of `PATCH`. */
 export const mergeType = "application/merge-patch+json";
 export const patchType = "application/json-patch+json";
+/** For generated clients, which send one type: an array is a JSON Patch, and anything else a merge patch. */
+export const eitherPatchType = "application/vnd.ankylo.patch+json";
 export const acceptPatch = `${mergeType}, ${patchType}`;
 
 const rangeCountMax = 64;

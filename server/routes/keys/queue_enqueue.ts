@@ -86,10 +86,13 @@ const backoff: Field<readonly number[]> = {
   rule: `1 to ${queuePauseCountMax} durations of up to ${durationText(queueBackoffMsMax)}, ` +
     "such as 1s,10s,1m",
   schema: { anyOf: [pause.schema, { type: "array", items: pause.schema }] },
+  // Generated clients repeat the parameter for each item of an array.
+  isRepeated: true,
   parse(given) {
+    const items = [given].flat();
     // A comma between digits could be a decimal comma.
-    if (typeof given === "string" && /\d,/.test(given)) return undefined;
-    const texts = typeof given === "string" ? given.split(/, */) : [given].flat();
+    if (items.some((item) => typeof item === "string" && /\d,/.test(item))) return undefined;
+    const texts = items.flatMap((item) => typeof item === "string" ? item.split(/, */) : [item]);
     const pausesMs = texts.flatMap((text) => pause.parse(text) ?? []);
     const isValid = pausesMs.length === texts.length && texts.length <= queuePauseCountMax;
     return isValid && texts.length > 0 ? pausesMs : undefined;

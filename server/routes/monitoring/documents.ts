@@ -5,6 +5,7 @@
  */
 import { type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
+import { flag } from "../../wire/fields.ts";
 import { answerPage, docsPage } from "../../openapi/page.ts";
 import { openApiDocument } from "../../openapi/document.ts";
 
@@ -20,8 +21,14 @@ export function documentRoutes(others: readonly Route[]): readonly Route[] {
       traits: traits.localRead,
       tag: "Documentation",
       summary: "Get the OpenAPI document",
+      parameters: {
+        all_media_types: "List every media type of values, patches and lists. By default, only " +
+          "those are listed that client generators handle without configuration",
+      },
+      query: { all_media_types: flag },
       forms: ["json"],
-      handle: (exchange) => exchange.answerJson(JSON.stringify(openApiDocument(all))),
+      handle: (exchange, { all_media_types: hasAllTypes }) =>
+        exchange.answerJson(JSON.stringify(openApiDocument(all, { hasAllTypes }))),
     }),
     route({
       ...get,

@@ -33,7 +33,7 @@ interface Operation {
 }
 
 async function readDocument() {
-  const text = await (await harness().send("GET", "/openapi.json")).text();
+  const text = await (await harness().send("GET", "/openapi.json?all_media_types")).text();
   const document = JSON.parse(text.replaceAll("#/components/schemas/", "#/$defs/"));
   const operations = Object.entries<Record<string, Operation>>(document.paths).flatMap((
     [path, methods],
