@@ -201,7 +201,7 @@ class NodeServer implements Server {
       throw error;
     }
     const { logger, requests: server, frontHost: host, threads } = this.#assembly;
-    const isAuto = config.word("fronts") === "auto";
+    const isAuto = config.word("httpWorkers") === "auto";
     // A router or a witness would pass all requests to its main thread.
     const isUseless = isAuto && !server.context.cluster.holdsData;
     const fronts = isUseless ? 0 : frontCount;

@@ -10,6 +10,7 @@
 /** Stable codes of warnings. The API reference describes each. */
 export const warningCodes = [
   "ambiguous_plus",
+  "unportable_json",
   "legacy_index",
   "sql_condition",
   "json_as_text",

@@ -103,6 +103,7 @@ export const slowTestFiles: readonly string[] = [
   "tests/server/node/shard_set_test.ts",
   "tests/server/node/shard_test.ts",
   "tests/server/openapi/document_test.ts",
+  "tests/server/openapi/generated_clients_test.ts",
   "tests/server/queues/ownership_test.ts",
   "tests/server/routes/keys/query_random_test.ts",
   "tests/server/routes/keys/range_stream_test.ts",

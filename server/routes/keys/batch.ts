@@ -32,8 +32,8 @@ import {
 } from "../../middleware/large_messages.ts";
 import { type Route, route, writeProblems } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
-import { entryObject, keyJson, storedJson } from "../../wire/entries.ts";
-import { list, readFields, required, schemaOf } from "../../wire/fields.ts";
+import { entryObject, type EntryShape, keyJson, storedJson } from "../../wire/entries.ts";
+import { flag, list, readFields, required, schemaOf } from "../../wire/fields.ts";
 import { keyDetails } from "../../wire/keys.ts";
 import {
   batchAnswerSizeBytesMax,
@@ -64,6 +64,8 @@ import {
 import { acknowledgedKeysOf, orEarlierResults, runTogether } from "./queue_batch_acks.ts";
 import { type Enqueue, enqueueSchema, readEnqueue } from "./queue_enqueue.ts";
 import { responseNumber } from "../../wire/numbers.ts";
+import { warnOfUnportableJson } from "./portability_warnings.ts";
+import { wellFormedJson } from "../../wire/portable_json.ts";
 
 type Asked = readonly (BatchOperation | RequestError)[];
 
@@ -105,7 +107,7 @@ export const batchRoutes: readonly Route[] = [route({
   access: "token",
   tag: "Transactions",
   summary: "Run independent operations in one request",
-  query: freshnessQuery,
+  query: { ...freshnessQuery, exact: flag },
   headers: ["Idempotency-Key"],
   body: { title: "Batch", ...schemaOf(batchFields) },
   answer: objectSchema("BatchResults", { results: listSchema(result) }),
@@ -124,10 +126,13 @@ export const batchRoutes: readonly Route[] = [route({
       })),
       clock,
     );
+    const shape = { isExact: query.exact };
     const hasQueues = given.some(isOfQueue);
     const ackedKeys = hasQueues ? acknowledgedKeysOf(given) : undefined;
     const together = ackedKeys && await runTogether(exchange, ackedKeys, request);
-    if (together !== undefined) return answerUnlessMismatch(exchange, given as Asked, together);
+    if (together !== undefined) {
+      return answerUnlessMismatch(exchange, given as Asked, together, shape);
+    }
     const asked = hasQueues ? await planQueueOperations(exchange, given, request) : given as Asked;
     const operations = asked.filter(isOperation);
     await warnOfJsonAsText(exchange, operations);
@@ -143,7 +148,7 @@ export const batchRoutes: readonly Route[] = [route({
       request === undefined && freshness === undefined;
     const found = isLoneGet ? database.getNow(operations[0].key) : undefined;
     if (found !== undefined) {
-      return answerResults(exchange, asked, [{ kind: "read", result: found }]);
+      return answerResults(exchange, asked, [{ kind: "read", result: found }], shape);
     }
     // The turn lasts until the response counts against its own memory limit.
     return await exchange.resources.inTurn(
@@ -158,11 +163,11 @@ export const batchRoutes: readonly Route[] = [route({
         });
         // Others may have taken the room meanwhile.
         if (count > 0 && count === operations.length) exchange.resources.admitAnswer();
-        if (!hasQueues) return answerUnlessMismatch(exchange, asked, results);
+        if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
         const settled = await settleQueueResults(exchange, operations, results);
         const final = ackedKeys &&
           await orEarlierResults(exchange, ackedKeys, { request, results: settled });
-        return answerUnlessMismatch(exchange, asked, final ?? settled);
+        return answerUnlessMismatch(exchange, asked, final ?? settled, shape);
       },
     );
   },
@@ -207,12 +212,13 @@ function answerUnlessMismatch(
   exchange: Exchange,
   asked: Asked,
   results: readonly BatchOperationResult[],
+  shape: EntryShape,
 ): Response | Promise<Response> {
   // Then nothing has run.
   if (results.length > 0 && results.every(isMismatch)) {
     throw refusalOf({ outcome: "request_mismatch" });
   }
-  return answerResults(exchange, asked, results);
+  return answerResults(exchange, asked, results, shape);
 }
 
 /** @param results One for each operation that could be read. */
@@ -220,12 +226,13 @@ function answerResults(
   exchange: Exchange,
   asked: readonly (BatchOperation | RequestError)[],
   results: readonly BatchOperationResult[],
+  shape: EntryShape,
 ): Response | Promise<Response> {
   return answerInSlices(exchange, {
     items: results,
     sizeOf: (one) => one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0,
     isRead: results.every(({ kind }) => kind === "read"),
-    build: (isLarge) => buildResults(exchange, { asked, results, isLarge }),
+    build: (isLarge) => buildResults(exchange, { asked, results, isLarge }, shape),
   });
 }
 
@@ -236,6 +243,7 @@ function* buildResults(
     readonly results: readonly BatchOperationResult[];
     readonly isLarge: boolean;
   },
+  shape: EntryShape,
 ): Steps<Response> {
   const meter = new StepMeter();
   const rest = results.values();
@@ -260,9 +268,10 @@ function* buildResults(
         "The batch response size limit was reached; retry this read",
       );
     }
+    warnOfUnportableJson(exchange, value, shape);
     return exchange.form === "msgpack"
-      ? { status: 200, ...entryObject(key, value) }
-      : `{"status":200,${keyJson(key)},${storedJson(value)}}`;
+      ? { status: 200, ...entryObject(key, value, shape) }
+      : `{"status":200,${keyJson(key)},${storedJson(value, shape)}}`;
   };
   const shown: ReturnType<typeof show>[] = [];
   for (const operation of asked) {
@@ -277,7 +286,7 @@ function* buildResults(
     return yield* packedAnswer(exchange, { results: shown }, isLarge);
   }
   const texts = shown.values().map((result) =>
-    typeof result === "string" ? result : JSON.stringify(result)
+    typeof result === "string" ? result : wellFormedJson(result)
   );
   return yield* jsonAnswer(exchange, { head: '{"results":[', texts, tail: "]}" });
 }

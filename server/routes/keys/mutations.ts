@@ -77,13 +77,18 @@ const sharedFields = {
 
 /** The fields of a mutation in a transaction. */
 export const mutationFields = {
-  op: required(word("set", "delete", "add", "min", "max", "append", "touch", "merge", "patch")),
+  op: opField(["set", "delete", "add", "min", "max", "append", "touch", "merge", "patch"], [
+    "enqueue",
+    "ack",
+  ]),
   ...sharedFields,
 };
 
 /** The fields of an operation in a batch. */
 export const operationFields = {
-  op: required(word("get", "set", "delete", "add", "min", "max", "touch", "merge", "patch")),
+  op: opField(["get", "set", "delete", "add", "min", "max", "touch", "merge", "patch"], [
+    "enqueue",
+  ]),
   ...sharedFields,
   ifMatch: textField<Condition>("* or a versionstamp", (given) => {
     if (given === "*") return { kind: "exists" };
@@ -199,6 +204,14 @@ function parse(fields: AnyFields, where: string, sizeBytesMax: number): Mutation
     case "max":
       return parseArithmetic({ ...fields, op }, { key, where });
   }
+}
+
+/** @param others Operations that are parsed elsewhere. An error lists them too. */
+function opField<Op extends string>(
+  ops: readonly Op[],
+  others: readonly string[],
+): Field<Op> & { readonly isRequired: true } {
+  return required({ ...word(...ops), rule: word(...ops, ...others).rule });
 }
 
 function withCondition(mutation: Mutation, condition: Condition | undefined): Mutation {

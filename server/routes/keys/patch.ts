@@ -9,7 +9,7 @@ import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { commandOfOperation, type Patch } from "../../node/mod.ts";
 import { unreadable } from "../../wire/fields.ts";
-import { acceptPatch, mergeType, patchType } from "../../wire/forms.ts";
+import { acceptPatch, eitherPatchType, mergeType, patchType } from "../../wire/forms.ts";
 import { written } from "../../wire/schemas.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { checkJobEdits } from "./queue_links.ts";
@@ -25,6 +25,21 @@ import {
 
 const representation = /(?:^|,)\s*return\s*=\s*("?)representation\1\s*(?:[;,]|$)/i;
 
+const mergeSchema = { type: "object", additionalProperties: true };
+const jsonPatchSchema = {
+  type: "array",
+  items: {
+    type: "object",
+    properties: {
+      op: { type: "string", enum: ["add", "remove", "replace", "move", "copy", "test"] },
+      path: { type: "string" },
+      from: { type: "string" },
+      value: {},
+    },
+    required: ["op", "path"],
+  },
+};
+
 /** Route of patches. */
 export const patchRoutes: readonly Route[] = [route({
   method: "PATCH",
@@ -39,20 +54,9 @@ export const patchRoutes: readonly Route[] = [route({
   headers: ["If-Match", "Idempotency-Key", "Prefer"],
   body: "bytes",
   bodyTypes: {
-    [mergeType]: { type: "object", additionalProperties: true },
-    [patchType]: {
-      type: "array",
-      items: {
-        type: "object",
-        properties: {
-          op: { type: "string", enum: ["add", "remove", "replace", "move", "copy", "test"] },
-          path: { type: "string" },
-          from: { type: "string" },
-          value: {},
-        },
-        required: ["op", "path"],
-      },
-    },
+    [eitherPatchType]: { title: "Patch", anyOf: [mergeSchema, jsonPatchSchema] },
+    [mergeType]: mergeSchema,
+    [patchType]: jsonPatchSchema,
   },
   answer: {
     anyOf: [written, { description: "The new document, with Prefer: return=representation" }],
@@ -67,14 +71,15 @@ export const patchRoutes: readonly Route[] = [route({
   async handle(exchange) {
     const { clock, config: { valueSizeBytesMax: sizeBytesMax } } = exchange.context;
     const key = keyOfPath(exchange, keyPathPrefix, "write");
-    const op = opOf(exchange);
-    if (op === undefined) return answerUnsupported(exchange);
+    const declared = opOf(exchange);
+    if (declared === undefined) return answerUnsupported(exchange);
     const given = readCondition(exchange);
     if (given?.kind === "absent") {
       throw unreadable({ header: "If-None-Match" }, "PATCH never creates a key; use PUT");
     }
     const isReturned = representation.test(exchange.header("prefer") ?? "");
     const body = await exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
+    const op = declared === "either" ? opOfBody(body) : declared;
     const patch = await runSteps(checkedPatch({ op, key, patch: body, isReturned }), clock);
     // The stored result has the document only if the first attempt asked for it.
     const request = identityOf(exchange, () => ({
@@ -95,10 +100,17 @@ export const patchRoutes: readonly Route[] = [route({
   },
 })];
 
-function opOf(exchange: Exchange): Patch["op"] | undefined {
+function opOf(exchange: Exchange): Patch["op"] | "either" | undefined {
   const type = (exchange.header("content-type") ?? "").split(";", 1)[0].trim().toLowerCase();
   if (type === mergeType) return "merge";
+  if (type === eitherPatchType) return "either";
   return type === patchType ? "patch" : undefined;
+}
+
+function opOfBody(body: Uint8Array): Patch["op"] {
+  // Skips white space and a byte order mark.
+  const first = body.find((byte) => byte > 0x20 && byte < 0x80);
+  return first === "[".charCodeAt(0) ? "patch" : "merge";
 }
 
 function answerUnsupported(exchange: Exchange): Response {

@@ -85,6 +85,7 @@ import {
 import { checkIndex, explanationSchema, type QueryRequest } from "./query_plans.ts";
 import { type ListRequest, openStream } from "./range_stream.ts";
 import { groupsSchema, totalsParameterNames, totalsParameterOf, totalsSchema } from "./totals.ts";
+import { warnOfUnportableJson } from "./portability_warnings.ts";
 
 const listQuery = {
   ...rangeQuery,
@@ -632,6 +633,7 @@ function* buildPage(
     );
     return yield* packedAnswer(exchange, { entries: objects, cursor, versionstamp }, isLarge);
   }
+  for (const entry of entries) warnOfUnportableJson(exchange, entry, shape);
   const rest = `"cursor":${JSON.stringify(cursor)},"versionstamp":"${versionstamp}"`;
   if (!isLarge) return exchange.answer(200, "application/json", pageJson(entries, shape, rest));
   const texts = pageChunks(entries, shape);

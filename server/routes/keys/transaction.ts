@@ -14,9 +14,10 @@ import {
 } from "../../middleware/large_messages.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { itemCountOf, traits } from "../../middleware/route_traits.ts";
-import { entryJson, entryObject } from "../../wire/entries.ts";
+import { entryJson, entryObject, type EntryShape } from "../../wire/entries.ts";
 import {
   type Field,
+  flag,
   list,
   readFields,
   ruleBroken,
@@ -59,6 +60,7 @@ import { warnOfJsonAsText } from "./text_warnings.ts";
 import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";
 import { responseNumber } from "../../wire/numbers.ts";
 import { leaseProblems } from "../../wire/leases.ts";
+import { warnOfUnportableJson } from "./portability_warnings.ts";
 
 type Transaction = EnqueuingTransaction;
 
@@ -94,6 +96,7 @@ export const transactionRoutes: readonly Route[] = [route({
   access: "token",
   tag: "Transactions",
   summary: "Atomically check, read and modify keys",
+  query: { exact: flag },
   headers: ["Idempotency-Key"],
   body: { title: "Transaction", ...schemaOf(transactionFields) },
   answer: objectSchema("Committed", {
@@ -124,7 +127,7 @@ export const transactionRoutes: readonly Route[] = [route({
     "patch_failed",
     "patch_too_complex",
   ],
-  async handle(exchange) {
+  async handle(exchange, { exact: isExact }) {
     const { form, bytes, value } = await readLargeMessage(
       exchange,
       transactionSizeBytesMax,
@@ -155,7 +158,7 @@ export const transactionRoutes: readonly Route[] = [route({
           .catch(explainLostLock(command.checks));
         const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
         if (warning !== undefined) await warning;
-        return answerCommitted(exchange, command, result);
+        return answerCommitted(exchange, command, result, { isExact });
       },
     );
   },
@@ -165,6 +168,7 @@ function answerCommitted(
   exchange: Exchange,
   command: Transaction,
   { version, reads, numbers, enqueued }: CommittedWithJobs,
+  shape: EntryShape,
 ): Response | Promise<Response> {
   // Others may have taken the room meanwhile.
   if (reads.length > 0 && command.mutations.length === 0) exchange.resources.admitAnswer();
@@ -177,16 +181,17 @@ function answerCommitted(
     if (exchange.form === "msgpack") {
       const objects = yield* mapInSteps(
         reads,
-        (found, at) => found ? entryObject(command.reads[at], found) : null,
+        (found, at) => found ? entryObject(command.reads[at], found, shape) : null,
         (_, found) => sizeOf(found),
       );
       const answer = { ok: true, versionstamp, reads: objects, ...rest };
       return yield* packedAnswer(exchange, answer, isLarge);
     }
+    for (const found of reads) warnOfUnportableJson(exchange, found, shape);
     return yield* jsonAnswer(exchange, {
       head: `{"ok":true,"versionstamp":"${versionstamp}","reads":[`,
       texts: reads.values().map((found, at) =>
-        found ? entryJson(command.reads[at], found) : "null"
+        found ? entryJson(command.reads[at], found, shape) : "null"
       ),
       tail: results || enqueued ? `],${JSON.stringify(rest).slice(1)}` : "]}",
     });
