@@ -51,6 +51,8 @@ import {
 import { freshnessQuery } from "../../wire/parameters.ts";
 import { versionstampText } from "../../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
+import { warnOfInvalidBytes } from "./json_warnings.ts";
+import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { refusingJobEdits } from "./queue_links.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
@@ -161,6 +163,12 @@ export const batchRoutes: readonly Route[] = [route({
           freshness,
           refusalOf: editRefusalOf ?? exchange.quotas.refusalOf,
         });
+        const replacing = warnOfReplacingMerges(
+          exchange,
+          operations,
+          (at) => versionOf(results[at]),
+        );
+        if (replacing !== undefined) await replacing;
         // Others may have taken the room meanwhile.
         if (count > 0 && count === operations.length) exchange.resources.admitAnswer();
         if (!hasQueues) return answerUnlessMismatch(exchange, asked, results, shape);
@@ -178,10 +186,11 @@ export const batchRoutes: readonly Route[] = [route({
  *
  * @throws {RequestError} without a list of operations, or for one that is too long.
  */
-function readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | Enqueue)[]> {
+function* readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | Enqueue)[]> {
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-  return mapInSteps(
-    readFields(batchFields, body).operations,
+  const { operations } = readFields(batchFields, body);
+  const parsed = yield* mapInSteps(
+    operations,
     (given, index) => {
       if (given instanceof RequestError) return given;
       try {
@@ -198,6 +207,15 @@ function readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | En
     },
     (one) => one instanceof RequestError ? Infinity : parsedSizeOf(one),
   );
+  yield* warnOfInvalidBytes(exchange, operations, parsed);
+  return parsed;
+}
+
+/** Returns the version of a write that has committed. */
+function versionOf(one: BatchOperationResult): number | undefined {
+  return one.kind === "write" && one.result.outcome === "committed"
+    ? one.result.version
+    : undefined;
 }
 
 function isOperation<One>(one: One | RequestError): one is One {

@@ -14,6 +14,7 @@ import {
 import type { Exchange } from "../../middleware/exchange.ts";
 import { RequestError } from "../../wire/errors.ts";
 import {
+  boolean,
   type Field,
   list,
   readFields,
@@ -49,7 +50,12 @@ const conditions: Field<readonly string[]> = {
   },
 };
 
-const keyCheckFields = { ...keyFields, versionstamp: checkedVersion, where: conditions };
+const keyCheckFields = {
+  ...keyFields,
+  versionstamp: checkedVersion,
+  where: conditions,
+  orAbsent: boolean,
+};
 const rangeCheckFields = {
   prefix: plainBytes,
   prefixBase64: encodedBytes,
@@ -140,8 +146,9 @@ function readRangeCheck(fields: ValuesOf<typeof checkFields>, path: string): Che
 }
 
 function readKeyCheck(fields: ValuesOf<typeof checkFields>, path: string): Check {
-  const { versionstamp: version, where } = fields;
+  const { versionstamp: version, where, orAbsent } = fields;
   if (where === undefined) {
+    if (orAbsent !== undefined) throw unreadable({ field: `${path}.orAbsent` }, "it needs where");
     if (version === undefined) throw unreadable({ field: `${path}.versionstamp` }, "it is missing");
     return { key: readKey(fields, path), version };
   }
@@ -150,7 +157,8 @@ function readKeyCheck(fields: ValuesOf<typeof checkFields>, path: string): Check
     throw unreadable({ field }, "it cannot be combined with versionstamp: use two checks");
   }
   checkConditions(where, field);
-  return { key: readKey(fields, path), where };
+  const key = readKey(fields, path);
+  return orAbsent ? { key, where, orAbsent, isStrict: true } : { key, where };
 }
 
 function checkConditions(where: readonly string[], field: string): void {

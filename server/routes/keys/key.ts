@@ -37,6 +37,7 @@ import { deleted, written } from "../../wire/schemas.ts";
 import { httpDate, timeText, versionNever, versionstampText } from "../../wire/times.ts";
 import { percentDecode } from "../../wire/url.ts";
 import { committedOf, identityOf, runCommand } from "./commands.ts";
+import { warnOfInvalidJson } from "./json_warnings.ts";
 import { whenNewer } from "./key_wait.ts";
 import { mayBeJsonAsText, warnOfJsonAsText } from "./text_warnings.ts";
 import { lease, leaseProblems } from "../../wire/leases.ts";
@@ -255,8 +256,9 @@ function write(exchange: Exchange, put: Put, bytes: Uint8Array): Promise<Respons
   };
   const dated = put.condition === undefined ? dateCondition(exchange, key) : undefined;
   const written = dated?.then(run) ?? run(put.condition);
-  if (!mayBeJsonAsText(value)) return written;
-  return Promise.all([written, warnOfJsonAsText(exchange, [{ op: "set", key, value }])])
+  const validated = warnOfInvalidJson(exchange, value, key);
+  if (validated === undefined && !mayBeJsonAsText(value)) return written;
+  return Promise.all([written, validated, warnOfJsonAsText(exchange, [{ op: "set", key, value }])])
     .then(([response]) => response);
 }
 
@@ -265,7 +267,10 @@ export async function readNewValue(exchange: Exchange): Promise<NewValue> {
   const contentType = typeOfBody(exchange);
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
   const bytes = await exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
-  return { bytes, contentType: typeOfValue(contentType, bytes) };
+  const value = { bytes, contentType: typeOfValue(contentType, bytes) };
+  const validated = warnOfInvalidJson(exchange, value);
+  if (validated !== undefined) await validated;
+  return value;
 }
 
 function typeOfBody(exchange: Exchange): string {

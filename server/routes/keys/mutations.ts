@@ -12,6 +12,7 @@ import {
   compacted,
   type Condition,
   type FieldArithmetic,
+  Mark,
   mayAttach,
   type Mutation,
   parseField,
@@ -70,6 +71,7 @@ const sharedFields = {
   ...valueFields,
   field,
   keepTtl: boolean,
+  upsert: boolean,
   ttl,
   window: ttl,
   lease,
@@ -134,6 +136,11 @@ export function parsedSizeOf(operation: Mutation | BatchOperation | Enqueue | Ac
   return isEnqueue(operation) ? operation.value.bytes.length : payloadSizeOf(operation);
 }
 
+/** Returns whether an operation is a merge without `upsert`, which may replace the whole stored value. */
+export function isPlainMerge(operation: { readonly op: string }): operation is Patch {
+  return operation.op === "merge";
+}
+
 /**
  * Returns a patch without white space, so that it adds none to the document.
  *
@@ -144,6 +151,9 @@ export function* checkedPatch(given: Patch, field?: string): Steps<Patch> {
   try {
     const json = scanPatch(given);
     if (given.op === "patch") yield* parseJsonPatch(json);
+    if (given.op === "merge_upsert" && json.bytes[json.start] !== Mark.objectStart) {
+      throw new PatchError("malformed", "with upsert, it must be a JSON object");
+    }
     return { ...given, patch: compacted(json) };
   } catch (error) {
     if (!(error instanceof PatchError)) throw error;
@@ -159,6 +169,7 @@ function parse(fields: AnyFields, where: string, sizeBytesMax: number): Mutation
   const key = readKey(fields, where);
   if (!(op in fieldOps)) refuseFields(fields, where, ["field"]);
   if (op !== "set") refuseFields(fields, where, ["keepTtl"]);
+  if (op !== "merge") refuseFields(fields, where, ["upsert"]);
   if (fields.keepTtl && ttlMicros !== undefined) {
     throw unreadable({ field: `${where}.keepTtl` }, "it cannot be combined with ttl");
   }
@@ -190,10 +201,8 @@ function parse(fields: AnyFields, where: string, sizeBytesMax: number): Mutation
       // Bytes in the place of the value are its JSON text.
       const json = { ...fields, contentType: "application/json" };
       const { bytes } = readValue(json, { where, sizeBytesMax });
-      return withCondition(
-        finishSteps(checkedPatch({ op, key, patch: bytes }, `${where}.value`)),
-        ifMatch,
-      );
+      const patch: Patch = { op: fields.upsert ? "merge_upsert" : op, key, patch: bytes };
+      return withCondition(finishSteps(checkedPatch(patch, `${where}.value`)), ifMatch);
     }
     case "touch":
       refuseFields(fields, where, namesRefusedByTouch);

@@ -8,11 +8,12 @@ import type { Exchange } from "../../middleware/exchange.ts";
 import { keyWriteProblems, type Route, route } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { commandOfOperation, type Patch } from "../../node/mod.ts";
-import { unreadable } from "../../wire/fields.ts";
+import { flag, unreadable } from "../../wire/fields.ts";
 import { acceptPatch, eitherPatchType, mergeType, patchType } from "../../wire/forms.ts";
 import { written } from "../../wire/schemas.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { checkJobEdits } from "./queue_links.ts";
+import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { checkedPatch } from "./mutations.ts";
 import {
   answerStored,
@@ -50,6 +51,8 @@ export const patchRoutes: readonly Route[] = [route({
   access: "token",
   tag: "Keys",
   summary: "Change part of a JSON document",
+  parameters: { upsert: "Create the document if the key does not exist; for a merge patch only" },
+  query: { upsert: flag },
   responseHeaders: ["ETag", "Preference-Applied"],
   headers: ["If-Match", "Idempotency-Key", "Prefer"],
   body: "bytes",
@@ -68,18 +71,21 @@ export const patchRoutes: readonly Route[] = [route({
     "patch_failed",
     "patch_too_complex",
   ],
-  async handle(exchange) {
+  async handle(exchange, { upsert: isUpsert = false }) {
     const { clock, config: { valueSizeBytesMax: sizeBytesMax } } = exchange.context;
     const key = keyOfPath(exchange, keyPathPrefix, "write");
-    const declared = opOf(exchange);
+    const declared = opOf(exchange, isUpsert);
     if (declared === undefined) return answerUnsupported(exchange);
     const given = readCondition(exchange);
     if (given?.kind === "absent") {
-      throw unreadable({ header: "If-None-Match" }, "PATCH never creates a key; use PUT");
+      throw unreadable(
+        { header: "If-None-Match" },
+        "to create a key only if it is absent, use PUT",
+      );
     }
     const isReturned = representation.test(exchange.header("prefer") ?? "");
     const body = await exchange.resources.readBody({ sizeBytesMax, code: "value_too_large" });
-    const op = declared === "either" ? opOfBody(body) : declared;
+    const op = opOf(exchange, isUpsert, body) ?? declared;
     const patch = await runSteps(checkedPatch({ op, key, patch: body, isReturned }), clock);
     // The stored result has the document only if the first attempt asked for it.
     const request = identityOf(exchange, () => ({
@@ -93,6 +99,8 @@ export const patchRoutes: readonly Route[] = [route({
     const dated = given === undefined ? await dateCondition(exchange, key) : undefined;
     const command = commandOfOperation({ ...patch, condition: given ?? dated });
     const { version, reads: [value] } = await runCommand(exchange, command, { key, request });
+    const warning = warnOfReplacingMerges(exchange, [patch], () => version);
+    if (warning !== undefined) await warning;
     if (value === undefined) return answerWritten(exchange, version);
     const response = answerStored(exchange, { ...value, version });
     response.headers.append("preference-applied", "return=representation");
@@ -100,17 +108,18 @@ export const patchRoutes: readonly Route[] = [route({
   },
 })];
 
-function opOf(exchange: Exchange): Patch["op"] | "either" | undefined {
-  const type = (exchange.header("content-type") ?? "").split(";", 1)[0].trim().toLowerCase();
-  if (type === mergeType) return "merge";
-  if (type === eitherPatchType) return "either";
+function opOf(exchange: Exchange, isUpsert: boolean, body?: Uint8Array): Patch["op"] | undefined {
+  let type = (exchange.header("content-type") ?? "").split(";", 1)[0].trim().toLowerCase();
+  if (type === eitherPatchType) {
+    // Skips white space and a byte order mark.
+    const first = body?.find((byte) => byte > 0x20 && byte < 0x80);
+    type = first === "[".charCodeAt(0) ? patchType : mergeType;
+  }
+  if (type === mergeType) return isUpsert ? "merge_upsert" : "merge";
+  if (type === patchType && isUpsert) {
+    throw unreadable({ parameter: "upsert" }, `it needs a merge patch (${mergeType})`);
+  }
   return type === patchType ? "patch" : undefined;
-}
-
-function opOfBody(body: Uint8Array): Patch["op"] {
-  // Skips white space and a byte order mark.
-  const first = body.find((byte) => byte > 0x20 && byte < 0x80);
-  return first === "[".charCodeAt(0) ? "patch" : "merge";
 }
 
 function answerUnsupported(exchange: Exchange): Response {

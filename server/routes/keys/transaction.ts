@@ -54,6 +54,9 @@ import {
   readEnqueue,
   runEnqueuing,
 } from "./queue_enqueue.ts";
+import { warnOfInvalidBytes } from "./json_warnings.ts";
+import { warnOfReplacingMerges } from "./merge_warnings.ts";
+import { explainUnreadable, withStrictChecks } from "./strict_checks.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { checkJobEdits } from "./queue_links.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
@@ -135,7 +138,9 @@ export const transactionRoutes: readonly Route[] = [route({
     );
     const { clock } = exchange.context;
     const fields = readFields(transactionFields, value);
-    const command = await runSteps(readTransaction(fields, exchange), clock);
+    const given = await runSteps(readTransaction(fields, exchange), clock);
+    const strict = withStrictChecks(exchange, given);
+    const command = strict instanceof Promise ? await strict : strict;
     exchange.resources.countOperations(command.mutations.length + command.reads.length);
     await warnOfJsonAsText(exchange, command.mutations);
     const linked = warnOfLinkedIncrements(exchange, command.mutations);
@@ -155,7 +160,9 @@ export const transactionRoutes: readonly Route[] = [route({
       { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
       async () => {
         const result = await runEnqueuing(exchange, command, { request, label: fields.label })
-          .catch(explainLostLock(command.checks));
+          .catch(explainUnreadable(exchange, command.checks, explainLostLock(command.checks)));
+        const replacing = warnOfReplacingMerges(exchange, command.mutations, () => result.version);
+        if (replacing !== undefined) await replacing;
         const warning = warnOfBrokenJson(exchange, command.mutations, result.version);
         if (warning !== undefined) await warning;
         return answerCommitted(exchange, command, result, { isExact });
@@ -217,7 +224,7 @@ function* readTransaction(
   exchange: Exchange,
 ): Steps<Transaction> {
   const { valueSizeBytesMax } = exchange.context.config;
-  return {
+  const transaction: Transaction = {
     kind: "transaction",
     checks: readChecks(checks, exchange),
     mutations: yield* mapInSteps(
@@ -230,6 +237,8 @@ function* readTransaction(
     ),
     reads: reads.map((given, index) => readRead(given, `reads[${index}]`)),
   };
+  yield* warnOfInvalidBytes(exchange, mutations, transaction.mutations);
+  return transaction;
 }
 
 /** Returns the key beside which a transaction is remembered; empty if it has none. */

@@ -9,6 +9,7 @@
  *   3 a range is unchanged:  see range_check.ts; the key is a placeholder
  *   4 a lock is held:        u64 fencing token (`holder_check.ts`)
  *   5 a lease is open:       varint length, ID; the key is that of the lease
+ *   6 as 2, with options:    u8 flags (1 strict, 2 or absent) | as form 2
  * ```
  *
  * On disk since format 1: never renumber. Forms 2 and 3 need peer protocol 15, and the later ones 16.
@@ -38,11 +39,15 @@ export interface VersionCheck {
   readonly version: number | null;
 }
 
-/** Holds if a query with these conditions would return the key. */
+/** Holds if the key has a value that meets the conditions (`value_check.ts`). */
 export interface ValueCheck {
   readonly key: string;
   /** UTF-8, one character a byte. */
   readonly where: readonly string[];
+  /** Fails for a value that the conditions cannot read, and reads a plain number as the field `value`. */
+  readonly isStrict?: boolean;
+  /** Also holds if the key has no value. */
+  readonly orAbsent?: boolean;
 }
 
 /** A check of one key. */
@@ -62,10 +67,13 @@ export interface CheckedState {
 /** Most bytes that the conditions of a transaction may examine. Each counts the whole value. */
 export const examinedSizeBytesMax = 67_108_864;
 
-const forms = { absent: 0, version: 1, where: 2, range: 3, lock: 4, lease: 5 } as const;
+const forms = { absent: 0, version: 1, where: 2, range: 3, lock: 4, lease: 5, flagged: 6 } as const;
+const flagStrict = 1;
+const flagOrAbsent = 2;
 
 /** Returns the protocol feature that all members need for some checks, if any. */
 export function featureOfChecks(checks: readonly Check[]): Feature | undefined {
+  if (checks.some((check) => "where" in check && flagsOf(check) !== 0)) return "upserts";
   if (checks.some(isHolderCheck)) return "holderChecks";
   if (hasRanges(checks)) return "rangeChecks";
   return checks.some((check) => "where" in check) ? "valueChecks" : undefined;
@@ -110,7 +118,9 @@ export function encodeCheck(out: ByteWriter, check: Check): void {
     out.u8(forms.range);
     encodeRangeCheck(out, check);
   } else if ("where" in check) {
-    out.u8(forms.where);
+    const flags = flagsOf(check);
+    out.u8(flags === 0 ? forms.where : forms.flagged);
+    if (flags !== 0) out.u8(flags);
     out.varint(check.where.length);
     for (const condition of check.where) out.latin1Prefixed(condition);
   } else if ("token" in check) {
@@ -136,11 +146,10 @@ export function decodeCheck(reader: ByteReader): Check {
       return { key, version: null };
     case forms.version:
       return { key, version: reader.u64() };
-    case forms.where: {
-      const where: string[] = [];
-      for (let count = reader.varint(); count > 0; count--) where.push(reader.latin1Prefixed());
-      return { key, where };
-    }
+    case forms.where:
+      return { key, where: decodeConditions(reader) };
+    case forms.flagged:
+      return { key, ...optionsOf(reader.u8()), where: decodeConditions(reader) };
     case forms.range:
       return decodeRangeCheck(reader);
     case forms.lock:
@@ -177,7 +186,9 @@ export function* unmetChecks(
       }
       const isMet = "token" in check
         ? isHeldBy(check.token, found)
-        : found && (yield* meetsConditions(check, found.bytes));
+        : found === undefined
+        ? check.orAbsent
+        : yield* meetsConditions(check, found.bytes);
       if (!isMet) failedChecks.push(index);
     } else if ("lease" in check) {
       if (!(found && isOpenLeaseRecord(found.bytes))) failedChecks.push(index);
@@ -185,4 +196,21 @@ export function* unmetChecks(
     if (meter.isDue(sizeBytes)) yield;
   }
   return failedChecks.length > 0 ? { outcome: "check_failed", failedChecks } : undefined;
+}
+
+function flagsOf({ isStrict, orAbsent }: ValueCheck): number {
+  return (isStrict ? flagStrict : 0) | (orAbsent ? flagOrAbsent : 0);
+}
+
+function optionsOf(flags: number): Omit<ValueCheck, "key" | "where"> {
+  if ((flags & ~(flagStrict | flagOrAbsent)) !== 0) {
+    throw new UnknownFormatError(`A check has flags ${flags}, which require a newer release`);
+  }
+  return { isStrict: (flags & flagStrict) !== 0, orAbsent: (flags & flagOrAbsent) !== 0 };
+}
+
+function decodeConditions(reader: ByteReader): string[] {
+  const where: string[] = [];
+  for (let count = reader.varint(); count > 0; count--) where.push(reader.latin1Prefixed());
+  return where;
 }

@@ -1,11 +1,12 @@
 /**
- * Edits: the mutations that change a value and keep its time to live. They need the protocol feature `patches`.
+ * Edits: the mutations that change a value and keep its time to live. They need the protocol feature `patches`,
+ * and `merge_upsert` needs `upserts`.
  *
  * ```
- * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max
+ * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max, 6 merge_upsert
  *         bit 4: a condition follows the key, bit 5: the new value is returned
  * varint length, tree key | [condition]
- * merge, patch: varint length, JSON text
+ * merge…, patch: varint length, JSON text
  * overwrite:    varint length, value envelope
  * field_…:      varint count of names: varint length, UTF-8 | varint length, operand as JSON text
  *               | varint time to live, or 0 | varint window, or 0
@@ -39,7 +40,7 @@ import {
 } from "../model/value.ts";
 import { changedField } from "../patches/field_arithmetic.ts";
 import { parseJsonPatch, patched } from "../patches/json_patch.ts";
-import { scanJson, type Span } from "../patches/json_scan.ts";
+import { Mark, scanJson, type Span } from "../patches/json_scan.ts";
 import { type JsonNode, print, sizeOf, spanOf } from "../patches/json_tree.ts";
 import {
   checkSize,
@@ -82,6 +83,7 @@ const editForms: Readonly<Record<Edit["op"], number>> = {
   field_add: 3,
   field_min: 4,
   field_max: 5,
+  merge_upsert: 6,
 };
 const opsByForm: (Edit["op"] | undefined)[] = [];
 for (const [op, form] of Object.entries(editForms)) opsByForm[form] = op as Edit["op"];
@@ -115,6 +117,7 @@ export function encodeEdit(out: ByteWriter, edit: Edit): void {
   encodeKeyed(out, edit);
   switch (edit.op) {
     case "merge":
+    case "merge_upsert":
     case "patch":
       return out.bytesPrefixed(edit.patch);
     case "overwrite": {
@@ -145,6 +148,7 @@ export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
   const condition = (form & flagCondition) === 0 ? undefined : decodeCondition(reader);
   switch (op) {
     case "merge":
+    case "merge_upsert":
     case "patch": {
       const isReturned = (form & flagReturned) !== 0;
       return { op, key, condition, patch: reader.bytesPrefixed(), isReturned };
@@ -190,6 +194,7 @@ export function* evaluateEdit(
       case "overwrite":
         return overwritten(edit, current, context);
       case "merge":
+      case "merge_upsert":
       case "patch":
         return { kind: "value", envelope: yield* patchedEnvelope(edit, current, context) };
       case "field_add":
@@ -235,13 +240,17 @@ function* patchedEnvelope(
   current: Uint8Array | undefined,
   context: EditContext,
 ): Steps<Uint8Array> {
-  if (current === undefined) throw new PatchError("absent", "the key does not exist");
+  const isUpsert = edit.op === "merge_upsert";
+  if (current === undefined && !isUpsert) throw new PatchError("absent", "the key does not exist");
   const { budget, valueSizeBytesMax: sizeBytesMax } = context;
   const head = documentHead(edit, current, context);
-  const root = rootOf(bodyOf(current), head, budget);
+  const root = rootOf(current === undefined ? emptyObject : bodyOf(current), head, budget);
+  if (isUpsert && root.bytes[root.start] !== Mark.objectStart) {
+    throw new PatchError("not_json", "the value is not a JSON object, so a merge would replace it");
+  }
   budget.spend(edit.patch.length);
   const patch = scanPatch(edit);
-  const by = edit.op === "merge"
+  const by = edit.op !== "patch"
     ? yield* merged(root, patch, budget)
     : yield* patched(root, yield* parseJsonPatch(patch), { budget, sizeBytesMax });
   return spliced({ replaced: root, by }, head, context);

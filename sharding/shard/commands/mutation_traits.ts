@@ -25,6 +25,7 @@ export const mutationFeatures = [
   "extendedMutations",
   "leases",
   "patches",
+  "upserts",
 ] as const satisfies readonly Feature[];
 
 /** The properties of one kind of mutation. */
@@ -252,6 +253,18 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
   },
   merge: {
     feature: "patches",
+    reads: "value",
+    writes: "document",
+    result: "document",
+    sizeOf: patchSize,
+    ttl: "keep",
+    lease: "keep",
+    runsOnFullDisk: never,
+    runsOverQuota: false,
+    link: derives,
+  },
+  merge_upsert: {
+    feature: "upserts",
     reads: "value",
     writes: "document",
     result: "document",

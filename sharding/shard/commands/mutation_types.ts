@@ -58,9 +58,9 @@ export interface KvArithmetic<Value> extends Derivable {
 /** A mutation of `edit.ts`. Its `condition` applies to the state before the transaction. */
 export type Edit<Value = NewValue> = Patch | Overwrite<Value> | FieldArithmetic;
 
-/** A JSON Merge Patch or a JSON Patch of a document that exists. */
+/** A JSON Merge Patch or a JSON Patch. Only `merge_upsert` creates a document, and it never replaces a non-object. */
 export interface Patch extends KeyedCommand {
-  readonly op: "merge" | "patch";
+  readonly op: "merge" | "merge_upsert" | "patch";
   readonly patch: Uint8Array;
   /** Puts the new value among the `reads` of the result, before those of the transaction. */
   readonly isReturned?: boolean;

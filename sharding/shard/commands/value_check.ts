@@ -1,17 +1,30 @@
 /**
  * Evaluates the conditions of a check on one value, with the filter that queries use.
  *
+ * To a query, a value that is not a document has no fields, so `state!=paid` matches it. A check of peer protocol 15
+ * does the same. A strict check fails instead, except that it reads a plain number `n` as `{"value":n}`.
+ *
  * @module
  */
-import { latin1Bytes, type Steps } from "../../../storage/env/mod.ts";
-import { documentForm, documentInSteps, documentOf, utf8Text } from "../documents/fields.ts";
+import { latin1Bytes, latin1Decode, type Steps } from "../../../storage/env/mod.ts";
+import {
+  type Document,
+  type DocumentForm,
+  documentForm,
+  documentInSteps,
+  documentOf,
+  utf8Text,
+} from "../documents/fields.ts";
 import { Filter } from "../documents/filter.ts";
 import { parseCondition, QuerySyntaxError } from "../documents/language.ts";
 import { valueBodyStart, valueContentType } from "../model/value.ts";
+import { isNumber, scanJson } from "../patches/json_scan.ts";
 
 /** A larger value is examined in steps. */
 const smallSizeBytesMax = 32_768;
 const cachedCountMax = 256;
+const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
+const ofKeyPattern = /^!?\//;
 
 /** Applications repeat few conditions, and each is needed by the route, the proposer and the replica. */
 const filters = new Map<string, Filter>();
@@ -33,17 +46,59 @@ export function filterOf(where: readonly string[]): Filter {
   return filter;
 }
 
-/** Returns whether a query with the conditions would return a key that has this value. */
+/** Returns whether conditions on fields would all hold for a value that has no fields, as `state!=paid` does. */
+export function holdsWithoutFields(where: readonly string[]): boolean {
+  const filter = filterOf(where);
+  return filter.needsValue && filter.takesValue(undefined);
+}
+
+/** Returns whether conditions can test a plain number: they name the field `value`, and no other. */
+export function canTestNumber(where: readonly string[]): boolean {
+  return where.some((one) => ofValuePattern.test(one)) &&
+    where.every((one) => ofValuePattern.test(one) || ofKeyPattern.test(one));
+}
+
+/** Returns the document that a strict check sees in a stored value; undefined if it cannot read the value. */
+export function* checkedDocument(
+  where: readonly string[],
+  { bytes, contentType }: { readonly bytes: Uint8Array; readonly contentType: string },
+): Steps<Document | undefined> {
+  const form = documentForm(contentType);
+  const document = bytes.length <= smallSizeBytesMax
+    ? documentOf(bytes, form)
+    : yield* documentInSteps(bytes, form);
+  if (document !== undefined || !canTestNumber(where)) return document;
+  const text = plainNumberOf(bytes, form);
+  return text === undefined ? undefined : documentOf(latin1Bytes(`{"value":${text}}`), "json");
+}
+
+/** Returns the text of a value that is a JSON number. */
+export function plainNumberOf(bytes: Uint8Array, form: DocumentForm): string | undefined {
+  if ((form !== "json" && form !== "+json") || bytes.length > smallSizeBytesMax) return undefined;
+  const span = scanJson(bytes, 0);
+  return typeof span === "string" || !isNumber(span)
+    ? undefined
+    : latin1Decode(bytes, span.start, span.end);
+}
+
+/** Returns whether a key with this value meets the conditions of a check. */
 export function* meetsConditions(
-  { key, where }: { readonly key: string; readonly where: readonly string[] },
+  { key, where, isStrict }: {
+    readonly key: string;
+    readonly where: readonly string[];
+    readonly isStrict?: boolean;
+  },
   envelope: Uint8Array,
 ): Steps<boolean> {
   const filter = filterOf(where);
   if (!filter.takesKey(key)) return false;
   if (!filter.needsValue) return true;
-  const body = envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
-  const form = documentForm(valueContentType(envelope, 0, envelope.length));
-  return body.length <= smallSizeBytesMax
-    ? filter.takesValue(documentOf(body, form))
-    : yield* filter.takesValueInSteps(yield* documentInSteps(body, form));
+  const bytes = envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
+  const contentType = valueContentType(envelope, 0, envelope.length);
+  // Without conditions on `value`, no number is read.
+  const document = yield* checkedDocument(isStrict ? where : [], { bytes, contentType });
+  if (isStrict && document === undefined) return false;
+  return bytes.length <= smallSizeBytesMax
+    ? filter.takesValue(document)
+    : yield* filter.takesValueInSteps(document);
 }

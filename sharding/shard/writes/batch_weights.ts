@@ -106,7 +106,7 @@ function* estimates(
 
 function* transfersIn(patch: Patch): Steps<{ copyCount: number; moveCount: number }> {
   const counts = { copyCount: 0, moveCount: 0 };
-  if (patch.op === "merge") return counts;
+  if (patch.op !== "patch") return counts;
   try {
     for (const { op } of yield* parseJsonPatch(scanPatch(patch))) {
       if (op === "copy") counts.copyCount++;

@@ -7,7 +7,7 @@ import type { Feature } from "../../../consensus/mod.ts";
 import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
 import { featureOfChecks } from "../commands/check.ts";
-import { featureFor } from "../commands/mutation.ts";
+import { featureFor, type Mutation } from "../commands/mutation.ts";
 import { traitsOf } from "../commands/mutation_traits.ts";
 import { declaresCompoundUnique, isExactDeclaration } from "../model/declarations.ts";
 import { bringsDerivedWrites } from "./derived_commands.ts";
@@ -21,8 +21,13 @@ export function featureOf(command: Command): Feature | undefined {
     case "revert":
     case "retention":
       return undefined;
-    case "transaction":
-      return featureOfChecks(command.checks) ?? featureFor(command.mutations);
+    case "transaction": {
+      const ofMutations = featureFor(command.mutations);
+      // No check needs a newer protocol than an upsert, or an older one than the other mutations.
+      return ofMutations === "upserts"
+        ? ofMutations
+        : featureOfChecks(command.checks) ?? ofMutations;
+    }
     case "declare":
       if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
       if (isExactDeclaration(command.declaration)) return "exactJson";
@@ -39,7 +44,7 @@ export function featureOf(command: Command): Feature | undefined {
 export function isUpdate(command: Command): boolean {
   return command.kind === "transaction" &&
     (featureOfChecks(command.checks) !== undefined ||
-      command.mutations.some((one) => traitsOf(one).feature === "patches"));
+      command.mutations.some(isEditing));
 }
 
 /** Records the first use of a command's features. Returns undefined if there is nothing to wait for. */
@@ -54,4 +59,9 @@ export function enableFeatures(
   if (feature === "patches" || !(isUpdate(command) || bringsDerivedWrites(command))) return own;
   const updates = features.enable("patches", deadlineMs);
   return own && updates ? Promise.all([own, updates]) : own ?? updates;
+}
+
+function isEditing(mutation: Mutation): boolean {
+  const { feature } = traitsOf(mutation);
+  return feature === "patches" || feature === "upserts";
 }

@@ -30,6 +30,8 @@ const values: (readonly [string, string])[] = [
   [json, "1"],
   ["text/plain", '{"n":1}'],
 ];
+/** The other values have no fields, so every condition on a field fails for them in a check. */
+const documentCount = 7;
 const conditionLists = [
   ...["n=1", "n>=1", "n!=1", "n", "!n", 'n="1"', "n:2,3", "n>9007199254740992"].map((one) => [one]),
   ...["tags=é", "tags^=a", "in.x=true", "__proto__=5", "/2=0"].map((one) => [one]),
@@ -38,7 +40,7 @@ const conditionLists = [
 ];
 
 for (const shardCount of [1, 3]) {
-  Deno.test(`A check with conditions holds for the keys that a query returns: ${shardCount} shards`, () =>
+  Deno.test(`A check with conditions holds for the documents that a query returns: ${shardCount} shards`, () =>
     withApp(new MemoryDisk(), async (app) => {
       for (const [at, value] of values.entries()) await put(app, `d/${at}`, value);
       const keys = [...values.keys(), "absent"].map((name) => `d/${name}`);
@@ -46,7 +48,10 @@ for (const shardCount of [1, 3]) {
         const query = where.map((one) => `&where=${encodeURIComponent(one)}`).join("");
         const { entries } = (await send(app, `kv?prefix=d/&keys_only${query}`)).body;
         const found = new Set(entries.map(({ key }: { key: string }) => key));
-        const failed = keys.flatMap((key, at) => found.has(key) ? [] : [at]);
+        const isOfFields = where.some((one) => !one.startsWith("/"));
+        const failed = keys.flatMap((key, at) =>
+          found.has(key) && !(isOfFields && at >= documentCount) ? [] : [at]
+        );
         const checks = keys.map((key) => ({ key, where }));
         for (const mutations of [[], [{ op: "set", key: "out", value: 1 }]]) {
           const { status, body } = await transact(app, { checks, mutations });
@@ -93,7 +98,7 @@ Deno.test("A malformed check is refused, and the error names its field", () =>
 
 Deno.test("The conditions of a transaction examine a bounded number of bytes", () =>
   withApp(new MemoryDisk(), async (app) => {
-    await put(app, "large", ["application/octet-stream", "x".repeat(1_000_000)]);
+    await put(app, "large", [json, `{"pad":"${"x".repeat(1_000_000)}"}`]);
     const statusOf = async (length: number) =>
       (await transact(app, {
         checks: Array(length).fill({ key: "large", where: Array(16).fill("!n") }),

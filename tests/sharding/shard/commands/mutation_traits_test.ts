@@ -40,6 +40,7 @@ const samples: { readonly [Op in MutationOp]: readonly [Mutation & { op: Op }, s
   set_stamped: [{ op: "set_stamped", key, value }, "0b026b6b06830177313233"],
   lease: [{ op: "lease", key, action: "release", lease: "a" }, "0e026b6b050161000000"],
   merge: [{ op: "merge", key, patch, isReturned: true }, "0c20026b6b027b7d"],
+  merge_upsert: [{ op: "merge_upsert", key, patch }, "0c06026b6b027b7d"],
   patch: [{ op: "patch", key, patch, condition: { kind: "exists" } }, "0c11026b6b01027b7d"],
   overwrite: [{ op: "overwrite", key, value }, "0c02026b6b0403313233"],
   field_add: [{ op: "field_add", ...field, ttlMicros: 5 }, "0c03026b6b01016e01320500"],
@@ -76,6 +77,7 @@ Deno.test("featureFor() returns the newest feature, and none only for the first 
   equal(featureFor([{ op: "set" }, { op: "touch" }]), "extendedMutations");
   equal(featureFor([{ op: "touch" }, { op: "lease" }]), "leases");
   equal(featureFor([{ op: "merge" }, { op: "lease" }, { op: "touch" }]), "patches");
+  equal(featureFor([{ op: "merge_upsert" }, { op: "merge" }]), "upserts");
 });
 
 Deno.test("only deletions run on a full disk or over a quota", () => {
@@ -92,7 +94,11 @@ Deno.test("payloadSizeOf() counts values and patches", () => {
     opsWhere((one) => payloadSizeOf(one) === value.bytes.length),
     ["set", "append", "kv_sum", "kv_min", "kv_max", "set_stamped", "overwrite"],
   );
-  deepEqual(opsWhere((one) => payloadSizeOf(one) === patch.length), ["merge", "patch"]);
+  deepEqual(opsWhere((one) => payloadSizeOf(one) === patch.length), [
+    "merge",
+    "merge_upsert",
+    "patch",
+  ]);
   equal(payloadSizeOf({ op: "get" }), 0);
 });
 

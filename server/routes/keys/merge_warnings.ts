@@ -1,0 +1,115 @@
+/**
+ * Warns when a merge patch has replaced a whole value, as RFC 7396 requires if either side is not an object.
+ *
+ * The result of the command cannot say so, because replicas of older releases must compute the same result. So the
+ * previous value is read after the commit. A failure of that read only loses the warning.
+ *
+ * @module
+ */
+import { InvariantError } from "../../../storage/env/mod.ts";
+import type { Exchange } from "../../middleware/exchange.ts";
+import { Mark, newValueOf, traitsOf } from "../../node/mod.ts";
+import { firstJsonByteOf } from "../../wire/json_validity.ts";
+import { keyText } from "../../wire/keys.ts";
+import { excerpt } from "../../wire/warnings.ts";
+import { isPlainMerge } from "./mutations.ts";
+
+/** A mutation, or an operation of a batch. */
+interface Write {
+  readonly op: string;
+  readonly key?: string;
+}
+
+/** A merge that has committed. */
+interface Merged {
+  readonly key: string;
+  readonly version: number;
+}
+
+const readCountAtOnce = 32;
+const readsMsMax = 500;
+const kinds: ReadonlyMap<number, string> = new Map([
+  [Mark.arrayStart, "an array"],
+  [Mark.quote, "a string"],
+  ["n".charCodeAt(0), "null"],
+  ["t".charCodeAt(0), "a boolean"],
+  ["f".charCodeAt(0), "a boolean"],
+]);
+const adviceByStart: ReadonlyMap<number, string> = new Map([
+  [Mark.arrayStart, "send a JSON Patch as op patch, or as application/json-patch+json"],
+  [Mark.quote, "send the object itself, without encoding it twice"],
+]);
+
+/**
+ * Examines the merges among some writes. Returns undefined at once if there is nothing to read.
+ *
+ * @param versionAt Returns the version of the write at an index; undefined if it has failed.
+ */
+export function warnOfReplacingMerges(
+  exchange: Exchange,
+  writes: readonly Write[],
+  versionAt: (index: number) => number | undefined,
+): Promise<void> | undefined {
+  if (!writes.some(isPlainMerge)) return undefined;
+  const unknown: Merged[] = [];
+  const latest = new Map<string | undefined, Write & { readonly version: number }>();
+  for (const [at, write] of writes.entries()) {
+    const version = versionAt(at);
+    const written = traitsOf(write)?.writes;
+    if (version === undefined || written === undefined || written === "expiry") continue;
+    const earlier = latest.get(write.key);
+    latest.set(write.key, { ...write, version });
+    if (!isPlainMerge(write)) continue;
+    const { key, patch: [start] } = write;
+    if (start !== Mark.objectStart) warnOfPatch(exchange, key, start);
+    else if (earlier?.version !== version) unknown.push({ key, version });
+    else if (traitsOf(earlier)?.writes === "value") {
+      // No version holds a value that the same transaction has set.
+      warnOfTarget(exchange, key, newValueOf(earlier)?.bytes);
+    }
+  }
+  return unknown.length === 0 ? undefined : examineTargets(exchange, unknown);
+}
+
+async function examineTargets(exchange: Exchange, merges: readonly Merged[]): Promise<void> {
+  const { database, clock } = exchange.context;
+  const nowMs = clock.monotonicMs();
+  const deadlineMs = nowMs + Math.min(readsMsMax, (exchange.deadlineMs - nowMs) / 2);
+  const examine = async ({ key, version }: Merged): Promise<void> => {
+    try {
+      const { value } = await database.get(key, { deadlineMs, at: version - 1 });
+      warnOfTarget(exchange, key, value?.bytes);
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+    }
+  };
+  for (let at = 0; at < merges.length && clock.monotonicMs() < deadlineMs; at += readCountAtOnce) {
+    if (at > 0) await clock.yield();
+    await Promise.all(merges.slice(at, at + readCountAtOnce).map(examine));
+  }
+}
+
+function warnOfPatch(exchange: Exchange, key: string, start: number): void {
+  exchange.warn(
+    "merge_replaces_document",
+    `the merge patch is ${kindOf(start)}, not an object, so it has replaced the whole value of ` +
+      `${excerpt(keyText(key) ?? key)}; ${
+        adviceByStart.get(start) ?? "send an object of fields"
+      }. ` +
+      "The key's history has the old value",
+  );
+}
+
+function warnOfTarget(exchange: Exchange, key: string, before: Uint8Array | undefined): void {
+  const start = before && firstJsonByteOf(before);
+  if (start === undefined || start === Mark.objectStart) return;
+  exchange.warn(
+    "merge_replaces_document",
+    `the value of ${excerpt(keyText(key) ?? key)} was ${kindOf(start)}, not an object, so the ` +
+      "merge patch has replaced all of it. The key's history has the old value",
+  );
+}
+
+function kindOf(start: number): string {
+  return kinds.get(start) ?? "a number";
+}
