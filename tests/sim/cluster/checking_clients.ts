@@ -8,6 +8,7 @@
  * - A range in which no write commits lies between the rooms. Its checks must hold.
  * - A guard goes off duty on the condition that another is on duty. Write skew would leave none. It
  *   patches its document, and counts its turns in a field.
+ * - One more client sends upserts and conditions on a counter (`upserting_client.ts`).
  *
  * @module
  */
@@ -26,15 +27,15 @@ import {
   ask,
   type ClusterStage,
   drawFreshness,
-  identityOf,
   memberOf,
   sleep,
   sleepToBeat,
   text,
   think,
   versionsAheadMsMax,
-  write,
 } from "./cluster_clients.ts";
+import { RepeatingSender } from "./repeating_sender.ts";
+import { UpsertingClient } from "./upserting_client.ts";
 import { forkStage, keyApart, readPrefix } from "./workload_stage.ts";
 
 type Guard = { readonly turns: number; readonly isOn: boolean };
@@ -50,21 +51,23 @@ const abortedText = "aborted";
 const seatCount = 4;
 const guards = ["guard/1", "guard/2"];
 const requestMs = 3_000;
-const attemptCountMax = 3;
 const decoder = new TextDecoder();
 
 /** The clients of one run. */
 export class CheckingClients {
   readonly #stage: ClusterStage;
+  readonly #sender: RepeatingSender;
+  readonly #upserts: UpsertingClient;
   readonly #history: RangeHistory = { writes: [], commits: [] };
   /** The version at which each guard had each turn. */
   readonly #turns = new Map<string, number>();
-  #requestCount = 0;
   /** The usual duration of a booking. */
   #commitMs = 20;
 
   constructor(stage: ClusterStage) {
     this.#stage = forkStage(stage, "checking");
+    this.#sender = new RepeatingSender(this.#stage, firstClientId);
+    this.#upserts = new UpsertingClient(stage, firstClientId + 1);
   }
 
   /** Transactions that have committed with a range check. */
@@ -72,9 +75,14 @@ export class CheckingClients {
     return this.#history.commits.length;
   }
 
+  /** Results of upserts and strict checks that were verified. */
+  get upsertCount(): number {
+    return this.#upserts.checkedCount;
+  }
+
   /** Runs until the stage is over. */
   async run(): Promise<void> {
-    await Promise.all(rooms.map((room) => this.#runClient(room)));
+    await Promise.all([...rooms.map((room) => this.#runClient(room)), this.#upserts.run()]);
   }
 
   /** Notes the anomalies of the history and of the final state. */
@@ -204,7 +212,7 @@ export class CheckingClients {
     const command: Command = choice === 5
       ? { kind: "delete", key }
       : { kind: "put", key, value: { ...text("taken"), ttlMicros } };
-    const result = await this.#send(command);
+    const result = await this.#sender.send(command);
     if (result?.outcome === "committed" && (choice < 5 || result.deletedCount > 0)) {
       this.#history.writes.push({ key, version: result.version });
     }
@@ -217,7 +225,12 @@ export class CheckingClients {
     const far = keyApart(this.#stage, `far/${key.replaceAll(/[{}]/g, "")}/`, key);
     const checks = op === "set" && random.below(3) === 0 ? [{ key, version: null }] : [];
     const mutations: Mutation[] = [{ op: "set", key: far, value: text("moved") }, mutation];
-    const result = await this.#send({ kind: "transaction", checks, mutations, reads: [key] });
+    const result = await this.#sender.send({
+      kind: "transaction",
+      checks,
+      mutations,
+      reads: [key],
+    });
     if (result?.outcome !== "committed") return;
     const { version, reads: [before] } = result;
     // Deleting an absent key changes nothing.
@@ -241,7 +254,7 @@ export class CheckingClients {
       random.below(3) === 0 ? { op: "delete", key: seat } : { op: "set", key: seat, value },
       ...failing,
     ];
-    const result = await this.#send({ kind: "transaction", checks, mutations, reads: [] });
+    const result = await this.#sender.send({ kind: "transaction", checks, mutations, reads: [] });
     if (result === undefined) return undefined;
     const isExpected = result.outcome === "check_failed"
       ? checks.length > 0
@@ -259,7 +272,12 @@ export class CheckingClients {
       { op: "field_add", key: own, field: ["turns"], digits: "1" },
       { op: "merge", key: own, patch: text(`{"isOn":${isOn}}`).bytes, isReturned: true },
     ];
-    const result = await this.#send({ kind: "transaction", checks, mutations, reads: guards });
+    const result = await this.#sender.send({
+      kind: "transaction",
+      checks,
+      mutations,
+      reads: guards,
+    });
     if (result?.outcome !== "committed") return;
     const [after, ...before] = result.reads.map((read): Guard | undefined =>
       read && JSON.parse(decoder.decode(read.bytes))
@@ -278,34 +296,11 @@ export class CheckingClients {
   }
 
   async #transact(checks: Check[], mutations: Mutation[]): Promise<CommandResult | undefined> {
-    const result = await this.#send({ kind: "transaction", checks, mutations, reads: [] });
+    const result = await this.#sender.send({ kind: "transaction", checks, mutations, reads: [] });
     if (result?.outcome === "committed") {
       this.#history.writes.push(...mutations.map(({ key }) => ({ key, version: result.version })));
     }
     return result;
-  }
-
-  /** Sends a command. One with an identity is sent again, also after a success, which must then repeat. */
-  async #send(command: Command): Promise<CommandResult | undefined> {
-    const stage = this.#stage;
-    const request = stage.random.below(3) === 0
-      ? identityOf({ id: firstClientId, count: ++this.#requestCount })
-      : undefined;
-    const results: CommandResult[] = [];
-    for (let count = request ? attemptCountMax : 1; count > 0 && results.length < 2; count--) {
-      const member = memberOf(stage);
-      if (member === undefined || stage.isOver) break;
-      await write(stage, member, async (node) => {
-        const result = await node.database.run(command, { ...member.deadline(requestMs), request });
-        results.push(result);
-        return result;
-      });
-    }
-    const [first, second = first] = results;
-    if (first?.outcome !== second?.outcome) {
-      stage.notes.wrongs.push(`A request ends as ${first.outcome}, its retry as ${second.outcome}`);
-    }
-    return first;
   }
 }
 
