@@ -182,17 +182,19 @@ export function checkOf(target: Checked, requirement: Requirement): Check {
   if (typeof requirement !== "object" || requirement === null) {
     return { key: nameOf(target as Key), versionstamp: requirement };
   }
-  const { where, unchangedSince, ...others } = requirement as Conditional & {
+  const { where, orAbsent, unchangedSince, ...others } = requirement as Conditional & {
     readonly unchangedSince?: string;
   };
   const isKey = typeof target === "string" || "key" in target;
-  if (Object.keys(others).length === 0 && !(isKey ? unchangedSince : where)) {
-    if (isKey && where) return { key: nameOf(target), where: conditionsOf(where) };
+  if (Object.keys(others).length === 0 && !(isKey ? unchangedSince : where ?? orAbsent)) {
+    // Older servers reject the field even when it is false.
+    const absence = orAbsent ? { orAbsent } : {};
+    if (isKey && where) return { key: nameOf(target), where: conditionsOf(where), ...absence };
     if (!isKey && unchangedSince) return rangeCheckOf(target, unchangedSince);
   }
   throw new AnkyloError(
     "invalid",
-    "Cannot check: give a key with a version or { where }, or a range with { unchangedSince }",
+    "Cannot check: give a key with a version or { where, orAbsent }, or a range with { unchangedSince }",
   );
 }
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { isNumber, isObject, namesOf } from "./documents.ts";
+import { filterOf, isNumber, isObject, namesOf } from "./documents.ts";
 import { refusal } from "./errors.ts";
 import { decimalSum, JsonCodec } from "./numbers.ts";
 import { find, merged, patcherOf, replaced } from "./patches.ts";
@@ -27,6 +27,8 @@ type Body = Omit<Content, "expiresAt" | "lease">;
 /** Keeps integers beyond 2^53. */
 export const exactJson: JsonCodec = new JsonCodec(true);
 
+const ofKeyPattern = /^!?\//;
+const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
 const jsonType = /^application\/json\s*(;|$)/i;
 const documentType = /^[^;]*[/+]json\s*(;|$)/i;
 
@@ -58,6 +60,21 @@ export function documentOf(body: Body): unknown {
   return bodyOf(bytesOf(body), "application/json").value;
 }
 
+/** Returns whether a key's content passes a check with `where`. @throws {AnkyloError} `invalid`. */
+export function meetsCheck(
+  content: Content | undefined,
+  { key, where, orAbsent }: Readonly<Record<string, unknown>>,
+): boolean {
+  const conditions = where as readonly string[];
+  const matches = filterOf(conditions);
+  if (content === undefined) return orAbsent === true;
+  const stored = documentOf(content);
+  const ofFields = conditions.filter((one) => !ofKeyPattern.test(one));
+  const isCounter = isNumber(stored) && ofFields.every((one) => ofValuePattern.test(one));
+  const value = isCounter ? { value: stored } : stored;
+  return (ofFields.length === 0 || isObject(value)) && matches({ key: String(key), value });
+}
+
 function bodyAfter(before: Content | undefined, mutation: Mutation): Body {
   const { op, key, value } = mutation;
   if (op === "set" || op === "append") {
@@ -74,14 +91,18 @@ function bodyAfter(before: Content | undefined, mutation: Mutation): Body {
   const change = op === "patch"
     ? patcherOf(value)
     : (document: unknown) => isPatch ? merged(document, value) : calculated(document, mutation);
-  if (isPatch && before === undefined) {
+  if (mutation.upsert && !isObject(value)) {
+    const detail = `Cannot read the patch of ${key}: with upsert, it must be a JSON object`;
+    throw refusal(400, "invalid_request", detail, { key, reason: "malformed" });
+  }
+  if (isPatch && before === undefined && !mutation.upsert) {
     throw refusal(404, "key_not_found", `Cannot update ${key}: it does not exist`, {
       key,
       reason: "absent",
     });
   }
   const document = before && documentType.test(contentType) ? documentOf(before) : undefined;
-  if (before !== undefined && document === undefined) {
+  if (before !== undefined && (mutation.upsert ? !isObject(document) : document === undefined)) {
     const detail = `Cannot ${op} ${key}: the value is not a JSON`;
     throw isPatch || mutation.field !== undefined
       ? refusal(409, "patch_failed", `${detail} document`, { key, reason: "not_json" })

@@ -1,99 +1,198 @@
 /**
  * Tells whether bytes are JSON in UTF-8, without building the value.
  *
+ * Every JSON put pays for this, so it is a table-driven automaton with one lookup per byte. Unlike the recursive
+ * scanner of patches, it accepts any depth and can pause anywhere.
+ *
  * @module
  */
-import { finishSteps, type Steps } from "../../storage/env/mod.ts";
-import { Mark, scanJson, spaceEnd, valueEnd } from "../node/mod.ts";
+import { latin1Bytes, type Steps } from "../../storage/env/mod.ts";
 
 /** A text of this size is scanned at once. A larger one is scanned in steps of this size. */
 export const jsonStepSizeBytes = 262_144;
-/** The scanner of patches is recursive. */
-const recursionDepthMax = 128;
+
+/** Table entries that are not states, because they need the stack or end the scan. */
+const [openObject, openArray, closeObject, closeArray, comma, reject] = [
+  250,
+  251,
+  252,
+  253,
+  254,
+  255,
+];
+const [beforeValue, beforeFirstItem, beforeName, beforeFirstName, beforeColon, afterValue] = [
+  0,
+  1,
+  2,
+  3,
+  4,
+  5,
+];
+const stateCountMax = 64;
+const space = " \t\r\n";
+const digits = "0123456789";
+/** The next state or action, at `state * 256 + byte`. */
+const table = buildTable();
 
 /** Returns whether a short text is valid. */
 export function isValidJson(bytes: Uint8Array): boolean {
-  const found = scanJson(bytes, recursionDepthMax);
-  return found === "too_deep" ? finishSteps(isValidJsonInSteps(bytes)) : found !== "invalid";
+  const scanner = shortScanner.reset();
+  scanner.scan(bytes, startOf(bytes), bytes.length);
+  return scanner.isComplete;
 }
 
-/** Returns whether a text of any size and depth is valid. */
+/** Returns whether a text of any size is valid. */
 export function* isValidJsonInSteps(bytes: Uint8Array): Steps<boolean> {
-  const scanner = new Scanner(bytes);
-  for (;;) {
-    const isValid = scanner.advance(jsonStepSizeBytes);
-    if (isValid !== undefined) return isValid;
+  if (bytes.length <= jsonStepSizeBytes) return isValidJson(bytes);
+  const scanner = new Scanner();
+  for (let at = startOf(bytes); at < bytes.length; at += jsonStepSizeBytes) {
+    if (!scanner.scan(bytes, at, Math.min(at + jsonStepSizeBytes, bytes.length))) return false;
     yield;
   }
+  return scanner.isComplete;
 }
 
 /** Returns the first byte of the value in a JSON text. */
 export function firstJsonByteOf(bytes: Uint8Array): number | undefined {
-  return bytes.at(startOf(bytes));
+  return bytes.subarray(startOf(bytes)).find((byte) => byte > 0x20);
 }
 
+/** Skips a byte order mark. */
 function startOf(bytes: Uint8Array): number {
-  const hasByteOrderMark = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf;
-  return spaceEnd(bytes, hasByteOrderMark ? 3 : 0);
+  return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? 3 : 0;
 }
 
-/** A scan that can pause before any value. */
 class Scanner {
-  readonly #bytes: Uint8Array;
-  /** The closing bracket of each open array and object. */
+  /** The action that closes each open array and object. */
   #closers = new Uint8Array(64);
   #depth = 0;
-  #at: number;
+  #state = beforeValue;
 
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-    this.#at = startOf(bytes);
+  /** True if the bytes so far are one whole value. A space would end a final number. */
+  get isComplete(): boolean {
+    return this.#depth === 0 && this.#state !== reject &&
+      table[this.#state << 8 | 0x20] === afterValue;
   }
 
-  /** Scans about `sizeBytes`. Returns whether the text is valid, or undefined if that is not known yet. */
-  advance(sizeBytes: number): boolean | undefined {
-    const bytes = this.#bytes;
-    let at = this.#at;
-    for (const end = at + sizeBytes; at < end;) {
-      if (this.#closer === Mark.objectEnd) at = memberValueStart(bytes, at);
-      if (at < 0 || at >= bytes.length) return false;
-      if (bytes[at] === Mark.objectStart || bytes[at] === Mark.arrayStart) {
-        this.#open(bytes[at] === Mark.objectStart ? Mark.objectEnd : Mark.arrayEnd);
-        at = spaceEnd(bytes, at + 1);
-        if (bytes[at] !== this.#closer) continue;
-      } else {
-        at = valueEnd(bytes, at);
-        if (at < 0) return false;
-        at = spaceEnd(bytes, at);
+  reset(): this {
+    this.#depth = 0;
+    this.#state = beforeValue;
+    return this;
+  }
+
+  /** Scans further bytes. Returns false once the text cannot be valid. */
+  scan(bytes: Uint8Array, start: number, end: number): boolean {
+    let state = this.#state;
+    for (let at = start; at < end; at++) {
+      const next = table[state << 8 | bytes[at]];
+      // Inside a string, this lets the processor start the next lookup without waiting for this one.
+      if (next === state) continue;
+      state = next < stateCountMax ? next : this.#perform(next);
+      if (state === reject) break;
+    }
+    this.#state = state;
+    return state !== reject;
+  }
+
+  /** Returns the state after an action. */
+  #perform(action: number): number {
+    if (action === openObject || action === openArray) {
+      if (this.#depth === this.#closers.length) {
+        const grown = new Uint8Array(2 * this.#depth);
+        grown.set(this.#closers);
+        this.#closers = grown;
       }
-      for (; bytes[at] === this.#closer; this.#depth--) at = spaceEnd(bytes, at + 1);
-      if (this.#depth === 0) return at === bytes.length;
-      if (bytes[at] !== Mark.comma) return false;
-      at = spaceEnd(bytes, at + 1);
+      this.#closers[this.#depth++] = action === openObject ? closeObject : closeArray;
+      return action === openObject ? beforeFirstName : beforeFirstItem;
     }
-    this.#at = at;
-    return undefined;
-  }
-
-  /** The bracket that ends the innermost container; -1 outside of all. */
-  get #closer(): number {
-    return this.#depth === 0 ? -1 : this.#closers[this.#depth - 1];
-  }
-
-  #open(closer: number): void {
-    if (this.#depth === this.#closers.length) {
-      const grown = new Uint8Array(2 * this.#depth);
-      grown.set(this.#closers);
-      this.#closers = grown;
-    }
-    this.#closers[this.#depth++] = closer;
+    if (this.#depth === 0) return reject;
+    const closer = this.#closers[this.#depth - 1];
+    if (action === comma) return closer === closeObject ? beforeName : beforeValue;
+    if (action !== closer) return reject;
+    this.#depth--;
+    return afterValue;
   }
 }
 
-/** Returns the position after a member's name and colon; negative if they are not valid. */
-function memberValueStart(bytes: Uint8Array, start: number): number {
-  const nameEnd = bytes[start] === Mark.quote ? valueEnd(bytes, start) : -1;
-  if (nameEnd < 0) return -1;
-  const colon = spaceEnd(bytes, nameEnd);
-  return bytes[colon] === Mark.colon ? spaceEnd(bytes, colon + 1) : -1;
+/** Reused, so that a put allocates nothing. */
+const shortScanner = new Scanner();
+
+/** Builds the grammar of RFC 8259, with the well-formed UTF-8 sequences of RFC 3629. */
+function buildTable(): Uint8Array {
+  const next = new Uint8Array(stateCountMax << 8).fill(reject);
+  let stateCount = afterValue + 1;
+  const on = (state: number, characters: string, target: number): number => {
+    for (const byte of latin1Bytes(characters)) next[state << 8 | byte] = target;
+    return state;
+  };
+  const onRange = (state: number, [first, last]: readonly number[], target: number): number => {
+    next.fill(target, state << 8 | first, (state << 8 | last) + 1);
+    return state;
+  };
+  /** Returns a new state, with the transitions of another if one is given. */
+  const newState = (like?: number): number => {
+    if (like !== undefined) next.copyWithin(stateCount << 8, like << 8, like + 1 << 8);
+    return stateCount++;
+  };
+  /** Returns the state inside a string whose closing quote leads to `end`. */
+  const stringUntil = (end: number): number => {
+    const inside = newState();
+    const continuation = (target: number, range = [0x80, 0xbf]): number =>
+      onRange(newState(), range, target);
+    const oneLeft = continuation(inside);
+    const twoLeft = continuation(oneLeft);
+    let hex = inside;
+    for (let count = 0; count < 4; count++) hex = on(newState(), `${digits}abcdefABCDEF`, hex);
+    onRange(inside, [0x20, 0x7f], inside);
+    on(inside, '"', end);
+    on(inside, "\\", on(on(newState(), '"\\/bfnrt', inside), "u", hex));
+    onRange(inside, [0xc2, 0xdf], oneLeft);
+    onRange(inside, [0xe1, 0xef], twoLeft);
+    onRange(inside, [0xf1, 0xf3], continuation(twoLeft));
+    // These exclude overlong forms, surrogates, and code points above U+10FFFF.
+    on(inside, "\xe0", continuation(oneLeft, [0xa0, 0xbf]));
+    on(inside, "\xed", continuation(oneLeft, [0x80, 0x9f]));
+    on(inside, "\xf0", continuation(twoLeft, [0x90, 0xbf]));
+    return on(inside, "\xf4", continuation(twoLeft, [0x80, 0x8f]));
+  };
+
+  on(afterValue, space, afterValue);
+  on(afterValue, ",", comma);
+  on(afterValue, "}", closeObject);
+  on(afterValue, "]", closeArray);
+  on(beforeColon, space, beforeColon);
+  on(beforeColon, ":", beforeValue);
+
+  const exponent = newState(afterValue);
+  on(exponent, digits, exponent);
+  const afterE = on(on(newState(), digits, exponent), "+-", on(newState(), digits, exponent));
+  const fraction = on(newState(afterValue), "eE", afterE);
+  on(fraction, digits, fraction);
+  const zero = on(on(newState(afterValue), "eE", afterE), ".", on(newState(), digits, fraction));
+  const integer = newState(zero);
+  on(integer, digits, integer);
+  const minus = on(on(newState(), digits, integer), "0", zero);
+
+  const [inValue, inName] = [stringUntil(afterValue), stringUntil(beforeColon)];
+  next.copyWithin(beforeValue << 8, minus << 8, minus + 1 << 8);
+  on(beforeValue, "-", minus);
+  on(beforeValue, '"', inValue);
+  on(beforeValue, "{", openObject);
+  on(beforeValue, "[", openArray);
+  for (const [first, ...rest] of ["true", "false", "null"]) {
+    const spelled = rest.reduceRight(
+      (target, letter) => on(newState(), letter, target),
+      afterValue,
+    );
+    on(beforeValue, first, spelled);
+  }
+  next.copyWithin(beforeFirstItem << 8, beforeValue << 8, beforeValue + 1 << 8);
+  on(beforeFirstItem, "]", closeArray);
+  on(beforeName, '"', inName);
+  on(beforeFirstName, '"', inName);
+  on(beforeFirstName, "}", closeObject);
+  for (const state of [beforeValue, beforeFirstItem, beforeName, beforeFirstName]) {
+    on(state, space, state);
+  }
+  return next;
 }

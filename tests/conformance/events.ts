@@ -10,10 +10,12 @@ import { linkEvents } from "./link_events.ts";
 import { mutationEvents, optionEvents } from "./mutation_events.ts";
 import { queueEvents } from "./queue_events.ts";
 import type { Event } from "./scene.ts";
+import { upsertEvents } from "./upsert_events.ts";
 
 const all = {
   ...mutationEvents,
   ...optionEvents,
+  ...upsertEvents,
   ...queueEvents,
   ...historyEvents,
   ...clusterEvents,

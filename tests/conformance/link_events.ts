@@ -73,7 +73,7 @@ function addLink({ node }: Scene, peer: TestNode, prefixes: readonly string[]): 
 }
 
 /** Links every kind but the leased key, and waits for the first copy. */
-async function linkOthers(scene: Scene, peer: TestNode): Promise<void> {
+export async function linkOthers(scene: Scene, peer: TestNode): Promise<void> {
   const { node: { root }, fixture: { items } } = scene;
   const prefixes = kinds.filter((kind) => kind !== "leased").map((kind) => items[kind].prefix);
   await addLink(scene, peer, [...prefixes, "marker/"]);
@@ -82,7 +82,7 @@ async function linkOthers(scene: Scene, peer: TestNode): Promise<void> {
 }
 
 /** Waits until the peer has every write so far. A running link delivers them in order. */
-async function replicated({ node }: Scene, peer: TestNode): Promise<void> {
+export async function replicated({ node }: Scene, peer: TestNode): Promise<void> {
   const path = `/v1/kv/marker/${crypto.randomUUID()}`;
   await node.root.http(`PUT ${path}`, { body: 0 });
   await until(async () => await errorOf(peer.root.http(`GET ${path}`)) === undefined);

@@ -111,6 +111,20 @@ export const mutationEvents: Readonly<Record<Mutation["op"], WriteEvent>> = {
       cli: command("patch", [sevenText]),
     },
   },
+  merge_upsert: {
+    title: "`merge` with `upsert`",
+    ways: {
+      request: request("PATCH", {
+        body: seven,
+        type: "application/merge-patch+json",
+        query: () => "?upsert",
+      }),
+      ...inBody({ op: "merge", value: seven, upsert: true }),
+      kvConnect: notInDenoKv,
+      client: client((db, key) => db.merge(key, seven, { upsert: true })),
+      cli: command("patch", [sevenText, "--upsert"]),
+    },
+  },
   patch: {
     title: "`merge`, `patch`",
     ways: {

@@ -98,6 +98,13 @@ const reverted: Row = {
   lock: { ...expiryDropped, ...orphaned },
 };
 
+/** A new document inherits neither the TTL nor the lease of the key that has gone. */
+const recreated: Row = {
+  ...replacement({}),
+  ...jobs(notApplicable("only an enqueue creates a job")),
+  lock: notApplicable("only acquiring creates a lock"),
+};
+
 const remote = { isRemote: true } as const;
 const notLinked = notApplicable("a leased key cannot be linked");
 
@@ -159,7 +166,12 @@ export const table: Readonly<Record<EventName, Row>> = {
   field_min: documentEdit(3),
   field_max: documentEdit(7),
   merge: documentEdit(7),
+  merge_upsert: documentEdit(7),
   patch: documentEdit(7),
+  // The lock is text, which no condition can read.
+  orAbsent: { ...documentEdit(7), lock: { error: "check_failed", notice: /not_a_document/ } },
+  upsertOfGone: recreated,
+  linkedUpsert: { ...recreated, leased: notLinked, indexed: { value: seven, index: "none" } },
   kv_sum: kvArithmetic(7n),
   kv_min: kvArithmetic(3n),
   kv_max: kvArithmetic(7n),

@@ -24,10 +24,11 @@ interface IncrementOptions extends KeyVerbOptions, FenceOptions {
   readonly window?: string;
   readonly field?: string;
   readonly where?: readonly string[];
+  readonly orAbsent?: boolean;
 }
 
 interface Increment
-  extends Pick<IncrementOptions, "ttl" | "window" | "field" | "where" | "fenced"> {
+  extends Pick<IncrementOptions, "ttl" | "window" | "field" | "where" | "orAbsent" | "fenced"> {
   readonly key: Uint8Array;
   readonly amount: string;
 }
@@ -52,6 +53,7 @@ export function addIncrement(program: Command, io: CliIo): void {
   withServer(withWhere(command, io), [
     "incr visits",
     "incr stock/7 -2",
+    "incr stock/7 -1 --where 'value>=1'",
     "incr rate/ada --window 1m",
     "incr product/mug -1 --field stock --where 'stock>=1'",
   ]);
@@ -71,11 +73,15 @@ function amountOf(text: string): string {
 
 async function increment(
   client: ServerCalls,
-  { key, amount, ttl, window, field, where, fenced }: Increment,
+  { key, amount, ttl, window, field, where, orAbsent, fenced }: Increment,
 ): Promise<{ value: unknown; versionstamp: unknown }> {
   if ((field ?? where ?? fenced) !== undefined) {
     const mutation = { op: "add", key, value: exactNumber(amount), field, ttl, window };
-    const { results, versionstamp } = await writeWhere(client, mutation, { where, fenced });
+    const { results, versionstamp } = await writeWhere(client, mutation, {
+      where,
+      orAbsent,
+      fenced,
+    });
     return { value: (results as unknown[])[0], versionstamp };
   }
   const mutations = [{

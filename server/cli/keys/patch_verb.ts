@@ -19,6 +19,7 @@ interface PatchOptions extends KeyVerbOptions, ConditionOptions {
   readonly file?: string;
   readonly type?: "merge" | "json";
   readonly print?: boolean;
+  readonly upsert?: boolean;
 }
 
 interface Patch {
@@ -42,6 +43,7 @@ export function addPatch(program: Command, io: CliIo): void {
       new Option("-t, --type <type>", "kind of patch (default json for an array, otherwise merge)")
         .choices(["merge", "json"]),
     )
+    .option("--upsert", "create the document if the key does not exist; for a merge patch only")
     .option("--print", "print the new document instead, as `get` does");
   withWhere(command, io)
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
@@ -52,6 +54,7 @@ export function addPatch(program: Command, io: CliIo): void {
   withServer(command, [
     `patch product/mug '{"price":9.5,"sale":null}'`,
     `patch product/mug '[{"op":"add","path":"/tags/-","value":"new"}]' --print`,
+    `patch page/home '{"title":"Home"}' --upsert`,
     `patch order/7 '{"state":"shipped"}' --where state=paid`,
   ]).action(async (name: string, given: string | undefined, options: PatchOptions) => {
     const key = keyBytes(name, options.keyBase64 === true);
@@ -60,6 +63,9 @@ export function addPatch(program: Command, io: CliIo): void {
     // By RFC 7396 a scalar replaces the document, which a slip in shell quoting should not do.
     if (options.type === undefined && !/^\s*[[{]/.test(text)) {
       throw usageError(`The patch must be a JSON object or array, such as '{"price":9.5}'`);
+    }
+    if (options.upsert && type === "json") {
+      throw usageError("--upsert requires a merge patch, which is a JSON object");
     }
     const patch = { key, op: type === "json" ? "patch" : "merge", text } as const;
     const send = (options.where ?? options.fenced) === undefined ? patchKey : patchWhere;
@@ -96,7 +102,7 @@ async function readPatch(
 function patchKey(
   client: ServerCalls,
   { key, op, text }: Patch,
-  { ifMatch, idempotencyKey, print }: PatchOptions,
+  { ifMatch, idempotencyKey, print, upsert }: PatchOptions,
 ): Promise<Response | Record<string, unknown>> {
   const headers = {
     "content-type": op === "merge" ? mergeType : patchType,
@@ -105,7 +111,8 @@ function patchKey(
     ...print && { prefer: "return=representation" },
   };
   const request = { method: "PATCH", headers, body: text };
-  return print ? client.send(keyPath(key), request) : client.json(keyPath(key), request);
+  const path = keyPath(key) + queryOf({ upsert: upsert ? "true" : undefined });
+  return print ? client.send(path, request) : client.json(path, request);
 }
 
 async function patchWhere(
@@ -116,7 +123,11 @@ async function patchWhere(
   const path = options.print ? keyPath(key) : undefined;
   // As bytes, its numbers keep their digits.
   const valueBase64 = new TextEncoder().encode(text).toBase64();
-  const answer = await writeWhere(client, { op, key, valueBase64 }, options);
+  const answer = await writeWhere(
+    client,
+    { op, key, valueBase64, upsert: options.upsert },
+    options,
+  );
   if (path === undefined) return answer;
   return await client.send(path + queryOf({ at: String(answer.versionstamp) })).catch((cause) => {
     const message =

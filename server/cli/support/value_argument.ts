@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { documentForm, isInvalidJson } from "../../node/mod.ts";
+import { isInvalidJson } from "../../node/mod.ts";
 import { usageError } from "./cli_error.ts";
 import { type CliIo, readInput } from "../cli_io.ts";
 
@@ -33,7 +33,7 @@ export function withValue(command: Command): Command {
     );
 }
 
-/** Returns a value and its media type, and warns if the two do not match. @throws {CliError} */
+/** Returns a value and its media type, with a hint if it looks like JSON but gets another type. @throws {CliError} */
 export async function givenValue(
   io: CliIo,
   value: string | undefined,
@@ -47,11 +47,7 @@ export async function givenValue(
     await (options.file === undefined ? readStdin(io, value) : readInput(io, options.file)),
   );
   const contentType = options.contentType ?? (isText ? "text/plain" : "application/octet-stream");
-  if (isInvalidJson(body, documentForm(contentType))) {
-    io.writeError(
-      "warning: the value is not valid JSON in UTF-8, so queries and indexes will not see its fields\n",
-    );
-  } else if (options.contentType === undefined && io.isErrorTerminal && isJsonObject(body)) {
+  if (options.contentType === undefined && io.isErrorTerminal && isJsonObject(body)) {
     io.writeError(
       `the value looks like JSON but is stored as ${contentType}; add -t json to query it\n`,
     );
