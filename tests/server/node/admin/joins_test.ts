@@ -38,6 +38,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
     (parts) => withState(parts, { features: ["protocol:16"] }),
   ],
   ["holderChecks", /fenced writes/, (parts) => withState(parts, { features: ["holderChecks"] })],
+  ["upserts", /upserts/, (parts) => withState(parts, { features: ["upserts"] })],
   ["patches", /were restored/, (parts) => linked(parts, { isRestored: true })],
   ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],
