@@ -23,16 +23,17 @@ type KeyCalls = Pick<Client, "get" | "getEntry" | Write["op"]>;
 
 type Outcome = Partial<Shown> & { readonly versionstamp: string; readonly entry?: Entry };
 
-const patchOptions = ["where", "ifVersion", "returning"];
+const conditional = ["where", "orAbsent"];
+const patchOptions = [...conditional, "ifVersion", "returning"];
 const knownOptions: Readonly<Record<Write["op"], readonly string[]>> = {
-  set: [...writeOptions.set, "where", "ifVersion"],
-  delete: ["where", "ifVersion"],
-  add: [...writeOptions.add, "where"],
-  min: [...writeOptions.min, "where"],
-  max: [...writeOptions.max, "where"],
-  append: [...writeOptions.append, "where"],
-  touch: ["where"],
-  merge: patchOptions,
+  set: [...writeOptions.set, ...conditional, "ifVersion"],
+  delete: [...conditional, "ifVersion"],
+  add: [...writeOptions.add, ...conditional],
+  min: [...writeOptions.min, ...conditional],
+  max: [...writeOptions.max, ...conditional],
+  append: [...writeOptions.append, ...conditional],
+  touch: conditional,
+  merge: [...writeOptions.merge, ...patchOptions],
   patch: patchOptions,
 };
 const getOptions = ["at", "maxStaleness"];
@@ -53,8 +54,8 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
     checkOptions(op, options, known);
     const operation = operationOf(given, options);
     const ifVersion = known.includes("ifVersion") ? options.ifVersion : undefined;
-    const returning = known === patchOptions && options.returning;
-    if (options.where !== undefined || returning || op === "append") {
+    const returning = known.includes("returning") && options.returning;
+    if (options.where !== undefined || options.orAbsent || returning || op === "append") {
       return connection.during(() =>
         commit(connection, operation, { ...options, ifVersion, returning })
       );
@@ -96,26 +97,29 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
 async function commit(
   connection: Connection,
   operation: Operation,
-  { where, ifVersion, returning, signal, timeout }: WriteOptions,
+  { where, orAbsent, ifVersion, returning, signal, timeout }: WriteOptions,
 ): Promise<Outcome> {
   const { key } = operation;
   const request = new CommitRequest(connection);
-  if (where !== undefined) request.checks.push(checkOf(key, { where }));
+  if (where !== undefined) request.checks.push(checkOf(key, { where, orAbsent }));
+  else if (orAbsent) throw new AnkyloError("invalid", "Cannot use orAbsent without where");
   if (ifVersion !== undefined) {
     request.checks.push(checkOf(key, ifVersion === "*" ? { where: [] } : ifVersion));
   }
   const mutation = request.write(operation);
   const { versionstamp, reads: [before], results: [value] = [] } = await request.send(
     { signal, timeout },
-    { reads: returning ? [nameOf(key)] : [] },
+    { reads: returning || (orAbsent && operation.op === "delete") ? [nameOf(key)] : [] },
   );
-  // A `where` check holds only for a key that exists.
-  if (!before) return { versionstamp, value, deleted: true, touched: true };
+  // Without `orAbsent`, a `where` check holds only for a key that exists.
+  if (!returning) {
+    return { versionstamp, value, deleted: before !== null, touched: value !== false };
+  }
   try {
     // A transaction reads the document from before its patch.
-    const after = mutated(before, connection.json.parse(await mutation));
+    const after = mutated(before ?? undefined, connection.json.parse(await mutation));
     const shown = connection.json.parse<Shown>(exactJson.stringify({ ...after, versionstamp }));
-    return { versionstamp, entry: await entryOf(key, { ...shown, key: before.key }) };
+    return { versionstamp, entry: await entryOf(key, { ...shown, key: nameOf(key) }) };
   } catch (cause) {
     const { message, problem } = cause as AnkyloError;
     const text = `The patch was applied, but its result cannot be returned: ${message}`;

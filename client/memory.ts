@@ -6,7 +6,6 @@
  *
  * @module
  */
-import { filterOf } from "./documents.ts";
 import { AnkyloError, refusal } from "./errors.ts";
 import { renewalLabelOf } from "./lock_fence.ts";
 import {
@@ -20,7 +19,7 @@ import {
 } from "./memory_log.ts";
 import { MemoryLeases } from "./memory_leases.ts";
 import { MemoryQueues } from "./memory_queues.ts";
-import { documentOf, mutated, numberAfter } from "./mutations.ts";
+import { meetsCheck, mutated, numberAfter } from "./mutations.ts";
 import { JsonCodec } from "./numbers.ts";
 import { sleep } from "./time.ts";
 import { inOrder, isIn } from "./wire.ts";
@@ -302,8 +301,7 @@ class MemoryStore {
           this.#log.labelOf(stored) === renewalLabelOf(String(token)));
     }
     if (where === undefined) return (stored?.versionstamp ?? null) === versionstamp;
-    const matches = filterOf(where as string[]);
-    return stored !== undefined && matches({ key: String(key), value: documentOf(stored) });
+    return meetsCheck(stored, check);
   }
 
   /** Applies changes together, and returns their version. */

@@ -83,7 +83,17 @@ export interface Call {
 
 /** Options of a write that the server applies only if the key exists and its value meets all conditions. */
 export interface Conditional {
+  /** A plain number is tested as the field `value`. They fail for any other value that is not a document. */
   readonly where?: readonly Condition[];
+  /** Also applies the write if the key does not exist. It needs `where`. */
+  readonly orAbsent?: boolean;
+}
+
+type ValueRequirement = Conditional & Required<Pick<Conditional, "where">>;
+
+interface Merging {
+  /** Creates the document if the key does not exist. */
+  readonly upsert?: boolean;
 }
 
 /** Options of `add`, `min` and `max` in a commit. */
@@ -329,7 +339,7 @@ export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDispos
 
 /** What a check is about, and what it requires. */
 export type Checked = Key | Range;
-export type Requirement = string | null | Required<Conditional> | {
+export type Requirement = string | null | ValueRequirement | {
   readonly unchangedSince: string;
 };
 
@@ -342,10 +352,10 @@ export interface Atomic extends Enqueues, Acknowledges {
   max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
   append(key: Key, value: string | Uint8Array, options?: { readonly ttl?: Duration }): this;
   touch(key: Key, ttl: Duration): this;
-  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>): this;
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
   patch(key: Key, operations: readonly PatchOperation[]): this;
   /** Requires a version of a key (null: no value), or a value that meets conditions. */
-  check(key: Key, required: string | null | Required<Conditional>): this;
+  check(key: Key, required: string | null | ValueRequirement): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
   check(range: Range, required: { readonly unchangedSince: string }): this;
   /** Requires that a lock or a lease is still held. Otherwise the commit rejects with `gone`. */
@@ -379,7 +389,7 @@ export interface Transaction extends Enqueues, Acknowledges {
   max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
   append(key: Key, value: string | Uint8Array, options?: { readonly ttl?: Duration }): this;
   touch(key: Key, ttl: Duration): this;
-  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>): this;
+  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
   patch(key: Key, operations: readonly PatchOperation[]): this;
   get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
@@ -396,7 +406,7 @@ export interface Transaction extends Enqueues, Acknowledges {
   /** Counts a range, and reruns the transaction if it changes. */
   count(range: Range, options?: Omit<Filtering, keyof Getting>): Promise<number>;
   /** Tests the stored value at commit, without reading it. A failure throws `conflict` instead of a rerun. */
-  check(key: Key, required: string | null | Required<Conditional>): this;
+  check(key: Key, required: string | null | ValueRequirement): this;
   /** Requires that a lock or a lease is still held at commit. A failure throws `gone` instead of a rerun. */
   fence(held: Fence): this;
 }
@@ -510,14 +520,18 @@ export interface Client extends AsyncDisposable {
   ): Promise<string>;
   /** Gives a value another time to live. Tells whether there was one. */
   touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;
-  /** Changes fields of an existing document and keeps its TTL. No schema checks the patch. Returns the new entry. */
+  /** Changes fields of a document and keeps its TTL. No schema checks the patch. Returns the new entry. */
   merge<K extends Key>(
     key: K,
     patch: MergePatch<Input<K>>,
-    options: Patching & { readonly returning: true },
+    options: Patching & Merging & { readonly returning: true },
   ): Promise<Entry<Value<K>>>;
   /** As above, but returns the new version. */
-  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Patching): Promise<string>;
+  merge<K extends Key>(
+    key: K,
+    patch: MergePatch<Input<K>>,
+    options?: Patching & Merging,
+  ): Promise<string>;
   /** As `merge`, with a JSON Patch. A failed `test` or a missing path throws `conflict`. */
   patch<K extends Key>(
     key: K,

@@ -17,7 +17,7 @@ export const writeOptions = {
   max: arithmetic,
   append: ["ttl"],
   touch: [],
-  merge: [],
+  merge: ["upsert"],
   patch: [],
 } satisfies Record<string, readonly string[]>;
 
@@ -37,7 +37,7 @@ export function operationOf({ op, key, given }: Write, options: object): Operati
   for (const name of names) {
     const value = (options as Record<string, unknown>)[name];
     // Older servers reject fields that they do not know, even when false.
-    if (value !== undefined && !(name === "keepTtl" && !value)) {
+    if (value !== undefined && !((name === "keepTtl" || name === "upsert") && !value)) {
       operation[name] = name === "lease" ? leaseIdOf(value as string) : value;
     }
   }

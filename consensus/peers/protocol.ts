@@ -122,6 +122,8 @@ export const protocolSince = {
   holderChecks: 16,
   /** A transaction is marked as a queue move, which runs on a full disk (`sharding/shard/commands/transaction.ts`). */
   markedMoves: 16,
+  /** A merge can create its document, and a value check can be strict or accept an absent key. */
+  upserts: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -132,7 +132,7 @@ export {
 } from "../../sharding/shard/commands/edit.ts";
 export type { PatchFailure } from "../../sharding/shard/model/patch_failure.ts";
 export { parseJsonPatch } from "../../sharding/shard/patches/json_patch.ts";
-export { compacted, plainEnd, scanJson } from "../../sharding/shard/patches/json_scan.ts";
+export { compacted, Mark, plainEnd, scanJson } from "../../sharding/shard/patches/json_scan.ts";
 export {
   patchDepthMax,
   PatchError,
@@ -143,14 +143,20 @@ export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export { isHolderCheck, leaseCheckOf } from "../../sharding/shard/commands/holder_check.ts";
 export { clientPolicyOf, footprint, rewriteKindOf } from "../../sharding/shard/commands/command.ts";
-export { filterOf } from "../../sharding/shard/commands/value_check.ts";
+export {
+  canTestNumber,
+  checkedDocument,
+  filterOf,
+  holdsWithoutFields,
+  plainNumberOf,
+} from "../../sharding/shard/commands/value_check.ts";
 export { commandOfOperation } from "../../sharding/shard/writes/batch.ts";
 export type * from "../../sharding/shard/api/database.ts";
 export type * from "../../sharding/shard/api/leases.ts";
 export { leaseKeyOf } from "../../storage/mod.ts";
 export { grantVersionOf, isLeaseId, leaseLimits } from "../../sharding/shard/model/lease.ts";
 export { isLeaseRefusal, type LeaseRefusal } from "../../sharding/shard/model/command_result.ts";
-export type { Check } from "../../sharding/shard/commands/check.ts";
+export type { Check, ValueCheck } from "../../sharding/shard/commands/check.ts";
 export { withLease } from "../../sharding/shard/model/value.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 export {

@@ -193,6 +193,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which does not support fenced writes"),
     message: untilSupported("check a lock or a lease"),
   },
+  upserts: {
+    policy: "all_then_none",
+    ...recorded("which does not support upserts or strict conditions"),
+    message: untilSupported("use upsert, orAbsent or conditions on plain numbers"),
+  },
   // A member that is down may be the reason for the switchover.
   switchover: {
     policy: "reachable",

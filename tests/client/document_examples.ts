@@ -72,6 +72,40 @@ export const documentExamples: Readonly<Record<string, (db: Client) => Promise<v
     equal(await db.delete(mug, { where: ["stock=0"] }), true);
   },
 
+  async "upserts write a key whether or not it exists"(db) {
+    const older = (at: number) => ({ where: [`at<${at}`], orAbsent: true });
+    await Promise.allSettled([2, 3, 1].map((at) => db.set("sensor", { at }, older(at))));
+    await rejects(db.atomic().check("sensor", older(3)).delete("sensor").commit(), conflict);
+    deepEqual([await db.delete("sensor", older(4)), await db.delete("sensor", older(4))], [
+      true,
+      false,
+    ]);
+    equal(await db.touch("sensor", "1h", older(4)), false);
+    await rejects(db.set("sensor", {}, { orAbsent: true }), { code: "invalid" });
+    const upsert = { upsert: true };
+    const entry = await db.merge(mug, { name: "Mug", tags: null }, { ...upsert, returning: true });
+    deepEqual([entry.value, entry], [{ name: "Mug" }, await db.getEntry(mug)]);
+    await db.merge(mug, { stock: 1 }, upsert);
+    await db.transaction(async (tx) => {
+      tx.check("page", older(1)).merge("page", { views: 0 }, upsert);
+      tx.set("copy", await tx.get("page"));
+    });
+    deepEqual([await db.get(mug), await db.get("copy")], [{ name: "Mug", stock: 1 }, { views: 0 }]);
+    await db.set("list", [1]);
+    await rejects(db.merge("list", { n: 1 }, upsert), conflict);
+    await rejects(db.merge("page", [], upsert), { code: "invalid" });
+  },
+
+  async "a condition tests a plain number, and fails for any other value without fields"(db) {
+    await db.set("stock", 1);
+    equal(await db.add("stock", -1, { where: [["value", ">=", 1]] }), 0);
+    await rejects(db.add("stock", -1, { where: ["value!=0"] }), conflict);
+    for (const value of ['{"state":"shipped"}', [{ state: "shipped" }], 5]) {
+      await db.set("order", value);
+      await rejects(db.delete("order", { where: ["state!=shipped"], orAbsent: true }), conflict);
+    }
+  },
+
   async "a commit can touch, start a window, and return what it read and computed"(db) {
     await db.set("session", "a");
     const { results, reads, version } = await db.atomic().touch("session", "1h").touch("none", "1h")
