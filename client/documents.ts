@@ -98,12 +98,25 @@ function testOf(condition: string): (document: Document) => boolean {
 
 function valuesOf({ key, value }: Document, field: string): unknown[] {
   if (field[0] === "/") return key.split("/").slice(Number(field.slice(1)) - 1).slice(0, 1);
-  return namesOf(field).reduce<unknown[]>(
-    (holders, name) =>
-      holders.filter(isObject).filter((holder) => Object.hasOwn(holder, name))
-        .map((holder) => holder[name]).flat(64),
-    [value],
-  ).filter((found) => found !== null);
+  return isObject(value) ? itemsAt(value, namesOf(field)) : [];
+}
+
+/** Follows a path. A number selects an element of the array that it follows, and is a name in the other elements. */
+function itemsAt(item: unknown, names: readonly string[], isNested = false): unknown[] {
+  const [name, next] = names;
+  if (Array.isArray(item)) {
+    return item.flatMap((element, index) => {
+      const isSelected = !isNested && `${index}` === name &&
+        (!hasMember(element, name) || hasMember(element, next));
+      return itemsAt(element, isSelected ? names.slice(1) : names, !isSelected);
+    });
+  }
+  if (name === undefined) return item === null ? [] : [item];
+  return hasMember(item, name) ? itemsAt(item[name], names.slice(1)) : [];
+}
+
+function hasMember(item: unknown, name: string | undefined): item is Record<string, unknown> {
+  return name !== undefined && isObject(item) && Object.hasOwn(item, name);
 }
 
 function operandOf(text: string): Comparable {

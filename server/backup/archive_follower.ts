@@ -27,6 +27,7 @@ import {
   EntryKind,
   type FollowedRoute,
   followRoute,
+  hasArrayPathIndexes,
   hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
@@ -401,7 +402,9 @@ export class ArchiveFollower {
       replica.horizons.catalog !== undefined
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
-    const [feature, lack]: [Feature, string] = hasCompoundUnique(changes)
+    const [feature, lack]: [Feature, string] = hasArrayPathIndexes(changes)
+      ? ["arrayPaths", "indexes with array positions or paired fields"]
+      : hasCompoundUnique(changes)
       ? ["compoundUnique", "unique indexes with several fields"]
       : hasExactIndexes(changes)
       ? ["exactJson", "links or indexes with exact numbers"]

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
+import { hasArrayPathIndexes, hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import type { WriteHold } from "../backup/write_hold.ts";
@@ -255,6 +255,7 @@ function openControl(
     whyStaysAlone: config.cluster?.whyStaysAlone,
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
     // With placed shards, `mayHaveRounds` keeps older nodes out even where this is unknown.
+    hasArrayPathIndexes: () => hasArrayPathIndexes(router.replica.horizons.catalog),
     hasCompoundUnique: () => hasCompoundUnique(router.replica.horizons.catalog),
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     usesExactJson: (): boolean =>

@@ -129,7 +129,7 @@ export function planReconciliation(
       add({ action: "drop_index", ...name }, `${indexName(any)}: removed from all shards`);
       continue;
     }
-    const { isUnique, isExact } = wanted;
+    const { isUnique, isExact, hasArrayPaths } = wanted;
     // The shards may disagree about a successor. The rebuild discards it, and the upgrade starts again.
     const isUpgrading = found.some((one, place) => one && successorOf(shards[place].catalog, one));
     // Claims lie in other shards than their keys. A drop does not hide the entries that a later build has written.
@@ -138,7 +138,13 @@ export function planReconciliation(
     const isEverywhere = !isUpgrading && found.every((one) => one?.version === wanted.version);
     if (isEverywhere && (!isSuspect || wanted.version > version)) continue;
     add(
-      { action: "rebuild_index", ...name, isUnique, ...isExact && { isExact } },
+      {
+        action: "rebuild_index",
+        ...name,
+        isUnique,
+        ...isExact && { isExact },
+        ...hasArrayPaths && { hasArrayPaths },
+      },
       `${indexName(wanted)}: rebuilding`,
     );
   }

@@ -101,6 +101,8 @@ export interface ClusterParts {
   usesExactJson?(): boolean;
   /** Returns whether the shards of this node know of a unique index with several fields. */
   hasCompoundUnique?(): boolean;
+  /** Returns whether the shards of this node know of an index with array paths. */
+  hasArrayPathIndexes?(): boolean;
   /** Tells whether the cluster has had a link. */
   hasLinks?(): boolean;
   /** Tells whether the logs may hold a `set_retention` declaration. */

@@ -71,6 +71,13 @@ import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
 import { type Query, roundedCondition } from "./documents/language.ts";
+import { withoutPositions } from "./documents/positions.ts";
+import { mapQueryFields, queryHasPositions } from "./query/query_fields.ts";
+import {
+  checksArrayElement,
+  usesArrayPaths,
+  withArrayPaths,
+} from "./writes/array_path_commands.ts";
 import { sortedDocument } from "./query/step.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
 import { RangeTransactions } from "./writes/range_transactions.ts";
@@ -216,6 +223,15 @@ export class LocalDatabase implements Database, ShardReader {
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
     const unsupported = options.query.totals && this.#features.refusal("totals");
     if (unsupported !== undefined) return Promise.reject(new ShardError("upgrading", unsupported));
+    if (
+      queryHasPositions(options.query) && this.#features.olderMember("arrayPaths") !== undefined
+    ) {
+      return this.query(range, {
+        ...options,
+        query: mapQueryFields(options.query, withoutPositions),
+      })
+        .then((found) => ({ ...found, ignoresPositions: true }));
+    }
     return this.atVersion({ ...options, range }, async (at, context) => {
       const held = options.snapshot
         ? undefined
@@ -275,6 +291,21 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
+    return usesArrayPaths(command)
+      ? this.#runWithArrayPaths(command, options)
+      : this.#run(command, options);
+  }
+
+  async #runWithArrayPaths(command: Command, options: WriteOptions): Promise<CommandResult> {
+    const refusal = this.#features.refusal("arrayPaths");
+    if (refusal === undefined) return await this.#run(withArrayPaths(command), options);
+    if (await checksArrayElement(command, { database: this, deadlineMs: options.deadlineMs })) {
+      throw new ShardError("upgrading", refusal);
+    }
+    return await this.#run(command, options);
+  }
+
+  #run(command: Command, options: WriteOptions): Promise<CommandResult> {
     if (command.kind !== "transaction") return this.#writer.run(command, options);
     if (hasRanges(command.checks)) return this.#ranges.run(command, options);
     return command.mutations.length === 0 && options.request === undefined

@@ -6,7 +6,8 @@
  *
  * ```
  * count varint, each index:        version varint | prefix | fields | u8 1 if unique, 2 if that has failed
- *                                  (+ 64 if exact) | 2: two user keys | u8 fields with arrays
+ *                                  (+ 64 if exact, + 16 with array paths)
+ *                                  | 2: two user keys | u8 fields with arrays
  *                                  | whole version varint | if that is 0: first key without entries
  * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
  * count varint, each drop:         prefix | version varint
@@ -29,6 +30,8 @@ export interface DeclaredIndex {
   readonly isUnique: boolean;
   /** Absent in a **legacy** index, which rounds numbers to doubles and ignores JSON with a BOM or a `+json` type. */
   readonly isExact?: true;
+  /** Set if its paths select array positions and, in a unique index, pair the fields of one array element. */
+  readonly hasArrayPaths?: true;
   /**
    * Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then.
    * The second is empty if the first has too many combinations of values.
@@ -121,6 +124,16 @@ export function hasCompoundUnique(catalog: Partial<Catalog> | undefined): boolea
     declarations.some(({ text }) => (text.charCodeAt(0) & compoundUniqueFlag) !== 0);
 }
 
+/** Marks an index with array paths, and the first byte of a declaration about one. On disk: never change. */
+export const arrayPathsFlag = 0x10;
+
+/** Returns whether a catalog or its journal has an index with array paths, which requires peer protocol 16. */
+export function hasArrayPathIndexes(catalog: Partial<Catalog> | undefined): boolean {
+  const { indexes = [], declarations = [] } = catalog ?? {};
+  return indexes.some(({ hasArrayPaths }) => hasArrayPaths) ||
+    declarations.some(({ text }) => (text.charCodeAt(0) & arrayPathsFlag) !== 0);
+}
+
 /** Appends a catalog. */
 export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
   const { indexes, partitionings, drops, declarations = [] } = catalog;
@@ -130,7 +143,10 @@ export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
     out.latin1Prefixed(index.prefix);
     out.latin1Prefixed(index.fields);
     const uniqueness = index.clash !== undefined ? 2 : index.isUnique ? 1 : 0;
-    out.u8(uniqueness | (index.isExact ? exactIndexFlag : 0));
+    out.u8(
+      uniqueness | (index.isExact ? exactIndexFlag : 0) |
+        (index.hasArrayPaths ? arrayPathsFlag : 0),
+    );
     for (const key of index.clash ?? []) out.latin1Prefixed(key);
     out.u8(index.arrayFields);
     out.varint(index.wholeVersion);
@@ -200,11 +216,12 @@ function decodeIndex(reader: ByteReader): DeclaredIndex {
   const text = () => reader.latin1Prefixed();
   const name = { version: reader.varint(), prefix: text(), fields: text() };
   const flags = reader.u8();
-  const uniqueness = flags & ~exactIndexFlag;
+  const uniqueness = flags & ~exactIndexFlag & ~arrayPathsFlag;
   const index = {
     ...name,
     isUnique: uniqueness > 0,
-    ...flags !== uniqueness && { isExact: true as const },
+    ...(flags & exactIndexFlag) !== 0 && { isExact: true as const },
+    ...(flags & arrayPathsFlag) !== 0 && { hasArrayPaths: true as const },
     ...uniqueness === 2 && { clash: [text(), text()] as const },
     arrayFields: reader.u8(),
     wholeVersion: reader.varint(),

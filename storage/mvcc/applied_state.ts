@@ -18,6 +18,7 @@
 import {
   decodeCatalog,
   encodeCatalog,
+  hasArrayPathIndexes,
   hasCompoundUnique,
   hasExactIndexes,
   hasLinks,
@@ -60,6 +61,7 @@ const formCatalog = 3;
 const formCatalogWithLinks = 4;
 const formCatalogWithExactIndexes = 5;
 const formCatalogWithCompoundUnique = 6;
+const formCatalogWithArrayPaths = 7;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   invariant(
@@ -102,7 +104,8 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   if (catalog === undefined) return;
   // So an older program says that it does not know the form.
   out.latin1Prefixed("");
-  if (hasCompoundUnique(catalog)) out.u8(formCatalogWithCompoundUnique);
+  if (hasArrayPathIndexes(catalog)) out.u8(formCatalogWithArrayPaths);
+  else if (hasCompoundUnique(catalog)) out.u8(formCatalogWithCompoundUnique);
   else if (hasExactIndexes(catalog)) out.u8(formCatalogWithExactIndexes);
   else out.u8(hasLinks(catalog) ? formCatalogWithLinks : formCatalog);
   out.varint(0);
@@ -139,6 +142,7 @@ export function decodeHorizons(reader: ByteReader): Horizons {
         formCatalogWithLinks,
         formCatalogWithExactIndexes,
         formCatalogWithCompoundUnique,
+        formCatalogWithArrayPaths,
       ].includes(head.form);
     if (isCatalog) return { ...horizons, catalog: decodeCatalog(reader) };
     const rule = decodeRule(reader, head);

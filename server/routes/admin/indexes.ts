@@ -12,6 +12,7 @@ import {
   findIndex,
   type IndexCheckReport,
   type IndexFigures,
+  isOutdated,
   joinedIndexFigures,
   listedIndexes,
   pause,
@@ -58,6 +59,9 @@ const lookMsMax = 500;
 /** Time for the figures of other nodes. */
 const askMsMax = 1_000;
 
+const outdatedWarning = "This index ignores array positions and does not pair the fields of an " +
+  "array element. It is rebuilt once all members support that; `ankylo index` shows the progress";
+
 const holdersSchema = nullable(listSchema(objectSchema("IndexHolder", keyProperties)));
 const indexSchema = objectSchema("Index", {
   ...prefixProperties,
@@ -69,7 +73,8 @@ const indexSchema = objectSchema("Index", {
     state: {
       type: "string",
       enum: ["waiting", "building", "blocked"],
-      description: "Progress of the rebuild of a listed index that still rounds large integers",
+      description:
+        "Progress of the rebuild of a listed index that has the rules of an older release",
     },
     holders: holdersSchema,
   }),
@@ -114,7 +119,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
         const shown = indexes.map((index, place) => ({
           ...indexObject(index, figures[place]),
           createdAt: timeText(index.createdAt),
-          ...!index.isExact && index.wholeVersion > 0 &&
+          ...isOutdated(index) && index.wholeVersion > 0 &&
             { upgrade: upgradeObject(successorOf(catalog, index)) },
         }));
         return exchange.answerObject({ indexes: shown });
@@ -152,6 +157,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
         if (index.isUnique !== isUnique) {
           throw refused(`it already exists and is ${isUnique ? "not " : ""}unique; drop it first`);
         }
+        if (index.isExact && isOutdated(index)) exchange.warn("legacy_index", outdatedWarning);
         if (known?.wholeVersion) {
           const [figures] = await measure([index], exchange.deadlineMs);
           return exchange.answerObject(indexObject(index, figures));

@@ -16,6 +16,7 @@ import {
   parseOrder,
   parseSelection,
   type Query,
+  queryHasPositions,
   type QueryOptions,
   type QueryResult,
   QuerySyntaxError,
@@ -76,6 +77,9 @@ const validatedCountMin = 10_000;
 const legacyIndexWarning =
   "This query used an index that is not upgraded yet: it omits JSON with a " +
   "byte order mark or a +json type, and sorts large integers as doubles. Pass index=none to scan";
+
+const ignoredPositionsWarning = "A member runs an older version, so the numbers in this query's " +
+  "paths matched only the names of object members, not array positions. Upgrade all members";
 
 /** Returns the text of the query that parameters state; undefined for a plain list. */
 export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText | undefined {
@@ -247,9 +251,10 @@ export class QueryPieces implements Pieces {
     this.#index = request.index;
   }
 
-  /** Reads the first piece of an order, so that its bounds are met before the answer begins. */
+  /** Reads the first piece before the response begins, if it may exceed the bounds of an order or cause a warning. */
   async begin(): Promise<void> {
-    if (this.#request.query.order.length > 0) {
+    const { query } = this.#request;
+    if (query.order.length > 0 || queryHasPositions(query)) {
       this.#first = await this.next(this.#exchange.deadlineMs);
     }
   }
@@ -275,6 +280,7 @@ export class QueryPieces implements Pieces {
       onStep: this.#memory.need,
     });
     const { entries, hasMore, reached, matchedCount } = found;
+    if (found.ignoresPositions) this.#exchange.warn("positions_ignored", ignoredPositionsWarning);
     if (isOrdered) await checkWhole(this.#exchange, this.#request, found);
     const isTooMany = Math.min(matchedCount, this.#leftCount) > orderedCountMax;
     if (isOrdered && isTooMany && !isOrderGiven(found)) {
@@ -353,6 +359,7 @@ async function run(
     const bounded = { ...options, deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
     const found = await readsOf(exchange).query(range, bounded);
     if (found.isTransitional) exchange.warn("legacy_index", legacyIndexWarning);
+    if (found.ignoresPositions) exchange.warn("positions_ignored", ignoredPositionsWarning);
     return found;
   } finally {
     memory.end();

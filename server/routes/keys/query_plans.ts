@@ -9,6 +9,7 @@ import {
   type Estimate,
   fieldText,
   helpfulIndex,
+  isOutdated,
   isUnder,
   type KeyRange,
   keySpansOf,
@@ -175,6 +176,7 @@ export function indexAdvice(request: QueryRequest, catalog: Catalog): string | u
   }
   const name = `The index ${keyText(index.fields)} would help`;
   if (index.wholeVersion === 0) return `${name}, but it is still being built`;
+  if (index.isExact && isOutdated(index)) return `${name}, but it has not been upgraded yet`;
   if (index.wholeVersion > at) return `${name}, but it was not built at that version`;
   return forced === undefined || forced === index.fields ? undefined : `${name}: leave out index=`;
 }

@@ -266,6 +266,8 @@ export interface QueryResult extends ScanResult {
   readonly needsLegacyIndex?: boolean;
   /** Set if the query was repeated with those rules. */
   readonly isTransitional?: boolean;
+  /** Set if the numbers in its paths were read only as names, because a member is older than peer protocol 16. */
+  readonly ignoresPositions?: boolean;
   /** The bound that has stopped it; undefined if the answer is whole. */
   readonly stoppedBy: "examined" | "groups" | "digits" | undefined;
   /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */

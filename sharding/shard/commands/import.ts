@@ -22,12 +22,14 @@
  */
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import {
+  arrayPathsFlag,
   type Catalog,
   compoundUniqueFlag,
   decodeCatalog,
   encodeCatalog,
   EntryKind,
   exactIndexFlag,
+  hasArrayPathIndexes,
   hasCompoundUnique,
   hasExactIndexes,
   joinedChanges,
@@ -107,7 +109,8 @@ export const importing: CommandKind<Import> = {
     out.u8(
       ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag) |
         (hasExactIndexes(catalog) ? exactIndexFlag : 0) |
-        (hasCompoundUnique(catalog) ? compoundUniqueFlag : 0),
+        (hasCompoundUnique(catalog) ? compoundUniqueFlag : 0) |
+        (hasArrayPathIndexes(catalog) ? arrayPathsFlag : 0),
     );
     if (catalog !== undefined) encodeCatalog(catalog, out);
     for (const { key, entry, version, kind, value } of writes) {
@@ -125,7 +128,7 @@ export const importing: CommandKind<Import> = {
     const from = reader.u64();
     const to = reader.u64();
     const code = reader.u8();
-    const end = ends[code & ~catalogFlag & ~exactIndexFlag & ~compoundUniqueFlag];
+    const end = ends[code & ~catalogFlag & ~exactIndexFlag & ~compoundUniqueFlag & ~arrayPathsFlag];
     if (end === undefined) throw new MalformedBytesError("An import has an invalid end marker");
     const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];

@@ -13,9 +13,10 @@ import { latin1Decode, mapInSteps, parseUserJson, type Steps } from "../../../st
 import { contentTypeV8 } from "../model/kv_number.ts";
 import { fieldsOfV8, fieldsOfV8InSteps, jsonDepthMax } from "./v8_values.ts";
 import { isLargeInteger, largeIntegerOf, parseWithIntegerTexts } from "./large_integers.ts";
+import { selectedIndex, type ValuePath } from "./positions.ts";
 
-/** The names that lead to a field of a value, or the number of a segment of the key, from 1. */
-export type FieldPath = readonly string[] | number;
+/** The path to a field of a value, or the number of a segment of the key, from 1. */
+export type FieldPath = ValuePath | number;
 
 /** A value that compares. Text is UTF-8, one character a byte, as keys are. See `large_integers.ts` for bigints. */
 export type Scalar = boolean | number | bigint | string;
@@ -191,13 +192,24 @@ export function* valuesInSteps(
 /** Returns the items of a field again, with the text of each large integer; undefined if none is needed. */
 function integerTextsOf(
   values: readonly FieldValue[],
-  field: readonly string[],
+  field: ValuePath,
   document: Document | undefined,
 ): unknown[] | undefined {
   if (document === undefined || document.isRounded || !values.some(mayBeRounded)) return undefined;
+  return gatherItems(field, spelledObjectOf(document), (item) => item);
+}
+
+/** Returns the object of a document with the text of each large integer. */
+export function spelledObjectOf(document: Document): object {
   const texts = integerTexts.get(document.object) ?? parseWithIntegerTexts(document.json);
   integerTexts.set(document.object, texts);
-  return gatherItems(field, texts, (item) => item);
+  return texts;
+}
+
+/** Returns the value of an item that is no object. @param spelled The same item in `spelledObjectOf`, if needed. */
+export function scalarOf(item: unknown, spelled: unknown): Scalar {
+  const value = fieldValueOf(item);
+  return (spelled === undefined ? value : exactValue(value, spelled)) as Scalar;
 }
 
 function exactValue(value: FieldValue, text: unknown): FieldValue {
@@ -216,15 +228,19 @@ export function typeOfValue(value: FieldValue): string {
 
 /** Returns the items of a field in a parsed document, in order, with arrays flattened and without nulls. */
 export function gatherItems<Value>(
-  field: readonly string[],
+  field: ValuePath,
   object: object | undefined,
   convert: (item: unknown) => Value,
 ): Value[] {
   const values: Value[] = [];
-  const gather = (item: unknown, nameCount: number, depth: number): void => {
+  const gather = (item: unknown, nameCount: number, depth: number, isNested = false): void => {
     if (item === null || item === undefined || depth > jsonDepthMax) return;
     if (Array.isArray(item)) {
-      for (const element of item) gather(element, nameCount, depth + 1);
+      // A position applies to the array that the path names, not to the arrays within it.
+      const selected = isNested ? -1 : selectedIndex(item, field, nameCount);
+      for (let at = 0; at < item.length; at++) {
+        gather(item[at], at === selected ? nameCount + 1 : nameCount, depth + 1, at !== selected);
+      }
     } else if (nameCount === field.length) {
       values.push(convert(item));
     } else if (typeof item === "object" && Object.hasOwn(item, field[nameCount])) {

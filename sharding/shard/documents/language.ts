@@ -2,7 +2,7 @@
  * The language of queries: fields, values and conditions, read from text.
  *
  * ```
- * field       name{.name} | /number          a name is plain, or a JSON string
+ * field       name{.name} | /number          a name is plain, or a JSON string; digits are also a position
  * condition   field | !field | field:value{,value} | field (= != < <= > >= ^=) value
  * value       a JSON number, true, false or a JSON string; all else is text as it stands
  * ```
@@ -15,6 +15,7 @@
 import { latin1Bytes, tryParseJson } from "../../../storage/env/mod.ts";
 import { bytesOfText, type FieldPath, finite, type Scalar, utf8Text } from "./fields.ts";
 import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
+import { hasPosition, type ValuePath, withPositions } from "./positions.ts";
 
 /** A test of one field. It holds if one of the field's values passes. */
 export interface FieldCondition {
@@ -35,7 +36,7 @@ export interface OrderField {
 /** An aggregate function of one field of the value. */
 export interface Measure {
   readonly kind: typeof measureKinds[number];
-  readonly field: readonly string[];
+  readonly field: ValuePath;
 }
 
 /** Aggregates for each combination of the values of some fields, or for all matches. */
@@ -51,7 +52,7 @@ export interface Query {
   /** Empty for the order of keys. */
   readonly order: readonly OrderField[];
   /** Paths of the fields to show; whole values if left out. */
-  readonly select?: readonly (readonly string[])[];
+  readonly select?: readonly ValuePath[];
   /** Counts the matches by the values of this field. */
   readonly group?: FieldPath;
   /** Replaces `group`, in a query without a limit. Needs peer protocol 15. */
@@ -126,7 +127,7 @@ export function parseOrder(text: string): OrderField[] {
 }
 
 /** Reads the fields to show, such as `name,address.city`. @throws {QuerySyntaxError} */
-export function parseSelection(text: string): (readonly string[])[] {
+export function parseSelection(text: string): ValuePath[] {
   return fieldsIn(text).map(({ field, isFalling }) => {
     if (!isFalling && typeof field !== "number") return field;
     throw new QuerySyntaxError("it takes fields of the value, without a sign");
@@ -184,7 +185,13 @@ export function indexFieldsText(fields: readonly FieldPath[]): string {
 /** Returns the shortest text of a field. */
 export function fieldText(field: FieldPath): string {
   if (typeof field === "number") return `/${field}`;
-  return field.map((name) => plainNamePattern.test(name) ? name : JSON.stringify(name)).join(".");
+  return field.map((name) => plainNamePattern.test(`${name}`) ? name : JSON.stringify(name))
+    .join(".");
+}
+
+/** Returns a text that is equal for two fields only if they mean the same. An older index reads no positions. */
+export function fieldIdentity(field: FieldPath): string {
+  return hasPosition(field) ? `#${fieldText(field)}` : fieldText(field);
 }
 
 function fieldsIn(text: string): OrderField[] {
@@ -201,11 +208,12 @@ function fieldsIn(text: string): OrderField[] {
 
 function pathOf(text: string): FieldPath {
   if (text[0] === "/") return Number(text.slice(1));
-  return [...text.matchAll(namePattern)].map(([one]) => {
+  const names: ValuePath = [...text.matchAll(namePattern)].map(([one]) => {
     const name = one[0] === '"' ? unquoted(one) : one;
     if (name?.isWellFormed() === true) return name;
     throw new QuerySyntaxError(`the name ${shown(one)} is not a JSON string`);
   });
+  return withPositions(names);
 }
 
 function operandOf(text: string, isText: boolean): Scalar {

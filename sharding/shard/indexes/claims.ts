@@ -307,7 +307,8 @@ export class ClaimJudge {
   }
 }
 
-function isOversized(index: DeclaredIndex, name: string): boolean {
+/** Returns whether a claim's name stands for too many combinations. */
+export function isOversized(index: DeclaredIndex, name: string): boolean {
   return fieldsOf(index).length > 1 && name === nameOf(oversizedText(index));
 }
 

@@ -33,7 +33,8 @@ import {
   legacyDocument,
   valuesOf,
 } from "../documents/fields.ts";
-import { fieldText, parseIndexFields } from "../documents/language.ts";
+import { fieldIdentity, parseIndexFields } from "../documents/language.ts";
+import { hasPosition, withoutPositions } from "../documents/positions.ts";
 import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
 
 /** Longest text in an entry, in bytes. */
@@ -63,6 +64,7 @@ export interface KeyEntries {
 /** An index as its entries are made. */
 interface Layout {
   readonly text: string;
+  readonly hasArrayPaths: true | undefined;
   readonly start: string;
   readonly fields: readonly FieldPath[];
   readonly names: readonly string[];
@@ -80,7 +82,15 @@ export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
   return layoutOf(index).fields;
 }
 
-/** Returns the fields of an index as text. */
+/** Returns whether an index would differ with array paths. @throws {QuerySyntaxError} */
+export function dependsOnArrayPaths(index: Pick<DeclaredIndex, "fields" | "isUnique">): boolean {
+  const fields = parseIndexFields(index.fields);
+  const firstNames = fields.flatMap((field) => typeof field === "number" ? [] : [field[0]]);
+  return fields.some(hasPosition) ||
+    (index.isUnique && new Set(firstNames).size < firstNames.length);
+}
+
+/** Returns the `fieldIdentity` of each field of an index. */
 export function fieldNamesOf(index: DeclaredIndex): readonly string[] {
   return layoutOf(index).names;
 }
@@ -90,13 +100,15 @@ export function headOf(index: DeclaredIndex): string {
   return layoutOf(index).start;
 }
 
-function layoutOf({ version, fields: text }: DeclaredIndex): Layout {
+function layoutOf({ version, fields: text, hasArrayPaths }: DeclaredIndex): Layout {
   let layout = layouts.get(version);
   // Several clusters may run in one process.
-  if (layout?.text === text) return layout;
+  if (layout?.text === text && layout.hasArrayPaths === hasArrayPaths) return layout;
   if (layouts.size >= layoutCountMax) layouts.clear();
-  const fields = parseIndexFields(text);
-  layout = { text, start: indexPrefix(version), fields, names: fields.map(fieldText) };
+  const parsed = parseIndexFields(text);
+  const fields = hasArrayPaths ? parsed : parsed.map(withoutPositions);
+  const names = fields.map(fieldIdentity);
+  layout = { text, hasArrayPaths, start: indexPrefix(version), fields, names };
   layouts.set(version, layout);
   return layout;
 }

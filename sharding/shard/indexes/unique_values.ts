@@ -3,7 +3,8 @@
  *
  * With several fields, a key holds each combination of their values. It holds none if a field has no comparable
  * value, as with PostgreSQL's `NULLS DISTINCT`. A key with too many combinations holds only a marker, which
- * `claims.ts` never grants.
+ * `claims.ts` never grants. An index with array paths combines the fields of one array only within each element
+ * (`paired_values.ts`).
  *
  * On disk: never change the texts or the limit.
  *
@@ -12,9 +13,16 @@
 import { createHash } from "node:crypto";
 import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import type { DeclaredIndex } from "../../../storage/mod.ts";
-import { type Document, type Scalar, valuesInSteps } from "../documents/fields.ts";
+import {
+  type Document,
+  mayBeRounded,
+  type Scalar,
+  spelledObjectOf,
+  valuesInSteps,
+} from "../documents/fields.ts";
 import { withoutStamp } from "../model/key_codec.ts";
 import { documentFor, fieldsOf } from "./entries.ts";
+import { type Combination, pairedCombinations } from "./paired_values.ts";
 
 /** Most combinations of one key, if more than one of the fields has several values. */
 export const combinationCountMax = 1_024;
@@ -31,6 +39,19 @@ export function* uniqueTexts(
   document: Document | undefined,
 ): Steps<string[]> {
   const meter = new StepMeter();
+  if (isPaired(index)) {
+    const combinations = yield* combinationsOf(index, key, document);
+    if (combinations === undefined) return [oversizedText(index)];
+    // A long value may be in every combination, and is hashed once.
+    const parts = new Map<Scalar, string>();
+    const texts: string[] = [];
+    for (const values of combinations) {
+      for (const value of values) if (!parts.has(value)) parts.set(value, partOf(value));
+      texts.push(`${index.version} tuple ${values.map((value) => parts.get(value)).join(" ")}`);
+      if (meter.isDue()) yield;
+    }
+    return texts;
+  }
   const lists = yield* valuesByField(index, key, document);
   if (lists.length === 1) {
     const texts: string[] = [];
@@ -76,16 +97,49 @@ export function* findCombination(
   for (const [number, text] of (yield* uniqueTexts(index, key, document)).entries()) {
     if (meter.isDue()) yield;
     if (!isWanted(text)) continue;
+    if (isPaired(index)) {
+      return `[${(yield* combinationsOf(index, key, document))?.[number].map(shownValue) ?? ""}]`;
+    }
     // The first field varies fastest.
     let rest = number;
     const shown = lists.map((values) => {
       const value = values[rest % values.length];
       rest = Math.floor(rest / values.length);
-      return typeof value === "string" ? JSON.stringify(shortened(value)) : String(value);
+      return shownValue(value);
     });
     return `[${shown}]`;
   }
   return undefined;
+}
+
+function isPaired(index: DeclaredIndex): boolean {
+  return index.hasArrayPaths === true && fieldsOf(index).length > 1;
+}
+
+/** Returns the combinations of a key in a paired index; undefined if there are too many. */
+function* combinationsOf(
+  index: DeclaredIndex,
+  key: string,
+  document: Document | undefined,
+): Steps<readonly Combination[] | undefined> {
+  const fields = fieldsOf(index);
+  const keyValues: Scalar[] = [];
+  let countMax = combinationCountMax;
+  let hasLargeInteger = false;
+  for (const [place, field] of fields.entries()) {
+    const values = yield* valuesInSteps(field, withoutStamp(key), document);
+    if (values.length === 0) return [];
+    if (typeof field === "number") keyValues[place] = values[0] as string;
+    // One combination for each element is always allowed.
+    countMax = Math.max(countMax, values.length);
+    hasLargeInteger ||= values.some((value) => typeof value === "bigint" || mayBeRounded(value));
+  }
+  const spelled = hasLargeInteger && document ? spelledObjectOf(document) : undefined;
+  return yield* pairedCombinations(fields, document, { keyValues, spelled, countMax });
+}
+
+function shownValue(value: Scalar): string {
+  return typeof value === "string" ? JSON.stringify(shortened(value)) : String(value);
 }
 
 /** Returns the distinct comparable values of each field. */

@@ -1,10 +1,11 @@
 /**
- * Replaces legacy indexes with exact ones, one at a time. It runs on the leader of the first shard.
+ * Replaces legacy indexes with exact ones, and then those that depend on array paths with ones that have them. It
+ * upgrades one index at a time, on the leader of the first shard.
  *
  * `upgrade_index` adds a **successor** with the same prefix and fields, which is backfilled like any index. Once it is
  * ready in all shards, `retire_index` drops the legacy index. Until then, that one enforces uniqueness.
  *
- * The successor also covers JSON with a BOM or a `+json` type, so it may find duplicates and fail. Both keys and the
+ * The successor also covers JSON with a BOM or a `+json` type, or array positions, so it may find duplicates and fail. Both keys and the
  * legacy index stay, and the upgrade restarts when the two keys no longer conflict.
  *
  * All state is in the catalog, and the log checks each declaration against it (`isUpgradeStepDue`). A new leader
@@ -22,8 +23,14 @@ import {
 import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { documentForm, documentOf } from "../documents/fields.ts";
-import { claimsIn } from "../indexes/claims.ts";
-import { type Declaration, isBeingBuilt, successorOf } from "../model/declarations.ts";
+import { claimsIn, isOversized } from "../indexes/claims.ts";
+import { dependsOnArrayPaths } from "../indexes/entries.ts";
+import {
+  type Declaration,
+  isBeingBuilt,
+  successorOf,
+  visibleIndexes,
+} from "../model/declarations.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 
 /** Dependencies of an {@linkcode IndexUpgrader}. */
@@ -33,6 +40,8 @@ export interface IndexUpgraderConfig {
   readonly logger: Logger;
   /** Returns the first shard's catalog while this node leads it and all members support exact indexes. */
   catalog(): Catalog | undefined;
+  /** Returns whether all members support array paths. */
+  allowsArrayPaths?(): boolean;
 }
 
 const idleMs = 1_000;
@@ -55,7 +64,9 @@ export class IndexUpgrader {
       periodMs: () => this.#isBusy ? busyMs : idleMs,
       run: () => {
         this.#isBusy = false;
-        return config.catalog()?.indexes.some(needsUpgrade) ? this.#run() : this.job.succeed();
+        return config.catalog()?.indexes.some((index) => this.#needsUpgrade(index))
+          ? this.#run()
+          : this.job.succeed();
       },
     });
     this.#task.start();
@@ -81,7 +92,7 @@ export class IndexUpgrader {
   /** Returns true while an upgrade is in progress. */
   async #step(deadlineMs: number): Promise<boolean> {
     const catalog = await this.#config.database.catalog({ deadlineMs });
-    const legacy = catalog.indexes.filter(needsUpgrade);
+    const legacy = visibleIndexes(catalog).filter((index) => this.#needsUpgrade(index));
     const active = legacy.map((index) => successorOf(catalog, index))
       .find((successor) => successor !== undefined && successor.clash === undefined);
     if (active !== undefined) {
@@ -90,6 +101,7 @@ export class IndexUpgrader {
           action: "retire_index",
           ...nameOf(active),
           indexVersion: active.version,
+          ...active.hasArrayPaths && { hasArrayPaths: true },
         }, deadlineMs);
     }
     for (const index of legacy) {
@@ -101,15 +113,21 @@ export class IndexUpgrader {
         ...nameOf(index),
         isUnique,
         indexVersion,
+        ...index.isExact && { hasArrayPaths: true },
       }, deadlineMs);
     }
     return false;
   }
 
-  /** Returns whether the two keys at which a successor failed still have a value in common. */
+  #needsUpgrade(index: DeclaredIndex): boolean {
+    return isOutdated(index) && index.wholeVersion > 0 &&
+      (!index.isExact || this.#config.allowsArrayPaths?.() === true);
+  }
+
+  /** Returns whether the keys at which a successor failed still have a value in common, or too many values. */
   async #isBlocked({ clash, ...index }: DeclaredIndex, deadlineMs: number): Promise<boolean> {
     const { database, logger } = this.#config;
-    const keys = clash ?? [];
+    const keys = clash?.filter((key) => key !== "") ?? [];
     const { values } = await database.getMany(keys, { deadlineMs });
     const names = keys.flatMap((key, at) => {
       const value = values[at];
@@ -118,7 +136,8 @@ export class IndexUpgrader {
         ...claimsIn([index], key, documentOf(value.bytes, documentForm(value.contentType))).keys(),
       ];
     });
-    const isBlocked = new Set(names).size < names.length;
+    const isBlocked = new Set(names).size < names.length ||
+      names.some((name) => isOversized(index, name));
     if (isBlocked && index.version > this.#reportedVersion) {
       this.#reportedVersion = index.version;
       logger.log("warn", "index_upgrade_blocked", nameOf(index));
@@ -143,8 +162,9 @@ export class IndexUpgrader {
   }
 }
 
-function needsUpgrade({ isExact, wholeVersion }: DeclaredIndex): boolean {
-  return !isExact && wholeVersion > 0;
+/** Returns whether an index has older rules than a new one with its fields would get. */
+export function isOutdated(index: DeclaredIndex): boolean {
+  return !index.isExact || (!index.hasArrayPaths && dependsOnArrayPaths(index));
 }
 
 function nameOf({ prefix, fields }: DeclaredIndex): { prefix: string; fields: string } {

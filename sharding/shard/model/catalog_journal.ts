@@ -17,6 +17,7 @@ import {
 } from "../../../storage/mod.ts";
 import {
   type Declaration,
+  declaresArrayPaths,
   decodeDeclaration,
   encodeDeclaration,
   journaledAs,
@@ -63,7 +64,8 @@ export function listedIndexes(catalog: Catalog): (DeclaredIndex & { createdAt: n
   for (const declared of catalog.declarations ?? []) {
     const declaration = declarationOf(declared);
     if (declaration.action === "upgrade_index") {
-      predecessors.set(declared.version, declaration.indexVersion);
+      const { indexVersion } = declaration;
+      predecessors.set(declared.version, predecessors.get(indexVersion) ?? indexVersion);
     }
   }
   return visibleIndexes(catalog)
@@ -83,15 +85,21 @@ export function shortened(journal: readonly Declared[], horizon: number): readon
     const declaration = declarationOf(declared);
     const { action, prefix } = declaration;
     const subject = JSON.stringify([prefix, "fields" in declaration ? declaration.fields : null]);
-    const successor = `successor ${subject}`;
-    if (action === "drop_index" || action === "upgrade_index") forget(successor);
+    // An index may be upgraded twice, and the first successor is then the one that the second replaces.
+    const successors = [`exact ${subject}`, `paths ${subject}`];
+    const successor = successors[declaresArrayPaths(declaration) ? 1 : 0];
+    if (action === "drop_index") successors.forEach(forget);
+    if (action === "upgrade_index") forget(successor);
+    if (action === "retire_index" && declaresArrayPaths(declaration)) forget(successors[0]);
     if (action === "drop_index" || action === "retire_index" || action === "unset_partitions") {
       forget(subject);
     } else if (action === "upgrade_index") inForce.set(successor, declared);
     else if (action === "set_links") inForce.set(action, declared);
     else if (action === "end_build") {
-      const isOfSuccessor = inForce.get(successor)?.version === declaration.indexVersion;
-      inForce.set(`end ${isOfSuccessor ? successor : subject}`, declared);
+      const built = successors.find((one) =>
+        inForce.get(one)?.version === declaration.indexVersion
+      );
+      inForce.set(`end ${built ?? subject}`, declared);
     } else inForce.set(subject, declared);
   }
   const kept = new Set(inForce.values());

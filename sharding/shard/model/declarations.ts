@@ -3,7 +3,7 @@
  *
  * ```
  * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) or exact links (6),
- *    + 32 for a unique index with several fields (0 and 8)
+ *    + 32 for a unique index with several fields (0 and 8), + 16 for an index with array paths (0, 8, 10 and 11)
  *    | varint length, prefix of tree keys
  * 0 create_index:     varint length, fields | u8 1 if unique
  * 1 drop_index:       varint length, fields
@@ -27,6 +27,7 @@
  */
 import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
 import {
+  arrayPathsFlag,
   byPrefix,
   type Catalog,
   compoundUniqueFlag,
@@ -51,6 +52,8 @@ interface IndexDefinition {
   readonly fields: string;
   readonly isUnique: boolean;
   readonly isExact?: boolean;
+  /** Requires `isExact`. */
+  readonly hasArrayPaths?: boolean;
 }
 
 /** A change of the catalog, for the user keys under a prefix. */
@@ -78,11 +81,12 @@ export type Declaration =
     | { readonly action: "rebuild_index" } & IndexDefinition
     /** Applies an earlier drop, at its original version, in the shards that have missed it. */
     | { readonly action: "replay_drop"; readonly droppedAt: number }
-    /** Adds an exact successor to a legacy index, replacing a failed one (`maintenance/index_upgrader.ts`). */
+    /** Adds a successor with the next newer rules to an index, replacing a failed one (`maintenance/index_upgrader.ts`). */
     | { readonly action: "upgrade_index"; readonly indexVersion: number }
       & Omit<IndexDefinition, "isExact">
-    /** Drops the legacy index whose successor has a version. */
-    | { readonly action: "retire_index"; readonly fields: string; readonly indexVersion: number }
+    /** Drops the index whose successor has a version. */
+    | { readonly action: "retire_index"; readonly indexVersion: number }
+      & Pick<IndexDefinition, "fields" | "hasArrayPaths">
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -119,6 +123,11 @@ export function isExactDeclaration(declaration: Declaration): boolean {
     ("isExact" in declaration && declaration.isExact === true);
 }
 
+/** Returns whether a declaration concerns an index with array paths. */
+export function declaresArrayPaths(declaration: Declaration): boolean {
+  return "hasArrayPaths" in declaration && declaration.hasArrayPaths === true;
+}
+
 /** Returns whether a declaration creates a unique index with several fields. */
 export function declaresCompoundUnique(declaration: Declaration): boolean {
   return (declaration.action === "create_index" || declaration.action === "rebuild_index") &&
@@ -129,7 +138,8 @@ export function declaresCompoundUnique(declaration: Declaration): boolean {
 export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
   out.u8(
     actions.indexOf(declaration.action) | (isExactDeclaration(declaration) ? exactIndexFlag : 0) |
-      (declaresCompoundUnique(declaration) ? compoundUniqueFlag : 0),
+      (declaresCompoundUnique(declaration) ? compoundUniqueFlag : 0) |
+      (declaresArrayPaths(declaration) ? arrayPathsFlag : 0),
   );
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
@@ -160,9 +170,14 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
 /** Reads a declaration. @throws {MalformedBytesError} */
 export function decodeDeclaration(reader: ByteReader): Declaration {
   const code = reader.u8();
-  const action = actions.at(code & ~exactIndexFlag & ~compoundUniqueFlag);
+  const action = actions.at(code & ~exactIndexFlag & ~compoundUniqueFlag & ~arrayPathsFlag);
+  const paths = (code & arrayPathsFlag) !== 0 && { hasArrayPaths: true };
   const mayBeCompound = action === "create_index" || action === "rebuild_index";
-  if (action === undefined || ((code & compoundUniqueFlag) !== 0 && !mayBeCompound)) {
+  const mayHavePaths = mayBeCompound || action === "upgrade_index" || action === "retire_index";
+  if (
+    action === undefined || ((code & compoundUniqueFlag) !== 0 && !mayBeCompound) ||
+    (paths && !mayHavePaths)
+  ) {
     throw new UnknownFormatError(
       `A declaration has action ${code}, which requires a newer release`,
     );
@@ -177,6 +192,7 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
         fields: reader.latin1Prefixed(),
         isUnique: reader.u8() === 1,
         ...(code & exactIndexFlag) !== 0 && { isExact: true },
+        ...paths,
       };
     case "upgrade_index":
       return {
@@ -185,9 +201,16 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
         fields: reader.latin1Prefixed(),
         isUnique: reader.u8() === 1,
         indexVersion: reader.varint(),
+        ...paths,
       };
     case "retire_index":
-      return { action, prefix, fields: reader.latin1Prefixed(), indexVersion: reader.varint() };
+      return {
+        action,
+        prefix,
+        fields: reader.latin1Prefixed(),
+        indexVersion: reader.varint(),
+        ...paths,
+      };
     case "drop_index":
       return { action, prefix, fields: reader.latin1Prefixed() };
     case "set_partitions":
@@ -230,12 +253,12 @@ export function indexOfVersion({ indexes }: Catalog, version: number): DeclaredI
   return indexes.find((index) => index.version === version);
 }
 
-/** Returns the exact index that is to replace a legacy one, if it has been declared. */
+/** Returns the index with newer rules that is to replace another, if it has been declared. */
 export function successorOf({ indexes }: Catalog, index: DeclaredIndex): DeclaredIndex | undefined {
-  return index.isExact ? undefined : indexes.find((one) => one.isExact && isSameName(one, index));
+  return indexes.find((one) => generationOf(one) > generationOf(index) && isSameName(one, index));
 }
 
-/** Returns the indexes as operators see them: without the successors of legacy indexes. */
+/** Returns the indexes as operators see them: without the successors of older indexes. */
 export function visibleIndexes({ indexes }: Catalog): DeclaredIndex[] {
   return indexes.filter((index) => indexes.find((one) => isSameName(one, index)) === index);
 }
@@ -244,7 +267,9 @@ export function visibleIndexes({ indexes }: Catalog): DeclaredIndex[] {
 export function isUpgradeStepDue(catalog: Catalog, declaration: Declaration): boolean {
   if (declaration.action !== "upgrade_index" && declaration.action !== "retire_index") return true;
   const legacy = findIndex(catalog, declaration);
-  if (legacy === undefined || legacy.isExact) return false;
+  if (legacy === undefined || generationOf(legacy) !== declaredGeneration(declaration) - 1) {
+    return false;
+  }
   const successor = successorOf(catalog, legacy);
   return declaration.action === "retire_index"
     ? successor?.version === declaration.indexVersion && successor.wholeVersion > 0
@@ -312,18 +337,22 @@ export function withDeclaration(
         return catalog;
       }
       // An upgrade does not require the legacy index here: a shortened journal no longer has it.
-      const failed = indexes.filter((one) => one.isExact && isSameName(one, { prefix, fields }));
+      const failed = indexes.filter((one) =>
+        generationOf(one) >= declaredGeneration(declaration) && isSameName(one, { prefix, fields })
+      );
       const rest = withoutIndexes(catalog, failed, version);
       const rules = isExactDeclaration(declaration) && { isExact: true as const };
+      const paths = declaresArrayPaths(declaration) && { hasArrayPaths: true as const };
       const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
-      const index = { version, prefix, fields, isUnique, ...rules, ...unbuilt };
+      const index = { version, prefix, fields, isUnique, ...rules, ...paths, ...unbuilt };
       return { ...rest, indexes: byVersion([...rest.indexes, index]) };
     }
     case "drop_index":
     case "retire_index": {
       const { action, fields } = declaration;
       const dropped = indexes.filter((one) =>
-        isSameName(one, { prefix, fields }) && (action === "drop_index" || !one.isExact)
+        isSameName(one, { prefix, fields }) &&
+        (action === "drop_index" || generationOf(one) < declaredGeneration(declaration))
       );
       return withoutIndexes(catalog, dropped, version);
     }
@@ -398,6 +427,16 @@ function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): Decla
     wholeVersion: positions.length > 0 ? 0 : Math.max(...parts.map((one) => one.wholeVersion)),
     position: positions.sort().at(0) ?? "",
   };
+}
+
+/** Numbers the rules of an index: legacy, exact, and exact with array paths. An upgrade advances by one. */
+function generationOf({ isExact, hasArrayPaths }: DeclaredIndex): number {
+  return hasArrayPaths ? 2 : isExact ? 1 : 0;
+}
+
+/** Returns the generation of the successor in a step of an upgrade. */
+function declaredGeneration(declaration: Declaration): number {
+  return declaresArrayPaths(declaration) ? 2 : 1;
 }
 
 function isSameName(

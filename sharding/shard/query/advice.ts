@@ -42,13 +42,14 @@ export function helpfulIndex(
   if (fields === "" || fields.length > indexFieldsSizeBytesMax) return undefined;
   const wanted = {
     ...{ version: 0, prefix: folderOf(range), fields, isUnique: false },
-    ...{ arrayFields: 0, wholeVersion: 0, position: "" },
+    ...{ arrayFields: 0, wholeVersion: 0, position: "", hasArrayPaths: true as const },
   };
   const asked = { query, keySpans, isReverse: false };
   const best = indexPath(wanted, asked);
   return catalog.indexes.find((index) => {
     if (!isUnder(index, keySpans)) return false;
-    const { met, given } = indexPath({ ...index, arrayFields: 0 }, asked);
+    // An index with older rules is about to be upgraded, and cannot be created again.
+    const { met, given } = indexPath({ ...index, arrayFields: 0, hasArrayPaths: true }, asked);
     return met.length >= best.met.length && given.length >= best.given.length;
   }) ?? wanted;
 }

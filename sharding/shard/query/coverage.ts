@@ -8,7 +8,7 @@
  * @module
  */
 import { type FieldPath, type FieldValue, valuesOf } from "../documents/fields.ts";
-import { fieldText, type Query } from "../documents/language.ts";
+import { fieldIdentity, type Query } from "../documents/language.ts";
 import { decodeFieldValue, fieldNamesOf, partsOf } from "../indexes/entries.ts";
 import { isApproximate, type Path } from "./path.ts";
 
@@ -62,5 +62,5 @@ function groupFieldsOf({ group, totals }: Query): readonly FieldPath[] {
 
 /** Returns the place of a field in the index; -1 if it is not there, or if the index rounds large integers. */
 function placeOf({ index }: Path, field: FieldPath): number {
-  return index?.isExact ? fieldNamesOf(index).indexOf(fieldText(field)) : -1;
+  return index?.isExact ? fieldNamesOf(index).indexOf(fieldIdentity(field)) : -1;
 }

@@ -22,7 +22,7 @@ import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { commonSpans, spanCountMax } from "./key_spans.ts";
 import {
   type FieldCondition,
-  fieldText,
+  fieldIdentity,
   type Query,
   roundedCondition,
 } from "../documents/language.ts";
@@ -121,7 +121,7 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
   let tails: readonly TreeRange[] | undefined;
   let narrowedCount = 0;
   for (const [place, name] of names.entries()) {
-    let own = query.where.filter((one) => canNarrow(one) && fieldText(one.field) === name);
+    let own = query.where.filter((one) => canNarrow(one) && fieldIdentity(one.field) === name);
     if (hasArrays(place) && own.length > 1) {
       own = [own.find(({ operator }) => operator === "=") ?? own[0]];
     }
@@ -150,7 +150,7 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
   let orderedCount = 0;
   const nextFree = () => constants.indexOf(undefined, orderedCount);
   for (const { field, isFalling } of query.order) {
-    const place = names.indexOf(fieldText(field));
+    const place = names.indexOf(fieldIdentity(field));
     if (place < 0 || given.includes(place) || (hasArrays(place) && place < narrowedCount)) break;
     if (constants[place] === undefined) {
       if (place !== nextFree()) break;

@@ -89,6 +89,8 @@ import type { Plan, PlanWishes } from "../api/query_plan.ts";
  */
 export interface QueryStep {
   readonly query: Query;
+  /** On the wire, positions are sent as names with this flag, so that an older holder can still read the query. */
+  readonly hasPositions?: true;
   readonly range: KeyRange;
   readonly at: number;
   readonly isReverse: boolean;
@@ -130,6 +132,8 @@ export interface StepResult {
   readonly needsLegacyIndex?: boolean;
   /** Values that a validation has rejected. Absent before peer protocol 14, which also ignores `Query.rules`. */
   readonly invalidCount?: number;
+  /** Confirms `QueryStep.hasPositions`, which holders before peer protocol 16 ignore. */
+  readonly hasPositions?: true;
 }
 
 /** A walk looks at the clock after so many bytes: one large value takes as long as many small ones. */

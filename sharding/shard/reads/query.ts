@@ -5,7 +5,9 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { KeyRange, QueryResult } from "../api/database.ts";
+import { withoutPositions, withPositions } from "../documents/positions.ts";
 import { resharding } from "../model/failures.ts";
+import { mapQueryFields, queryHasPositions } from "../query/query_fields.ts";
 import { runQuery, StepQueue, type Suspend, type VersionedQuery } from "../query/run.ts";
 import { type QueryStep, type StepResult, walkStep } from "../query/step.ts";
 import { olderHolderError, refuseOlderHolder } from "./calls.ts";
@@ -41,17 +43,22 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
     );
   },
   gather({ range, options }, placed, { clock, deadlineMs }) {
+    const hasPositions = queryHasPositions(options.query);
     const lanes = placed.shardsOf(range).map((shard) => (step: QueryStep) =>
-      shard.ask(placed.queryCall, step, { deadlineMs }).then((result) => {
-        // An older member has reconnected since the rules were selected, and has ignored them.
-        if (step.query.rules !== undefined && result.invalidCount === undefined) {
-          throw olderHolderError();
-        }
-        if (step.query.totals !== undefined && result.totals === undefined) {
-          throw olderHolderError();
-        }
-        return result;
-      }, refuseOlderHolder)
+      shard.ask(placed.queryCall, hasPositions ? sentStep(step) : step, { deadlineMs }).then(
+        (result) => {
+          // An older member has reconnected since the rules were selected, and has ignored them.
+          if (step.query.rules !== undefined && result.invalidCount === undefined) {
+            throw olderHolderError();
+          }
+          if (step.query.totals !== undefined && result.totals === undefined) {
+            throw olderHolderError();
+          }
+          if (hasPositions && !result.hasPositions) throw olderHolderError();
+          return result;
+        },
+        refuseOlderHolder,
+      )
     );
     return withRemoteTimeout(runQuery(range, options, { lanes, clock }), { clock, deadlineMs });
   },
@@ -62,10 +69,14 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
   const steps = new StepQueue(clock);
   return {
     name: "query",
-    async answer(step, { shard, deadlineMs }) {
+    async answer(sent, { shard, deadlineMs }) {
+      const { hasPositions } = sent;
+      const step = hasPositions
+        ? { ...sent, query: mapQueryFields(sent.query, withPositions) }
+        : sent;
       // Outside the queue: a shard without a leader would keep the others waiting.
       await shard.reads.reach(step.at, { deadlineMs });
-      return await steps.run(deadlineMs, (suspend) => {
+      const result = await steps.run(deadlineMs, (suspend) => {
         // It may have left this node meanwhile.
         if (!shard.replica.isServing) throw resharding();
         return shard.reads.atVersion(
@@ -73,8 +84,13 @@ export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> 
           (_, context) => readStep(step, context, suspend),
         );
       });
+      return hasPositions ? { ...result, hasPositions } : result;
     },
   };
+}
+
+function sentStep(step: QueryStep): QueryStep {
+  return { ...step, query: mapQueryFields(step.query, withoutPositions), hasPositions: true };
 }
 
 function readStep(step: QueryStep, context: ReadContext, suspend: Suspend): Promise<StepResult> {

@@ -9,7 +9,11 @@ import type { ClusterFeatures } from "../api/features.ts";
 import { featureOfChecks } from "../commands/check.ts";
 import { featureFor, type Mutation } from "../commands/mutation.ts";
 import { traitsOf } from "../commands/mutation_traits.ts";
-import { declaresCompoundUnique, isExactDeclaration } from "../model/declarations.ts";
+import {
+  declaresArrayPaths,
+  declaresCompoundUnique,
+  isExactDeclaration,
+} from "../model/declarations.ts";
 import { bringsDerivedWrites } from "./derived_commands.ts";
 
 /** Returns the protocol feature that all members need for a command, if any. */
@@ -29,6 +33,7 @@ export function featureOf(command: Command): Feature | undefined {
         : featureOfChecks(command.checks) ?? ofMutations;
     }
     case "declare":
+      if (declaresArrayPaths(command.declaration)) return "arrayPaths";
       if (declaresCompoundUnique(command.declaration)) return "compoundUnique";
       if (isExactDeclaration(command.declaration)) return "exactJson";
       return command.declaration.action === "set_links" ? "links" : "catalog";

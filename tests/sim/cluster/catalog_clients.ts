@@ -8,6 +8,7 @@
  * | the operator | makes and drops indexes, and drops partitions   | in the end, all indexes whole and without fault |
  * | the judge    | holds all lists against the writes and drops    | a key is there unless a drop came behind it     |
  * | takers       | give unique names to users, and ask twice       | no name twice under a whole index; one answer   |
+ * | the seller   | sells from an array element, under a condition  | never a negative stock                          |
  * | the builder  | builds a unique index again and again           | all its claims, each time that it is whole      |
  *
  * @module
@@ -43,6 +44,8 @@ interface Row {
   readonly a: number;
   readonly tags: readonly string[];
   readonly name?: string;
+  /** Two users may have the same name at different sites, which only a paired index allows. */
+  readonly logins?: readonly { readonly site: string; readonly name: string }[];
 }
 
 /** A question, in the language of queries and as plain code. */
@@ -61,7 +64,9 @@ const userPrefix = "user/";
 const memberPrefix = "member/";
 const memberCount = 24;
 const partitions = ["row/0/", "row/1/", "row/2/"];
-const indexFields = ["a", "tags", "tags,a", "id"];
+const indexFields = ["a", "tags", "tags,a", "id", "tags.0", "tags.1,a"];
+const pairedFields = "logins.site,logins.name";
+const stockKey = "stock/shirt";
 const firstId = 2n ** 63n;
 const longTag = "t".repeat(300);
 const operatorId = 2_000;
@@ -79,6 +84,9 @@ const questions: readonly Question[] = [
   { where: ["tags=x"], order: "a", takes: ({ tags }) => tags.includes("x") },
   { where: ["tags>x", "a<3"], takes: ({ a, tags }) => a < 3 && tags.some((tag) => tag > "x") },
   { where: ["tags^=t"], takes: ({ tags }) => tags.includes(longTag) },
+  { where: ["tags.0=x"], takes: ({ tags }) => tags[0] === "x" },
+  { where: ["tags.1>=x"], order: "a", takes: ({ tags }) => tags.length > 1 },
+  { where: ["!tags.1", "a>0"], takes: ({ a, tags }) => a > 0 && tags.length < 2 },
 ];
 
 /** The clients of one run, and what they were told. */
@@ -92,7 +100,7 @@ export class CatalogClients {
   readonly #random: Random;
   readonly #questions: readonly Question[];
   /** The fields of the unique indexes. */
-  readonly #uniqueFields: "name" | "name,tags";
+  readonly #uniqueFields: "name" | "name,tags" | typeof pairedFields;
   /** Versions of the keys that are written once, and never deleted. */
   readonly #lasting = new Map<string, number>();
   readonly #drops: { readonly prefix: string; readonly version: number }[] = [];
@@ -108,7 +116,9 @@ export class CatalogClients {
     this.#questions = questions.filter(({ protocolMin = 0 }) => protocolMin <= previousProtocol);
     const isCompound = previousProtocol >= protocolSince.compoundUnique &&
       stage.random.fork("unique fields").below(3) === 0;
-    this.#uniqueFields = isCompound ? "name,tags" : "name";
+    const isPaired = previousProtocol >= protocolSince.compoundUnique &&
+      stage.random.fork("paired fields").below(2) === 0;
+    this.#uniqueFields = isCompound ? "name,tags" : isPaired ? pairedFields : "name";
   }
 
   /** Drops of partitions that were acknowledged. */
@@ -135,6 +145,7 @@ export class CatalogClients {
       ),
       repeat((member, count) => this.#declare(member, count)),
       repeat((member) => this.#rebuild(member)),
+      repeat((member) => this.#sell(member)),
     ]);
   }
 
@@ -175,7 +186,12 @@ export class CatalogClients {
 
   #value(name?: string) {
     const tags = this.#one([[], ["x"], ["x"], ["y"], ["x", "y"], ["z", "x", "y"], [longTag, "x"]]);
-    const row: Row = { a: this.#random.below(4), tags, name };
+    // Members have different names, so they hold no common pair under the older rules either.
+    const other = name?.startsWith("n") ? `n${this.#random.below(9)}` : `${name}b`;
+    const logins = name === undefined
+      ? undefined
+      : [{ site: "s", name }, { site: "t", name: other }];
+    const row: Row = { a: this.#random.below(4), tags, name, logins };
     const ttlMicros = this.#one([undefined, undefined, undefined, 50_000, 1_500_000]);
     // All these IDs round to one double.
     const bytes = encoder.encode(
@@ -255,12 +271,19 @@ export class CatalogClients {
     // Legacy indexes are upgraded while the faults continue.
     const declaration = this.#one<Declaration>([
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false, isExact: false },
+      { action: "create_index", prefix: rowPrefix, fields, isUnique: false, hasArrayPaths: false },
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
       { action: "drop_index", prefix: rowPrefix, fields },
       { action: "drop", prefix: this.#one(partitions) },
       { action: "drop", prefix: this.#one([...partitions, userPrefix]) },
-      { action: "create_index", ...unique, isUnique: true, isExact: unique.fields !== "name" },
+      {
+        action: "create_index",
+        ...unique,
+        isUnique: true,
+        isExact: unique.fields !== "name",
+        hasArrayPaths: false,
+      },
       { action: hasFailed ? "drop_index" : "create_index", ...unique, isUnique: true },
     ]);
     let isUnknown = false;
@@ -307,6 +330,35 @@ export class CatalogClients {
     await this.#run(member, { kind: "declare", declaration: { action, ...unique } });
   }
 
+  /** While a member is older, the sale is rejected. The older rules would let the stock fall below zero. */
+  async #sell(member: SimMember): Promise<void> {
+    const read = await ask(
+      this.#stage,
+      member,
+      (node) => node.database.get(stockKey, member.deadline(requestMs)),
+    );
+    if (read === undefined) return;
+    const stock: number | undefined = read.value &&
+      JSON.parse(decoder.decode(read.value.bytes)).sizes[1].stock;
+    if (stock !== undefined && stock < 0) this.#stage.notes.wrongs.push(`The stock is ${stock}`);
+    if (stock === undefined || (stock === 0 && this.#random.below(3) === 0)) {
+      const bytes = encoder.encode('{"sizes":[{"stock":9},{"stock":2}]}');
+      const value = { bytes, contentType: "application/json" };
+      return void await this.#run(member, { kind: "put", key: stockKey, value });
+    }
+    const { previousProtocol = Infinity } = member.world;
+    if (previousProtocol < protocolSince.patches) return;
+    const where = [this.#one(["sizes.1.stock!=0", "sizes.1.stock>=1"])];
+    const field = ["sizes", "1", "stock"];
+    await this.#run(
+      member,
+      transaction({
+        checks: [{ key: stockKey, where }],
+        mutations: [{ op: "field_add", key: stockKey, field, digits: "-1" }],
+      }),
+    );
+  }
+
   #catalog(member: SimMember): Promise<Catalog | undefined> {
     return ask(this.#stage, member, (node) => node.database.catalog(member.deadline(requestMs)));
   }
@@ -348,7 +400,8 @@ export class CatalogClients {
           examinedCountMax: Infinity,
         }),
     );
-    if (found === undefined) return;
+    // An older member makes the query ignore positions, and the result says so.
+    if (found === undefined || found.ignoresPositions) return;
     if (found.plans.some(({ index }) => index !== undefined)) this.indexReadCount++;
     const sign = order === undefined ? 0 : order === "a" ? 1 : -1;
     const wanted = entries.filter(({ key, row }) => key.startsWith(prefix) && takes(row))
@@ -374,8 +427,12 @@ export class CatalogClients {
     const { wholeVersion = 0 } = unique ?? {};
     if (list === undefined || !isThere || wholeVersion === 0 || wholeVersion > list.at) return;
     this.uniqueReadCount++;
-    const names = list.entries.flatMap(({ row: { name, tags } }) =>
-      this.#uniqueFields === "name" ? [name] : tags.map((tag) => `${name} ${tag}`)
+    const names = list.entries.flatMap(({ row: { name, tags, logins = [] } }) =>
+      this.#uniqueFields === pairedFields
+        ? logins.map((one) => `${one.site} ${one.name}`)
+        : this.#uniqueFields === "name"
+        ? [name]
+        : tags.map((tag) => `${name} ${tag}`)
     );
     if (new Set(names).size === names.length) return;
     this.#stage.notes.wrongs.push(`${member.name} shows a name twice: ${JSON.stringify(list)}`);

@@ -39,6 +39,8 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ],
   ["holderChecks", /fenced writes/, (parts) => withState(parts, { features: ["holderChecks"] })],
   ["upserts", /upserts/, (parts) => withState(parts, { features: ["upserts"] })],
+  ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],
+  ["arrayPaths", /array elements/, () => ({ hasArrayPathIndexes: yes })],
   ["patches", /were restored/, (parts) => linked(parts, { isRestored: true })],
   ["patches", /link records/, (parts) => linked(parts, { standby: {} })],
   ["dataThreads", /data threads/, (parts) => withState(parts, { members: [{ machine: "n1" }] })],

@@ -264,3 +264,80 @@ Deno.test("a query that omits values because of a legacy index carries a warning
     ]);
   }
 });
+
+Deno.test("array positions wait for the last member, and older indexes are then rebuilt", async () => {
+  await using cluster = ArchivedCluster.closed(["a", "b", "c"], { shardCount: 2 });
+  await cluster.start(cluster.names.map((one) => [one, undefined]), {
+    isArchiving: false,
+    protocolVersion: 15,
+  });
+  for (const one of ["a", "b"]) await restart(cluster, one);
+  await cluster.run(3_000);
+  const client = new ExactClient(cluster);
+  const check = async (where: string) => {
+    const body = {
+      checks: [{ key: "u/1", where: [where] }],
+      mutations: [{ op: "delete", key: "x" }],
+    };
+    return (await client.send("POST /v1/txn", JSON.stringify(body))).text;
+  };
+  const query = (index: string) => {
+    const { node, scheduler, soon } = cluster.member();
+    return scheduler.until(node.database.query(prefixRange("u/"), {
+      ...{ ...soon, query: { where: [parseCondition("l.1.id=42")], order: [] }, index },
+      ...{ limit: 9, sizeBytesMax: 1e6, examinedCountMax: Infinity },
+    }));
+  };
+  await client.put("u/1", '{"l":[{"p":1,"id":17},{"p":2,"id":42}],"years":{"2024":1}}');
+  for (const [fields, isUnique] of [["l.p,l.id", true], ["l.1.id", false]] as const) {
+    await commit(cluster, { kind: "declare", declaration: { ...unique, fields, isUnique } });
+  }
+  await built(cluster);
+  const crossed = '{"l":[{"p":1,"id":42}]}';
+  equal(await client.put("u/2", crossed), 409);
+  match(await check("l.0.id!=17"), /"upgrading"/);
+  match(await check("years.2024=1"), /"ok":true/);
+  ok((await query("l.1.id")).ignoresPositions);
+  match(await client.get("/v1/admin/indexes"), /"upgrade":\{"state":"waiting"/);
+
+  await restart(cluster, "c");
+  await cluster.run(300);
+  let hasOverlapped = false;
+  await until(cluster, async ({ indexes }) => {
+    hasOverlapped ||= indexes.length === 3;
+    equal(await client.put("u/2", '{"l":{"p":2,"id":42}}'), 409);
+    const { matchedCount, ignoresPositions } = await query("l.1.id");
+    equal(matchedCount, ignoresPositions ? 0 : 1);
+    return indexes.every(({ hasArrayPaths }) => hasArrayPaths);
+  });
+  ok(hasOverlapped);
+  const { matchedCount, plans } = await query("l.1.id");
+  deepEqual([matchedCount, plans[0].index?.hasArrayPaths], [1, true]);
+  equal(await client.put("u/2", crossed), 200);
+  match(await check("l.0.id!=17"), /"check_failed"/);
+  await restart(cluster, "b");
+  await cluster.run(3_000);
+  ok((await catalogIn(cluster)).indexes.every(({ hasArrayPaths }) => hasArrayPaths));
+  for (const { node, scheduler } of cluster.members.values()) {
+    deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
+  }
+});
+
+Deno.test("a legacy index on a position is upgraded twice, once its duplicates are resolved", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { shardCount: 2 });
+  const client = new ExactClient(cluster);
+  for (const key of ["u/1", "u/2"]) await client.put(key, '{"t":["x"]}');
+  await commit(cluster, {
+    kind: "declare",
+    declaration: { ...unique, fields: "t.0", isExact: false },
+  });
+  await until(cluster, ({ indexes }) => indexes[1]?.clash);
+  match(await client.get("/v1/admin/indexes"), /"upgrade":\{"state":"blocked"/);
+  deepEqual(await client.keys("prefix=u/&where=t.0=x&index=t.0"), ["u/1", "u/2"]);
+  await client.put("u/2", '{"t":["y","x"]}');
+  await until(cluster, ({ indexes }) => indexes[0].hasArrayPaths);
+  equal(await client.put("u/3", '{"t":["y"]}'), 409);
+  await reshard(cluster, { kind: "split", shard: 1 });
+  equal(await client.put("u/3", '{"t":["x"]}'), 409);
+  deepEqual(await client.keys("prefix=u/&where=t.0=x&index=t.0"), ["u/1"]);
+});

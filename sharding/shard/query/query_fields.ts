@@ -1,0 +1,40 @@
+/**
+ * Inspects and converts all field paths of a query.
+ *
+ * @module
+ */
+import type { FieldPath } from "../documents/fields.ts";
+import type { Query } from "../documents/language.ts";
+import { hasPosition } from "../documents/positions.ts";
+
+/** Returns whether any field of a query can select an array element. */
+export function queryHasPositions({ where, order, select, group, totals }: Query): boolean {
+  return where.some(isPositional) || order.some(isPositional) || !!select?.some(hasPosition) ||
+    (group !== undefined && hasPosition(group)) ||
+    (totals !== undefined &&
+      (totals.groupBy.some(hasPosition) || totals.measures.some(isPositional)));
+}
+
+/** Returns a query with each field converted. */
+export function mapQueryFields(
+  query: Query,
+  convert: <Field extends FieldPath>(field: Field) => Field,
+): Query {
+  const { where, order, select, group, totals } = query;
+  const converted = <Part extends { readonly field: FieldPath }>(part: Part): Part => (
+    { ...part, field: convert(part.field) }
+  );
+  return {
+    ...query,
+    where: where.map(converted),
+    order: order.map(converted),
+    select: select?.map(convert),
+    group: group === undefined ? undefined : convert(group),
+    totals: totals &&
+      { groupBy: totals.groupBy.map(convert), measures: totals.measures.map(converted) },
+  };
+}
+
+function isPositional({ field }: { readonly field: FieldPath }): boolean {
+  return hasPosition(field);
+}
