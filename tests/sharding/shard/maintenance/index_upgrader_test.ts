@@ -323,8 +323,9 @@ Deno.test("array positions wait for the last member, and older indexes are then 
   }
 });
 
-Deno.test("a legacy index on a position is upgraded twice, once its duplicates are resolved", async () => {
+Deno.test("a legacy index on a position is upgraded twice, and survives a restore and a split", async () => {
   await using cluster = await ArchivedCluster.open(["a"], { shardCount: 2 });
+  await cluster.shipping();
   const client = new ExactClient(cluster);
   for (const key of ["u/1", "u/2"]) await client.put(key, '{"t":["x"]}');
   await commit(cluster, {
@@ -337,6 +338,19 @@ Deno.test("a legacy index on a position is upgraded twice, once its duplicates a
   await client.put("u/2", '{"t":["y","x"]}');
   await until(cluster, ({ indexes }) => indexes[0].hasArrayPaths);
   equal(await client.put("u/3", '{"t":["y"]}'), 409);
+  const to = await putAll(cluster, [["mark", 1]]);
+  await cluster.run(4_000);
+  const disk = new MemoryDisk();
+  await restoreFolder({
+    ...{ store: cluster.store, folder: `${cluster.state().past}/`, disk, to, dataDirectory },
+    ...{ clock: new SystemClock(), nodeName: "node1", random: new SeededRandom(7) },
+    logger: silentLogger,
+  });
+  await using restored = await TestNode.openOn(disk, {});
+  const { indexes } = await restored.database.catalog(restored.soon);
+  deepEqual(indexes.map((one) => [one.hasArrayPaths, one.wholeVersion > 0]), [[true, true]]);
+  deepEqual((await restored.node.checkIndexes()).faults, []);
+
   await reshard(cluster, { kind: "split", shard: 1 });
   equal(await client.put("u/3", '{"t":["x"]}'), 409);
   deepEqual(await client.keys("prefix=u/&where=t.0=x&index=t.0"), ["u/1"]);
