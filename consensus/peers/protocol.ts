@@ -124,6 +124,8 @@ export const protocolSince = {
   markedMoves: 16,
   /** A merge can create its document, and a value check can be strict or accept an absent key. */
   upserts: 16,
+  /** Paths select array positions, and unique indexes pair an element's fields (`sharding/shard/documents/positions.ts`). */
+  arrayPaths: 16,
 } as const;
 
 /** The name of a protocol feature. */

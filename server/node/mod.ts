@@ -146,6 +146,7 @@ export { clientPolicyOf, footprint, rewriteKindOf } from "../../sharding/shard/c
 export {
   canTestNumber,
   checkedDocument,
+  conditionsOf,
   filterOf,
   holdsWithoutFields,
   plainNumberOf,
@@ -179,6 +180,7 @@ export { helpfulIndex } from "../../sharding/shard/query/advice.ts";
 export {
   bytesOfText,
   documentForm,
+  documentOf,
   type FieldValue,
   isInvalidJson,
   type Scalar,
@@ -204,6 +206,9 @@ export {
   QuerySyntaxError,
   type Totals,
 } from "../../sharding/shard/documents/language.ts";
+export { leadsToArray, type ValuePath } from "../../sharding/shard/documents/positions.ts";
+export { isOutdated } from "../../sharding/shard/maintenance/index_upgrader.ts";
+export { queryHasPositions } from "../../sharding/shard/query/query_fields.ts";
 export { isUnder } from "../../sharding/shard/query/path.ts";
 export type { Estimate } from "../../sharding/shard/api/query_plan.ts";
 export { restOf } from "../../sharding/shard/query/run.ts";

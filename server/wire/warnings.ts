@@ -12,6 +12,8 @@ export const warningCodes = [
   "ambiguous_plus",
   "unportable_json",
   "legacy_index",
+  "positions_ignored",
+  "unpaired_conditions",
   "sql_condition",
   "json_as_text",
   "invalid_json",

@@ -198,6 +198,15 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which does not support upserts or strict conditions"),
     message: untilSupported("use upsert, orAbsent or conditions on plain numbers"),
   },
+  arrayPaths: {
+    policy: "all_then_none",
+    // An archive keeps the indexes, but not the record of the feature.
+    ...recorded("which does not support array positions", {
+      mayBeInUse: (parts) => parts.hasArrayPathIndexes?.(),
+      joinRefusal: "which cannot maintain the indexes on array elements in this cluster",
+    }),
+    message: untilSupported("use array positions in conditions"),
+  },
   // A member that is down may be the reason for the switchover.
   switchover: {
     policy: "reachable",

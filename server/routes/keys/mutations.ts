@@ -57,8 +57,8 @@ const field: Field<readonly string[]> = textField(
     try {
       const path = text.length <= fieldLengthMax ? parseField(text) : 0;
       if (typeof path === "number" || path.length > patchDepthMax) return undefined;
-      known = { text, path };
-      return path;
+      known = { text, path: path.map(String) };
+      return known.path;
     } catch (error) {
       if (error instanceof QuerySyntaxError) return undefined;
       throw error;

@@ -59,6 +59,7 @@ import { warnOfReplacingMerges } from "./merge_warnings.ts";
 import { explainUnreadable, withStrictChecks } from "./strict_checks.ts";
 import { warnOfLinkedIncrements } from "./link_warnings.ts";
 import { checkJobEdits } from "./queue_links.ts";
+import { warnOfUnpairedConditions } from "./unpaired_warnings.ts";
 import { warnOfJsonAsText } from "./text_warnings.ts";
 import { mutationFields, parsedSizeOf, readMutation } from "./mutations.ts";
 import { responseNumber } from "../../wire/numbers.ts";
@@ -145,6 +146,8 @@ export const transactionRoutes: readonly Route[] = [route({
     await warnOfJsonAsText(exchange, command.mutations);
     const linked = warnOfLinkedIncrements(exchange, command.mutations);
     if (linked !== undefined) await linked;
+    const unpaired = warnOfUnpairedConditions(exchange, command);
+    if (unpaired !== undefined) await unpaired;
     const edits = checkJobEdits(exchange, command.mutations);
     if (edits !== undefined) await edits;
     if (command.reads.length > 0) exchange.resources.admitAnswer();

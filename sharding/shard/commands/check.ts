@@ -10,6 +10,7 @@
  *   4 a lock is held:        u64 fencing token (`holder_check.ts`)
  *   5 a lease is open:       varint length, ID; the key is that of the lease
  *   6 as 2, with options:    u8 flags (1 strict, 2 or absent) | as form 2
+ *  16 paths have positions:  u8 form | the rest of a check with conditions (`documents/positions.ts`)
  * ```
  *
  * On disk since format 1: never renumber. Forms 2 and 3 need peer protocol 15, and the later ones 16.
@@ -48,6 +49,8 @@ export interface ValueCheck {
   readonly isStrict?: boolean;
   /** Also holds if the key has no value. */
   readonly orAbsent?: boolean;
+  /** Without it, the numbers in paths are only names, as before peer protocol 16. The proposer sets it. */
+  readonly hasPositions?: true;
 }
 
 /** A check of one key. */
@@ -70,11 +73,13 @@ export const examinedSizeBytesMax = 67_108_864;
 const forms = { absent: 0, version: 1, where: 2, range: 3, lock: 4, lease: 5, flagged: 6 } as const;
 const flagStrict = 1;
 const flagOrAbsent = 2;
+const positionsPrefix = 16;
 
 /** Returns the protocol feature that all members need for some checks, if any. */
 export function featureOfChecks(checks: readonly Check[]): Feature | undefined {
   if (checks.some((check) => "where" in check && flagsOf(check) !== 0)) return "upserts";
   if (checks.some(isHolderCheck)) return "holderChecks";
+  if (checks.some((check) => "hasPositions" in check)) return "arrayPaths";
   if (hasRanges(checks)) return "rangeChecks";
   return checks.some((check) => "where" in check) ? "valueChecks" : undefined;
 }
@@ -114,6 +119,7 @@ export function checkRefusal(check: Check): CommandResult | undefined {
 /** Appends a check. */
 export function encodeCheck(out: ByteWriter, check: Check): void {
   encodeUserKey(out, "key" in check ? check.key : "*");
+  if ("hasPositions" in check) out.u8(positionsPrefix);
   if ("range" in check) {
     out.u8(forms.range);
     encodeRangeCheck(out, check);
@@ -141,6 +147,11 @@ export function encodeCheck(out: ByteWriter, check: Check): void {
 export function decodeCheck(reader: ByteReader): Check {
   const key = decodeUserKey(reader);
   const form = reader.u8();
+  if (form !== positionsPrefix) return decodeForm(reader, key, form);
+  return { ...decodeForm(reader, key, reader.u8()) as ValueCheck, hasPositions: true };
+}
+
+function decodeForm(reader: ByteReader, key: string, form: number): Check {
   switch (form) {
     case forms.absent:
       return { key, version: null };

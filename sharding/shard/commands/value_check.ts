@@ -16,7 +16,8 @@ import {
   utf8Text,
 } from "../documents/fields.ts";
 import { Filter } from "../documents/filter.ts";
-import { parseCondition, QuerySyntaxError } from "../documents/language.ts";
+import { type FieldCondition, parseCondition, QuerySyntaxError } from "../documents/language.ts";
+import { withoutPositions } from "../documents/positions.ts";
 import { valueBodyStart, valueContentType } from "../model/value.ts";
 import { isNumber, scanJson } from "../patches/json_scan.ts";
 
@@ -30,20 +31,29 @@ const ofKeyPattern = /^!?\//;
 const filters = new Map<string, Filter>();
 
 /** Returns the filter for some conditions. @param where UTF-8, one character a byte. @throws {QuerySyntaxError} */
-export function filterOf(where: readonly string[]): Filter {
-  let name = "";
+export function filterOf(where: readonly string[], hasPositions = false): Filter {
+  let name = hasPositions ? "#" : "";
   for (const condition of where) name += `${condition.length}:${condition}`;
   let filter = filters.get(name);
   if (filter === undefined) {
-    filter = new Filter(where.map((condition) => {
-      const text = utf8Text(latin1Bytes(condition));
-      if (text === undefined) throw new QuerySyntaxError("a condition is not UTF-8");
-      return parseCondition(text);
-    }));
+    filter = new Filter(
+      conditionsOf(where).map((one) =>
+        hasPositions ? one : { ...one, field: withoutPositions(one.field) }
+      ),
+    );
     if (filters.size >= cachedCountMax) filters.clear();
     filters.set(name, filter);
   }
   return filter;
+}
+
+/** Parses the conditions of a check. @throws {QuerySyntaxError} */
+export function conditionsOf(where: readonly string[]): FieldCondition[] {
+  return where.map((condition) => {
+    const text = utf8Text(latin1Bytes(condition));
+    if (text === undefined) throw new QuerySyntaxError("a condition is not UTF-8");
+    return parseCondition(text);
+  });
 }
 
 /** Returns whether conditions on fields would all hold for a value that has no fields, as `state!=paid` does. */
@@ -83,14 +93,15 @@ export function plainNumberOf(bytes: Uint8Array, form: DocumentForm): string | u
 
 /** Returns whether a key with this value meets the conditions of a check. */
 export function* meetsConditions(
-  { key, where, isStrict }: {
+  { key, where, isStrict, hasPositions }: {
     readonly key: string;
     readonly where: readonly string[];
     readonly isStrict?: boolean;
+    readonly hasPositions?: boolean;
   },
   envelope: Uint8Array,
 ): Steps<boolean> {
-  const filter = filterOf(where);
+  const filter = filterOf(where, hasPositions);
   if (!filter.takesKey(key)) return false;
   if (!filter.needsValue) return true;
   const bytes = envelope.subarray(valueBodyStart(envelope, 0, envelope.length));
