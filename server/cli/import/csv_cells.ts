@@ -5,6 +5,7 @@
  */
 import { compactJson, tryParseJson } from "../../../storage/env/mod.ts";
 import { shellWord, shorten } from "../support/output.ts";
+import { type Amount, amountJson, ColumnUnit, parseAmount } from "./csv_amounts.ts";
 import type { NullRules } from "./csv_evidence.ts";
 import {
   type Decimal,
@@ -18,6 +19,7 @@ import {
 } from "./csv_numbers.ts";
 import type { ColumnType } from "./options.ts";
 import type { SourceContext } from "./source.ts";
+import { hasSortPrefix, parseTimestamp, sortableText, sortPrefixNote } from "./timestamps.ts";
 
 export interface Column extends NullRules {
   readonly name: string;
@@ -30,6 +32,8 @@ export interface Column extends NullRules {
   readonly usualDecimal: Decimal;
   /** Whether all of its numbers are integers, even if written as 1.0. */
   readonly isWhole: boolean;
+  /** Set if the column mixes units, so that none of its amounts may become a number. */
+  readonly unitConflict?: string;
 }
 
 /** @throws {TypeError} if the cell is ambiguous, or not of the declared type. */
@@ -37,6 +41,8 @@ export type ConvertCell = (cell: string, isQuoted: boolean) => string;
 
 type Notes = Pick<SourceContext, "note">;
 
+/** PostgreSQL, MySQL and Ankylo itself count microseconds. */
+const timestampDigitCount = 6;
 const needsEscape = /[^ !#-[\]-\ud7ff\ue000-\uffff]/;
 
 /** Returns a function from a cell to its JSON text. */
@@ -54,12 +60,37 @@ export function cellConverter(column: Column, context: Notes): ConvertCell {
   const keep = `(keep the column as text with ${typesFlag(name, "string")})`;
   const nullNote = `placeholders such as NA imported as null in column "${name}" ${keep}`;
   const textNote = `values kept as text in the ${type} column "${name}"`;
+  const amountNote = `amounts imported as numbers in column "${name}"`;
+  const percentNote = `percentages imported as fractions (12% as 0.12) in column "${name}"`;
+  // Fully declared columns are not inspected in advance, so each cell is also checked here.
+  const units = new ColumnUnit();
+  const requireUnit = (cell: string, unit: string): void => {
+    const conflict = (unit === "" ? undefined : column.unitConflict) ?? units.add(cell, unit);
+    if (conflict !== undefined) throw new TypeError(`column "${name}" ${conflict} ${keep}`);
+  };
+  const numberCell = (text: string): string | undefined => {
+    const plain = typedJson(text, column);
+    const amount = plain === undefined ? parseAmount(text) : undefined;
+    const json = amount === undefined ? plain : amountNumber(amount, column);
+    if (json === undefined) return undefined;
+    requireUnit(text, amount?.unit ?? "");
+    if (amount === undefined) return json;
+    context.note(amount.unit === "%" ? percentNote : amountNote);
+    return amountJson(json, amount.unit);
+  };
   return (cell, isQuoted) => {
     if (!isQuoted && markers.includes(cell)) return "null";
-    if (hasPlainNumbers && plainNumber.test(cell)) return cell;
+    if (hasPlainNumbers && plainNumber.test(cell)) {
+      requireUnit(cell, "");
+      return cell;
+    }
     const text = cell.trim();
     if (text === "") return "null";
-    const json = typedJson(text, column);
+    const json = type === "number"
+      ? numberCell(text)
+      : type === "timestamp"
+      ? JSON.stringify(timestampText(text, context))
+      : typedJson(text, column);
     if (json !== undefined) return json;
     if ((column.hasPlaceholders || (isDeclared && !isExact)) && placeholder.test(text)) {
       context.note(nullNote);
@@ -68,9 +99,11 @@ export function cellConverter(column: Column, context: Notes): ConvertCell {
     if (isDeclared && !(type === "number" && nonFinite.test(text))) {
       throw new TypeError(
         `"${shorten(cell, 40)}" in column "${name}" is not of type ${type}; ` +
-          `if it means NULL, use --null ${
-            shellWord(shorten(cell, 100))
-          }, or else check --types and --decimal`,
+          `if it means NULL, use --null ${shellWord(shorten(cell, 100))}, or else ${
+            type === "timestamp"
+              ? "write it as 2026-03-01T10:00:00Z"
+              : "check --types and --decimal"
+          }`,
       );
     }
     context.note(textNote);
@@ -85,6 +118,7 @@ export function keyPartConverter(column: Column, context: Notes): ConvertCell {
   const wholeNote = `keys in which an ID such as 1.0 became 1 (keep it with ${asText})`;
   return (cell, isQuoted) => {
     if (!isQuoted && markers.includes(cell)) return "";
+    if (type === "timestamp") return timestampText(cell.trim()) ?? cell;
     if (type === "string" || /^\d+$/.test(cell)) return cell;
     const text = cell.trim();
     if (totalLabel.test(text)) {
@@ -109,6 +143,30 @@ export function typesFlag(name: string, type: ColumnType): string {
 export function ambiguity(cell: string, name: string): string {
   return `"${cell}" in column "${name}" could have a decimal or a thousands separator; ` +
     `use --decimal comma, --decimal point or ${typesFlag(name, "string")}`;
+}
+
+function timestampText(text: string, context?: Notes): string | undefined {
+  if (text === "infinity" || text === "-infinity") return text;
+  const timestamp = parseTimestamp(text);
+  if (timestamp === undefined) return undefined;
+  if (timestamp.zone === "") context?.note("timestamps without an offset, read as UTC");
+  if (/[1-9]/.test(timestamp.fraction.slice(timestampDigitCount))) {
+    context?.note("timestamps truncated to microseconds");
+  }
+  const sortable = sortableText(timestamp, timestampDigitCount);
+  if (hasSortPrefix(sortable)) context?.note(sortPrefixNote);
+  return sortable;
+}
+
+function amountNumber({ number, unit }: Amount, column: Column): string | undefined {
+  const { decimal, isExact, name } = column;
+  // PostgreSQL formats money for the server's locale, so 1.250 can be a whole amount.
+  if (isExact && unit !== "%" && /^-?[1-9]\d{0,2}\.\d{3}$/.test(number)) return undefined;
+  if (decimal !== undefined) return numberJson(number, decimal);
+  if (isAmbiguous(number, unit === "%" ? column.usualDecimal : "comma")) {
+    throw new TypeError(ambiguity(number, name));
+  }
+  return numberJson(number, "point") ?? numberJson(number, "comma");
 }
 
 function typedJson(text: string, column: Column): string | undefined {

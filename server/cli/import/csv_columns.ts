@@ -6,6 +6,7 @@
 import { usageError } from "../support/cli_error.ts";
 import { shellWord, shorten } from "../support/output.ts";
 import { copyNull } from "./copy_text.ts";
+import { amountJson } from "./csv_amounts.ts";
 import { ambiguity, type Column, typesFlag } from "./csv_cells.ts";
 import { ColumnEvidence, type Example, type NullRules } from "./csv_evidence.ts";
 import { columnIndex, type Layout } from "./csv_layout.ts";
@@ -24,6 +25,8 @@ interface Table {
 interface Conventions {
   readonly delimiter: string;
   readonly isExact: boolean;
+  /** Whether JSON in text columns is restored anyway. */
+  readonly isExport: boolean;
   readonly decimal: Decimal | undefined;
   /** Whether some numbers are unquoted, so that quotes mark text. */
   readonly hasBare: boolean;
@@ -52,7 +55,12 @@ export async function inferColumns(
   const declared = declaredTypes(table);
   const rules = nullRules(table);
   const { isExact } = rules;
-  const evidence = declared.map((type) => new ColumnEvidence(rules, type === "number"));
+  const evidence = declared.map((type) =>
+    new ColumnEvidence(rules, {
+      isNumber: type === "number",
+      readsAmounts: type === "number" || (type === undefined && options.amounts === true),
+    })
+  );
   const needsRows = (!isExact && options.null === undefined) ||
     declared.some((type) =>
       type === undefined || (type === "number" && !isExact && !options.decimal)
@@ -75,7 +83,9 @@ export async function inferColumns(
     const { type } = decisions[index];
     const name = names[index];
     const decimal = conventions.decimal ?? ownDecimal(one) ?? shared;
-    const unclear = seen.has("comma") || usualDecimal === "comma"
+    // Few prices have three decimals, so 1.250 € is ambiguous whatever the delimiter is.
+    const isMoney = one.amount !== undefined && one.amount.unit !== "%";
+    const unclear = seen.has("comma") || usualDecimal === "comma" || isMoney
       ? one.ambiguousWithPoint
       : one.ambiguous;
     if (type === "number" && decimal === undefined && unclear !== undefined) {
@@ -83,7 +93,18 @@ export async function inferColumns(
     }
     const isDeclared = declared[index] !== undefined;
     const isWhole = needsRows && !one.hasFraction && decimal !== "comma";
-    return { ...rules, markers, name, type, isDeclared, decimal, usualDecimal, isWhole };
+    const unitConflict = one.unitConflict;
+    return {
+      ...rules,
+      markers,
+      name,
+      type,
+      isDeclared,
+      decimal,
+      usualDecimal,
+      isWhole,
+      unitConflict,
+    };
   });
   const inferred = columns.filter(({ isDeclared }) => !isDeclared);
   if (inferred.length > 0) {
@@ -145,6 +166,7 @@ function conventionsOf(evidence: readonly ColumnEvidence[], { layout, input }: T
   return {
     delimiter,
     isExact: copy !== undefined,
+    isExport: input.options.fromExport === true,
     decimal: copy === undefined ? input.options.decimal : "point",
     hasBare: numbers.some(({ hasBare }) => hasBare),
     hasDecimalPoints: numbers.some((one) => ownDecimal(one) === "point"),
@@ -177,16 +199,27 @@ function decide(
     (one.letterCount === valueCount && (conventions.isExact || one.letters.size === 2));
   if (valueCount === 0) return { type: "string" };
   if (other !== undefined && !isBoolean) {
+    if (one.jsonCount > 0 && conventions.isExport) return { type: "string" };
     if (one.jsonCount === valueCount) return text("JSON is not inferred", typesFlag(name, "json"));
     if (one.letterCount === valueCount) return text("it has one value", typesFlag(name, "boolean"));
+    if (one.unsortedTime !== undefined) {
+      return text(
+        `times are not inferred. As text, ${shown(one.unsortedTime)} does not sort by time`,
+        typesFlag(name, "timestamp"),
+      );
+    }
     if (one.numberCount + one.unitCount < valueCount / 2) return { type: "string" };
-    // No flag converts a cell with a unit or a word.
+    if (one.unitCount > 0) return text(`of ${shown(other)}`, "--amounts");
+    // No flag converts a word.
     if (!/^\d+$/.test(other.cell)) {
       return { type: "string", remark: `is imported as text because of ${shown(other)}` };
     }
     return text(`of ${shown(other)}`);
   }
-  if (conventions.hasBare && one.hasQuoted && !one.hasBare) {
+  if (one.unitConflict !== undefined) {
+    return { type: "string", remark: `is imported as text because it ${one.unitConflict}` };
+  }
+  if (conventions.hasBare && one.hasQuoted && !one.hasBare && one.amount === undefined) {
     return text("its values are quoted", typesFlag(name, isBoolean ? "boolean" : "number"));
   }
   if (isBoolean) return { type: "boolean" };
@@ -200,7 +233,7 @@ function decide(
     const remark = `is imported as text because ${shown(misfit)} has another decimal separator`;
     return { type: "string", remark };
   }
-  if (decimal !== undefined) return { type: "number" };
+  if (decimal !== undefined || one.amount !== undefined) return { type: "number" };
   const hasCommas = provesDecimalComma(one, delimiter) || (!conventions.hasDecimalPoints &&
     (delimiter === ";" || (delimiter !== "," && conventions.hasDecimalCommas)));
   if (notPoint !== undefined && !hasCommas) {
@@ -211,9 +244,16 @@ function decide(
 }
 
 function numberRemark(one: ColumnEvidence, column: Column): string | undefined {
-  if (column.type !== "number" || column.isDeclared) return undefined;
+  if (column.type !== "number" || one.unitConflict !== undefined) return undefined;
   const { name, decimal = "point" } = column;
   const keep = `to keep it as text, use ${typesFlag(name, "string")}`;
+  const json = one.amount && numberJson(one.amount.number, decimal);
+  if (one.amount !== undefined && json !== undefined) {
+    return `has amounts: ${shown(one.amount)} becomes ${
+      amountJson(json, one.amount.unit)
+    }; ${keep}`;
+  }
+  if (column.isDeclared) return undefined;
   const example = one.formatted ?? (decimal === "comma" ? one.ambiguousWithPoint : undefined);
   if (example !== undefined) {
     return `has formatted numbers: ${shown(example)} becomes ${
@@ -233,6 +273,7 @@ function nullMarkers(
   },
 ): readonly string[] {
   if (options.null !== undefined || rules.isExact) return rules.markers;
+  if (options.fromExport === true) return [""];
   if (evidence.some(({ hasMarker }) => hasMarker)) {
     const delimiter = dialect.delimiter === "\t"
       ? ""

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { type Amount, ColumnUnit, parseAmount } from "./csv_amounts.ts";
 import {
   databaseNumber,
   identifier,
@@ -13,6 +14,7 @@ import {
   plainNumber,
   totalLabel,
 } from "./csv_numbers.ts";
+import { parseTimestamp } from "./timestamps.ts";
 import { tryParseJson } from "../../../storage/env/mod.ts";
 
 export interface Example {
@@ -31,13 +33,14 @@ export interface NullRules {
 
 /** Further values of a text column would only refine the advice about it. */
 const adviceValueCount = 200;
-const withUnit = /^-?\p{Sc}\s?-?[\d.,]+$|^-?[\d.,]+\s?[\p{Sc}%]$/u;
+/** Without an offset, a shorter fraction is a prefix of the longer ones, and sorts before them. */
+const localTime = /^\d{4}-\d\d-\d\d(?:[T ][\d:.]+)?$/;
 
 export class ColumnEvidence {
   /** The cells that are neither empty nor null. */
   valueCount = 0;
   numberCount = 0;
-  /** The text cells that are numbers with a unit, or JSON objects and arrays. */
+  /** The text cells that are amounts, or JSON objects and arrays. */
   unitCount = 0;
   jsonCount = 0;
   /** The cells that are `true` or `false`, and those that are `t` or `f`. */
@@ -69,18 +72,31 @@ export class ColumnEvidence {
   unlikeListCount = 0;
   centsCount = 0;
   hasBothSeparators = false;
+  /** The first amount that was read as a number. */
+  amount: Example & Amount | undefined;
+  /** Describes the first two numbers with different units. */
+  unitConflict: string | undefined;
+  /** The first timestamp that does not sort by time if it is compared as text with the first one. */
+  unsortedTime: Example | undefined;
+  #firstTime: { readonly cell: string; readonly zone: string } | undefined;
+  readonly #unit: ColumnUnit | undefined;
   readonly #rules: NullRules;
   /** A column that is declared as a number needs its separator, whatever else it contains. */
   readonly #isNumber: boolean;
   #isText = false;
 
-  constructor(rules: NullRules, isNumber: boolean) {
+  constructor(
+    rules: NullRules,
+    { isNumber, readsAmounts }: { readonly isNumber: boolean; readonly readsAmounts: boolean },
+  ) {
     this.#rules = rules;
     this.#isNumber = isNumber;
+    this.#unit = readsAmounts ? new ColumnUnit() : undefined;
   }
 
   add(cell: string, isQuoted: boolean, line: number): void {
     const { markers, isExact } = this.#rules;
+    if (this.#firstTime !== undefined) this.#compareTime(cell, line);
     if (!isQuoted && markers.includes(cell)) this.hasMarker = true;
     else if (cell === "" && !isExact) this[isQuoted ? "hasQuotedEmpty" : "hasBareEmpty"] = true;
     else if (this.#isText && this.valueCount >= adviceValueCount && !this.#isNumber) return;
@@ -91,6 +107,7 @@ export class ColumnEvidence {
   }
 
   #addPlain(cell: string, line: number): true {
+    this.unitConflict ??= this.#unit?.add(cell, "");
     this.valueCount++;
     this.numberCount++;
     if (this.hasFraction && this.notComma !== undefined) return true;
@@ -110,10 +127,12 @@ export class ColumnEvidence {
     const cell = isExact ? untrimmed : untrimmed.trim();
     if (cell !== untrimmed && plainNumber.test(cell)) return this.#addPlain(cell, line);
     if (isExact ? databaseNumber.test(cell) : this.#addFormatted(cell, line)) {
+      this.unitConflict ??= this.#unit?.add(cell, "");
       this.valueCount++;
       this.numberCount++;
       return this.hasFraction = true;
     }
+    if (this.#unit !== undefined && this.#addAmount(cell, line)) return true;
     if (nonFinite.test(cell) || (hasPlaceholders && placeholder.test(cell))) return false;
     if (!isExact && (cell === "" || totalLabel.test(cell))) return false;
     this.valueCount++;
@@ -125,13 +144,39 @@ export class ColumnEvidence {
     }
     if (/^(?:true|false)$/i.test(cell)) return ++this.wordCount > 0;
     this.#isText = true;
-    if (withUnit.test(cell)) this.unitCount++;
+    const zone = this.valueCount === 1 ? parseTimestamp(cell)?.zone : undefined;
+    if (zone !== undefined) this.#firstTime = { cell: untrimmed, zone };
+    if (this.#unit === undefined && parseAmount(cell)?.unit) this.unitCount++;
     else if (/^(?:\{\s*["}]|\[)/.test(cell) && tryParseJson(cell) !== undefined) this.jsonCount++;
     return false;
   }
 
+  #addAmount(cell: string, line: number): boolean {
+    const amount = parseAmount(cell);
+    if (amount === undefined || !this.#addNumber(amount.number, line)) return false;
+    this.amount ??= { ...amount, cell, line };
+    this.unitConflict ??= this.#unit?.add(cell, amount.unit);
+    this.valueCount++;
+    this.numberCount++;
+    return this.hasFraction = true;
+  }
+
+  /** Offsets such as +01 sort before the digits of a longer fraction, but Z sorts after them. */
+  #compareTime(cell: string, line: number): void {
+    const { cell: first = "", zone = "" } = this.#firstTime ?? {};
+    const isAlike = cell[4] === first[4] && cell[10] === first[10] && cell.endsWith(zone) &&
+      (cell.length === first.length || (zone !== "" && zone !== "Z"));
+    if (isAlike || (zone === "" && localTime.test(cell) && localTime.test(first))) return;
+    if (parseTimestamp(cell) === undefined) return;
+    this.unsortedTime = { cell, line };
+    this.#firstTime = undefined;
+  }
+
   #addFormatted(cell: string, line: number): boolean {
-    if (identifier.test(cell)) return false;
+    return !identifier.test(cell) && this.#addNumber(cell, line);
+  }
+
+  #addNumber(cell: string, line: number): boolean {
     const asComma = numberJson(cell, "comma");
     const isSettled = asComma !== undefined && this.notPoint !== undefined;
     const asPoint = isSettled ? undefined : numberJson(cell, "point");

@@ -21,6 +21,8 @@ export interface Layout {
   readonly names: readonly string[];
   /** 0 if the file has no header. */
   readonly headerLine: number;
+  /** Set for a file from `export --columns` or the dashboard. An intact one has its original quotes. */
+  readonly exported?: "intact" | "resaved";
 }
 
 interface Candidate {
@@ -33,6 +35,8 @@ interface Candidate {
 
 /** The columns that `ankylo export` writes, and `ttl`. */
 export const entryColumns: readonly string[] = [...entryFields];
+/** The names of the first column in `export --columns` and in the dashboard's downloads. */
+export const exportKeyColumns: ReadonlySet<string> = new Set(["key", "_key", "(key)"]);
 const searchedRowCount = 100;
 
 /** @throws {InputError} if there is no usable header. */
@@ -51,13 +55,15 @@ export async function findLayout(input: TextInput): Promise<Layout> {
   const names = (options.columns?.split(",") ?? header.cells).map((name) => name.trim());
   while (names.at(-1) === "") names.pop();
   if (names.join().includes(undecodable)) throw lineError(header.line, undecodableReason);
+  const exported = options.columns === undefined ? exportKind(header) : undefined;
   if (!isHeader(names, input)) {
     if (template === undefined) {
       const records = rows.filter(({ line, cells }) =>
         line > header.line && cells.length >= names.length
       )
         .map(({ cells }) => Object.fromEntries(names.map((name, index) => [name, cells[index]])));
-      throw keyRequired(header.line, { key: suggestKey(records), fields: names });
+      const key = exported === undefined ? suggestKey(records) : `copy/{${names[0]}}`;
+      throw keyRequired(header.line, { key, fields: names });
     }
     const missing = template.namedFields.find((field) => columnIndex(names, field) < 0);
     throw lineError(
@@ -87,7 +93,16 @@ export async function findLayout(input: TextInput): Promise<Layout> {
     "rows skipped above the header",
     rows.filter(({ line }) => line < headerLine).length,
   );
-  return { dialect, names, headerLine };
+  return { dialect, names, headerLine, exported };
+}
+
+/** `export --columns` quotes every name but the first, which other programs have no reason to do. */
+function exportKind({ cells, quoted }: Row): Layout["exported"] {
+  if (!exportKeyColumns.has(cells[0]) || cells.length < 2) return undefined;
+  const isQuoted = cells.every((_, index) => index === 0 || quoted?.[index] === true);
+  if (cells[0] === "(key)") return isQuoted ? "intact" : "resaved";
+  const isNeedless = cells.slice(1).some((name) => !/[\s",;|]/.test(name));
+  return isQuoted && isNeedless && quoted?.[0] !== true ? "intact" : undefined;
 }
 
 /** Returns the index of a column, ignoring case if no name matches exactly, or -1. */

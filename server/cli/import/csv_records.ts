@@ -8,14 +8,13 @@ import { Buffer } from "node:buffer";
 import { readExportedEntry } from "./import_line.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { InputRecord } from "./changes.ts";
-import { cellConverter, type Column, keyPartConverter } from "./csv_cells.ts";
-import { inferColumns, nullRules } from "./csv_columns.ts";
+import { nullRules } from "./csv_columns.ts";
+import { documentConverter } from "./csv_documents.ts";
 import { columnIndex, entryColumns, findLayout, type Layout } from "./csv_layout.ts";
 import type { Row } from "./csv_rows.ts";
-import { type KeyTemplate, rowNumberField } from "./key_template.ts";
-import type { ImportChunk, SourceContext } from "./source.ts";
+import type { ImportChunk } from "./source.ts";
 import { readTable } from "./table_rows.ts";
-import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
+import { type TextInput, undecodable, undecodableReason, withMutedNotes } from "./text_input.ts";
 import { type ContentTypeOf, valueTyper } from "./value_types.ts";
 
 type ConvertRow = (row: Row) => InputRecord;
@@ -23,13 +22,16 @@ type ConvertRow = (row: Row) => InputRecord;
 const swallowAdvice = "a quoted field contains what look like whole rows; " +
   "use --no-quotes if quotes are ordinary characters, or --quotes if the field is right";
 
-export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
+export async function* readCsv(given: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
+  let isSkipped = false;
+  const input = withMutedNotes(given, () => isSkipped);
   const { template, skipCount, options, context } = input;
   if (input.head.trim() === "" && input.head.length < 65_536) return;
   const layout = await findLayout(input);
   const { names, dialect } = layout;
   const shape = { count: names.length, padRows: options.padRows };
-  const mayHaveSwallowed = (row: Row) => options.quotes === undefined && hasWholeRows(row, layout);
+  const mayHaveSwallowed = (row: Row) =>
+    options.quotes === undefined && layout.exported !== "intact" && hasWholeRows(row, layout);
   /** A text field rarely has tabs, but an address can have any number of commas and lines. */
   const misfitOf = (row: Row): string | undefined => {
     const reason = misfit(row.cells, shape);
@@ -50,14 +52,13 @@ export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<Inp
       );
     }
   }
-  const convert = template === undefined ? entryConverter(layout, input) : recordConverter(
-    await inferColumns(usableRows(template.namedFields), { layout, input }),
-    { template, context },
-  );
+  const convert = template === undefined
+    ? entryConverter(layout, input)
+    : await documentConverter(usableRows(template.namedFields), { layout, input, template });
   let suspectCount = 0;
   const recordOf = (row: Row): InputRecord => {
     let reason = misfitOf(row);
-    if (reason === undefined && mayHaveSwallowed(row)) {
+    if (reason === undefined && !isSkipped && mayHaveSwallowed(row)) {
       if (suspectCount++ === 0) context.log(`line ${row.line}: ${swallowAdvice}`);
       context.note("rows with a quoted field that may contain other rows");
     }
@@ -74,8 +75,8 @@ export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<Inp
     const skipped: InputRecord[] = [];
     for (const row of rows) {
       template?.countRow();
-      if (row.line > skipCount) records.push(recordOf(row));
-      else if (template === undefined) skipped.push(recordOf(row));
+      isSkipped = row.line <= skipCount;
+      (isSkipped ? skipped : records).push(recordOf(row));
     }
     yield { records, skipped, position: records.at(-1)?.line?.toString() };
   }
@@ -129,42 +130,12 @@ function misfit(
   return `${found}; quote fields that contain the delimiter, or name all columns with --columns`;
 }
 
-function recordConverter(
-  columns: readonly Column[],
-  { template, context }: { readonly template: KeyTemplate; readonly context: SourceContext },
-): ConvertRow {
-  const names = columns.map(({ name }) => name);
-  const keyIndexes = template.fields.map((field) => columnIndex(names, field));
-  const labels = names.map((name) => `${JSON.stringify(name)}:`);
-  const laterLabels = labels.map((label) => `,${label}`);
-  const isUnnamed = names.map((name, index) => name === `column${index + 1}`);
-  const values = columns.map((column) => cellConverter(column, context));
-  const keyParts = keyIndexes.map((index) =>
-    index < 0 ? undefined : keyPartConverter(columns[index], context)
-  );
-  return ({ cells, line, quoted }) => {
-    const key = template.build(
-      keyIndexes.map((index, at) =>
-        keyParts[at]?.(cells[index] ?? "", quoted?.[index] === true) ??
-          (template.fields[at] === rowNumberField ? template.rowCount : undefined)
-      ),
-    );
-    let fields = "";
-    for (let index = 0; index < columns.length; index++) {
-      const cell = cells[index] ?? "";
-      if (cell === "" && isUnnamed[index]) continue;
-      fields += (fields === "" ? labels[index] : laterLabels[index]) +
-        values[index](cell, quoted?.[index] === true);
-    }
-    return { line, key, value: `{${fields}}`, contentType: "application/json" };
-  };
-}
-
 /** `--types value=TYPE` is another spelling of `--value-type`. */
 function entryTyper({ options, context }: TextInput): ContentTypeOf {
   let { valueType } = options;
   for (const [name, type] of options.types ?? []) {
     if (name === "*" || name.toLowerCase() === "value") {
+      if (type === "timestamp") throw usageError("Invalid --types: timestamp needs --key");
       valueType ??= type === "string" ? "text" : "json";
     } else if (type !== "string") {
       throw usageError("Invalid --types: without --key, only the column value has a type");

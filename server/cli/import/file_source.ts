@@ -7,7 +7,14 @@ import { usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
 import { openBytes, peek } from "./byte_input.ts";
 import type { InputRecord } from "./changes.ts";
-import { detectTextFormat, isEnoughToDetect, isSqlite, refuseUnsupported } from "./detect.ts";
+import {
+  detectTextFormat,
+  givenFormat,
+  isEnoughToDetect,
+  isSqlite,
+  refuseUnsupported,
+} from "./detect.ts";
+import { soleBatchTable } from "./json_layout.ts";
 import { readJson } from "./json_records.ts";
 import { type KeyTemplate, memberNameField } from "./key_template.ts";
 import { type ImportOptions, refuseOtherOptions, tables } from "./options.ts";
@@ -32,7 +39,7 @@ export async function openFileSource(
   { io, options: given, context, template, isFinished }: FileSourceOptions,
 ): Promise<ImportSource<InputRecord>> {
   const isKeyed = template?.fields.includes(memberNameField) === true;
-  const options = isKeyed ? { ...given, records: given.records ?? "." } : given;
+  let options = isKeyed ? { ...given, records: given.records ?? "." } : given;
   const input = await openBytes(name, { io, signal: context.signal });
   try {
     refuseUnsupported(input.head);
@@ -43,7 +50,10 @@ export async function openFileSource(
     const decoded = decodeText(input, { encoding: options.encoding, log: context.log });
     const [seen, texts] = await peek(decoded, isEnoughToDetect);
     const head = seen.join("");
-    const format = options.format ?? detectTextFormat(head, { name, options });
+    const mayBeBatch = template !== undefined && options.records === undefined &&
+      options.unwrap !== false && (options.format ?? "json") === "json" && options.skipLines === 0;
+    if (mayBeBatch) options = { ...options, records: soleBatchTable(head) };
+    const format = givenFormat(head, options) ?? detectTextFormat(head, { name, options });
     refuseOtherOptions(options, format);
     if (!/^\d+$/.test(options.resume ?? "0")) {
       throw usageError("Invalid --resume: use the number that the interrupted import printed");

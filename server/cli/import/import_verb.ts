@@ -73,6 +73,13 @@ export function addImport(program: Command, io: CliIo): void {
     .addOption(
       new Option("--decimal <separator>", "CSV: decimal separator").choices(["point", "comma"]),
     )
+    .option("--amounts", "CSV: read currency and percent columns as numbers; 12% becomes 0.12")
+    .option("--nested", "CSV: import a column such as address.city as a nested field")
+    .option(
+      "--from-export",
+      "CSV: restore the documents of export --columns; detected unless a spreadsheet saved the file",
+    )
+    .option("--no-from-export", "CSV: read such an export as an ordinary table")
     .option("--header-line <n>", "CSV: line of the header; detected if omitted", wholeNumber(1))
     .option("--columns <names>", "CSV: comma-separated column names for a file without a header")
     .option("--pad-rows", "CSV: treat fields missing at the end of a row as empty")

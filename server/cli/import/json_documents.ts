@@ -7,6 +7,7 @@ import { compactJson, parseUserJson } from "../../../storage/env/mod.ts";
 import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
 import { entryFields } from "./import_line.ts";
 import { shellWord, shorten } from "../support/output.ts";
+import { isDynamoChange, unwrapDynamo } from "./dynamo_items.ts";
 import { lineError } from "./input_error.ts";
 import {
   type Collection,
@@ -18,7 +19,7 @@ import {
   plainRecord,
 } from "./json_layout.ts";
 import type { RecordText } from "./json_split.ts";
-import { type Fields, isObject, unwrapDynamo, unwrapMongo } from "./json_wrappers.ts";
+import { type Fields, isObject, unwrapMongo } from "./json_wrappers.ts";
 import { keyRequired, layoutFlags, scalarPaths } from "./key_advice.ts";
 import { fieldAt, type KeyTemplate, memberNameField, rowNumberField } from "./key_template.ts";
 import type { ImportEntry } from "./source.ts";
@@ -27,20 +28,32 @@ import type { TextInput } from "./text_input.ts";
 const keep = "(keep the wrappers with --no-unwrap)";
 const dynamoNote = `DynamoDB items converted to plain JSON ${keep}`;
 const mongoNote = `MongoDB documents whose IDs, numbers or dates became plain JSON ${keep}`;
+const wrappedNote = "records that keep what look like DynamoDB type wrappers, such as " +
+  '{"S":…}, because they are not items (select items with --records, or confirm with --no-unwrap)';
+const changeNote =
+  "DynamoDB deletions, updates and checks that were skipped, because they have no item";
+const dynamoWrapper = /\{"[SN]":"[^"]*"\}/;
 
+/** Returns undefined for a record that is skipped with a note. */
 export function documentEntry(
   { text, line, name: memberName }: RecordText,
   { template, options, context }: TextInput & { readonly template: KeyTemplate },
-): ImportEntry {
+): ImportEntry | undefined {
   const record = parseUserJson(text);
   if (memberName === undefined && !isObject(record)) {
     throw new TypeError("the record is not a JSON object");
   }
   const original = compactJson(text);
   let value = original;
+  let isWrapped = false;
   if (options.unwrap !== false) {
-    const item = isObject(record) ? unwrapDynamo(record) : undefined;
-    value = item ?? unwrapMongo(original);
+    if (isDynamoChange(record)) {
+      context.omit("requests", changeNote);
+      return undefined;
+    }
+    const item = isObject(record) ? unwrapDynamo(record, original) : undefined;
+    value = item ?? unwrapMongo(original, context.note);
+    isWrapped = item === undefined && dynamoWrapper.test(original);
     if (value !== original) context.note(item === undefined ? mongoNote : dynamoNote);
   }
   const values = template.fields.map((name) => {
@@ -73,6 +86,7 @@ export function documentEntry(
       `the field "${name}" of --key is an object; name a field in it, such as {${name}.${inner}}`,
     );
   });
+  if (isWrapped) context.note(wrappedNote);
   return { line, key: template.build(values), value, contentType: "application/json" };
 }
 
@@ -118,6 +132,8 @@ function nestingAdvice(
   if (found === undefined) return undefined;
   const flags = fitting === undefined
     ? layoutFlags(keyFor(found, { isComplete, unwrap: options.unwrap !== false }), found.path)
+    : options.key !== undefined && found.records.slice(0, 25).some(isDynamoItem)
+    ? layoutFlags(options.key, found.path)
     : `--records ${shellWord(found.path)}`;
   return `to import the nested records, use ${flags}`;
 }
@@ -151,13 +167,18 @@ export function envelopeAdvice(text: string, template: KeyTemplate): string | un
 
 function fits({ records, isKeyed }: Collection, template: KeyTemplate): boolean {
   const needsName = template.fields.includes(memberNameField);
-  return hasKeyFields(records[0], template) && (isKeyed || !needsName);
+  return hasKeyFields(records.find((record) => !isDynamoChange(record)), template) &&
+    (isKeyed || !needsName);
 }
 
 /** A wrapped item, or a record with one nested object, is not a collection. */
 function isDocument(value: Fields, { isKeyed, records, path }: Collection): boolean {
   return unwrapDynamo(value) !== undefined || "_id" in value ||
     (isKeyed && records.length < 2 && path !== ".");
+}
+
+function isDynamoItem(record: unknown): boolean {
+  return isObject(record) && unwrapDynamo(record) !== undefined;
 }
 
 function isEntry(record: Fields): boolean {

@@ -4,7 +4,8 @@
  * @module
  */
 import { jsonStringEnd, parseUserJson } from "../../../storage/env/mod.ts";
-import { isObject, unwrapDynamo, unwrapMongo } from "./json_wrappers.ts";
+import { batchTables, isDynamoChange, unwrapDynamo } from "./dynamo_items.ts";
+import { isObject, unwrapMongo } from "./json_wrappers.ts";
 import { isKeyPart, suggestKey } from "./key_advice.ts";
 import { fieldAt, type KeyTemplate, memberNameField } from "./key_template.ts";
 
@@ -51,9 +52,20 @@ export function parseStart(text: string): { value: unknown; isComplete: boolean 
   }
 }
 
+/** Returns the value of `--records` if a file starts as a DynamoDB batch with one table. */
+export function soleBatchTable(head: string): string | undefined {
+  if (!/^\s*\{/.test(head) || !/"(?:PutRequest|Responses)"/.test(head)) return undefined;
+  const tables = batchTables(parseStart(head)?.value);
+  return tables.length === 1 ? tables[0] : undefined;
+}
+
 /** Returns the collections in a value, outer ones first. The items of a collection are not searched. */
 export function findCollections(value: unknown, path: readonly string[] = []): Collection[] {
   if (typeof value !== "object" || value === null || path.length > depthMax) return [];
+  // DynamoDB's batch-get-item names the same tables in both sections.
+  if ("Responses" in value && "UnprocessedKeys" in value) {
+    return findCollections(value.Responses, [...path, "Responses"]);
+  }
   const items = Object.values(value);
   const here = { path: path.join(".") || ".", records: items, isKeyed: !Array.isArray(value) };
   const inner = () =>
@@ -88,7 +100,9 @@ export function keyFor(
 ): string {
   if (isKeyed) return suggestKey([], memberNameField);
   const sample = isComplete || records.length === 1 ? records : records.slice(0, -1);
-  return suggestKey(unwrap ? sample.map(plainRecord) : sample);
+  return suggestKey(
+    unwrap ? sample.filter((record) => !isDynamoChange(record)).map(plainRecord) : sample,
+  );
 }
 
 export function plainRecord(record: unknown): unknown {

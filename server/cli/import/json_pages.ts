@@ -22,6 +22,9 @@ export function nextPageField(envelope: unknown, recordCount: number): string | 
   if (Number(fieldAt(last, "hits.total.value") ?? fieldAt(last, "hits.total")) > recordCount) {
     return "hits.total";
   }
+  if (isObject(last.UnprocessedKeys) && Object.keys(last.UnprocessedKeys).length > 0) {
+    return "UnprocessedKeys";
+  }
   if (Number(last.page) > 0 && Number(last.page) < Number(last.pages)) return "pages";
   for (const [name, value] of Object.entries(last)) {
     if (value && nextPage.test(name)) return name;

@@ -7,6 +7,7 @@ import { compactJson, parseUserJson } from "../../../storage/env/mod.ts";
 import { readExportedEntry } from "./import_line.ts";
 import { shellWord } from "../support/output.ts";
 import type { InputRecord } from "./changes.ts";
+import { batchTables } from "./dynamo_items.ts";
 import { InputError, lineError } from "./input_error.ts";
 import {
   checkLayout,
@@ -21,13 +22,14 @@ import { JsonSplitter, LineSplitter, type RecordText, type Splitter } from "./js
 import type { Fields } from "./json_wrappers.ts";
 import { fieldAt } from "./key_template.ts";
 import type { ImportChunk, ImportEntry, SourceContext } from "./source.ts";
-import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
+import { type TextInput, undecodable, undecodableReason, withMutedNotes } from "./text_input.ts";
 
 export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<InputRecord>> {
   const { format, template, skipCount, options, context } = input;
   const hasEntries = template === undefined && format.endsWith("json");
   if (format.endsWith("json")) checkLayout(input);
-  const convert = converterOf(input);
+  let isSkipped = false;
+  const convert = converterOf(withMutedNotes(input, () => isSkipped));
   let count = 0;
   let recordCount = 0;
   let firstText = "";
@@ -37,13 +39,12 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
     const skipped: InputRecord[] = [];
     for (const { text: untrimmed, line, name } of texts) {
       const text = untrimmed.trim();
-      const isSkipped = ++count <= skipCount;
+      isSkipped = ++count <= skipCount;
       if (text === "" || text === "\x1a" || (options.comment && text.startsWith(options.comment))) {
         continue;
       }
       firstText = ++recordCount === 1 ? text : "";
       template?.countRow();
-      if (isSkipped && !hasEntries) continue;
       const list = isSkipped ? skipped : records;
       try {
         if (text.includes(undecodable) || name?.includes(undecodable)) {
@@ -53,7 +54,8 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
           if (!isSkipped) context.note("keys skipped because they were attached to leases");
           continue;
         }
-        list.push(convert({ text, line, name }));
+        const record = convert({ text, line, name });
+        if (record !== undefined) list.push(record);
       } catch (error) {
         firstText = "";
         const subject = format === "ndjson" ? "entry" : `record ${count}`;
@@ -104,6 +106,14 @@ async function* split(input: TextInput): AsyncGenerator<RecordText[]> {
       headAdvice(input);
     throw advice ? new InputError(error.code, `${error.message}; ${advice}`) : error;
   }
+  // The selected table is empty in the envelope.
+  for (const table of batchTables(lastEnvelope)) {
+    context.explain(
+      `the file has another DynamoDB table; import it separately with --records ${
+        shellWord(table)
+      }`,
+    );
+  }
   const nextField = nextPageField(lastEnvelope, recordCount);
   if (nextField !== undefined) {
     context.omit(
@@ -139,7 +149,7 @@ function checkEnvelope(
   return value;
 }
 
-function converterOf(input: TextInput): (record: RecordText) => InputRecord {
+function converterOf(input: TextInput): (record: RecordText) => InputRecord | undefined {
   const { format, template, context } = input;
   if (format === "etcd") return (record) => etcdEntry(record, context);
   if (format === "consul") return (record) => consulEntry(record, context);

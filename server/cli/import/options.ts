@@ -19,7 +19,7 @@ export const fileFormats = [
 ] as const;
 export type FileFormat = typeof fileFormats[number];
 
-export const columnTypes = ["string", "number", "boolean", "json"] as const;
+export const columnTypes = ["string", "number", "boolean", "json", "timestamp"] as const;
 export type ColumnType = typeof columnTypes[number];
 
 export const valueTypes = ["auto", "text", "json", "binary"] as const;
@@ -39,6 +39,10 @@ export interface ImportOptions extends ServerVerbOptions {
   readonly headerLine?: number;
   readonly columns?: string;
   readonly types?: ReadonlyMap<string, ColumnType>;
+  readonly amounts?: boolean;
+  readonly nested?: boolean;
+  /** Unset if the header decides whether the file is an export of columns. */
+  readonly fromExport?: boolean;
   readonly padRows?: boolean;
   readonly quotes?: boolean;
   /** False if no cell is a null marker. */
@@ -70,6 +74,9 @@ const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
   headerLine: tables,
   columns: tables,
   types: tables,
+  amounts: tables,
+  nested: tables,
+  fromExport: ["csv", "tsv"],
   padRows: tables,
   null: tables,
   comment: ["ndjson", "csv", "tsv"],

@@ -7,6 +7,7 @@
  * @module
  */
 import { type Change, changeOf, type InputRecord } from "./changes.ts";
+import type { KeySet, Repeats } from "./key_set.ts";
 import type { ValueType } from "./options.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportChunk } from "./source.ts";
@@ -19,7 +20,7 @@ export interface PipelineOptions {
   readonly valueType?: ValueType;
   readonly report: ImportReport;
   /** Collects the keys of the input. An expired record deletes only these, not existing data. */
-  readonly seen?: { add(id: string): void; has(id: string): boolean };
+  readonly seen?: Pick<KeySet, "add" | "has" | "repeats">;
   /** Writes, compares or previews changes to distinct keys. */
   apply(changes: readonly Change[]): Promise<void>;
   /** Called in source order, when a chunk and all chunks before it have been applied. */
@@ -40,6 +41,8 @@ interface RunningBatch {
 const batchSizeBytesMax = 4_194_304;
 
 export class ImportPipeline {
+  /** The records that were replaced within their own batch. */
+  replacedCountMin = 0;
   readonly #options: PipelineOptions;
   readonly #running: RunningBatch[] = [];
   #changes = new Map<string, Change>();
@@ -97,6 +100,16 @@ export class ImportPipeline {
     await this.#running.at(-1)?.done;
   }
 
+  /** Returns the repeats among all keys so far, or undefined if the keys could not be kept. */
+  repeats(): Repeats | undefined {
+    try {
+      return this.#seen?.repeats();
+    } catch {
+      // Sorting needs further temporary space.
+      return undefined;
+    }
+  }
+
   /** Remembers the key of a live record. Returns true for an expired record whose key had one. */
   #track({ id, isExpired }: Change): boolean {
     try {
@@ -152,7 +165,7 @@ export class ImportPipeline {
     try {
       if (list.length > 0) await apply(list);
       report.doneCount += replacedCount;
-      report.note("records replaced by a later one with the same key, at least", replacedCount);
+      this.replacedCountMin += replacedCount;
       return true;
     } catch (error) {
       this.#hasFailed = true;

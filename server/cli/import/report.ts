@@ -19,6 +19,8 @@ export class ImportReport {
   readonly omittedKinds: Set<string> = new Set();
   /** The file being read, if there are several, as a prefix for messages. */
   where = "";
+  /** The fields of the JSON summary about replaced records, if there are any. */
+  repeats: object | undefined;
   readonly #failures: string[] = [];
   readonly #explanations: string[] = [];
 
@@ -28,6 +30,11 @@ export class ImportReport {
 
   explain(text: string): void {
     this.#explanations.push(this.where + text);
+  }
+
+  /** Like `explain`, for the source as a whole. */
+  warn(text: string): void {
+    this.#explanations.push(`warning: ${text}`);
   }
 
   fail({ line, key = "", reason }: ImportRejection): void {

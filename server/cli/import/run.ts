@@ -21,6 +21,7 @@ import { KeyTemplate } from "./key_template.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
 import { ImportPipeline } from "./pipeline.ts";
 import { openRedisServer } from "./redis_server.ts";
+import { reportRepeats } from "./repeated_keys.ts";
 import { ImportReport } from "./report.ts";
 import { ImportSender } from "./sender.ts";
 import { endpointsOf } from "./server_address.ts";
@@ -79,7 +80,7 @@ export async function runImport(
     io.writeError(report.finalText());
     if (options.output === "json") {
       const notes = report.notes.size === 0 ? undefined : Object.fromEntries(report.notes);
-      await printJson(io, { ...json, failed, expired, notes });
+      await printJson(io, { ...json, ...report.repeats, failed, expired, notes });
     } else {
       const skipped = expired === 0 ? "" : `, skipped ${grouped(expired)} that had expired`;
       await io.write(`${text}${skipped}\n`);
@@ -190,8 +191,7 @@ async function transfer(
   let fatal: unknown;
   const bar = new Progress(io, source);
   // A followed source reports its own deletions, and would fill the set without limit.
-  // Records under a key template never expire.
-  const seen = options.follow === true || options.key !== undefined ? undefined : new KeySet();
+  const seen = options.follow === true ? undefined : new KeySet();
   const boundHeap = heapBound();
   let printed = { position, atMs: performance.now() };
   const pipeline = new ImportPipeline({
@@ -248,6 +248,16 @@ async function transfer(
     });
   }
   await pipeline.flush();
+  // An interrupted import should end promptly, and the resumed one covers the whole source.
+  const isInterrupted = fatal instanceof CliError && fatal.code === "interrupted";
+  if (seen !== undefined && !isInterrupted) {
+    reportRepeats(report, {
+      repeats: pipeline.repeats(),
+      replacedCountMin: pipeline.replacedCountMin,
+      format: source.format,
+      hasTemplate: options.key !== undefined,
+    });
+  }
   seen?.close();
   bar.stop();
   if (fatal === undefined) {

@@ -41,7 +41,7 @@ export type ImportRecord = ImportEntry | ImportDeletion | ImportRejection;
 /** Consecutive records, of a few megabytes at most. May be empty. */
 export interface ImportChunk<Item = ImportRecord> {
   readonly records: readonly Item[];
-  /** The records before the resume position, if the format can repeat a key with an expiry. */
+  /** The records before the resume position, if the format can repeat a key. */
   readonly skipped?: readonly Item[];
   /** The value of `--resume` that continues after this chunk. */
   readonly position?: string;

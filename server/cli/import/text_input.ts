@@ -35,6 +35,15 @@ export const undecodableReason: string =
   "the text is not UTF-8 throughout, or does not match the " +
   "file's encoding; specify one with --encoding, such as --encoding windows-1252";
 
+/** Returns the input with notes that `isMuted` can suppress, for records that are only read for their keys. */
+export function withMutedNotes(input: TextInput, isMuted: () => boolean): TextInput {
+  const { context } = input;
+  const note: SourceContext["note"] = (text, count) => {
+    if (!isMuted()) context.note(text, count);
+  };
+  return { ...input, context: { ...context, note } };
+}
+
 interface TextOptions {
   readonly encoding?: string;
   log(text: string): void;

@@ -63,7 +63,7 @@ export function verifyingTarget(
     },
     async complete() {
       try {
-        extra = Math.max(0, await countKeys() - found.count());
+        extra = Math.max(0, await countKeys() - found.repeats().distinctCount);
       } catch (error) {
         report.note(
           `failures to count the keys that only the cluster has (${(error as Error).message})`,

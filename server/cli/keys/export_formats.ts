@@ -25,16 +25,13 @@ export const exportFormats: Readonly<Record<string, ExportFormat>> = {
     tail: "\n]\n",
     entry: (line, index) => `${index === 0 ? "" : ","}\n${jsonItem(line)}`,
   },
-  csv: {
-    head: "key,keyBase64,value,valueBase64,contentType,versionstamp,expiresAt\r\n",
-    tail: "",
-    entry: csvRow,
-  },
+  csv: tableFormat(","),
+  tsv: tableFormat("\t"),
 };
 
 const encoder = new TextEncoder();
 /** A spreadsheet that splits at semicolons or tabs also starts cells inside our quoted ones. */
-export const formula: RegExp = /^\s*[-=+@－＝＋＠]|^[\t\r\n]|[;\t\r\n]"*[-=+@]/;
+const formula = /^\s*[-=+@－＝＋＠]|^[\t\r\n]|[;\t\r\n]"*[-=+@]/;
 const negativeNumber = /^-\d+(\.\d+)?([eE][-+]?\d+)?$/;
 const unprintable = /(?![\t\r\n])[\p{Cc}\ufeff]/u;
 
@@ -49,22 +46,36 @@ function jsonItem(line: string): string {
   });
 }
 
-function csvRow(line: string): string {
+function tableFormat(delimiter: string): ExportFormat {
+  const names = "key,keyBase64,value,valueBase64,contentType,versionstamp,expiresAt";
+  return {
+    head: `${names.replaceAll(",", delimiter)}\r\n`,
+    tail: "",
+    entry: (line) => tableRow(line, delimiter),
+  };
+}
+
+function tableRow(line: string, delimiter: string): string {
   const entry: EntryFields & { versionstamp: string; expiresAt: string | null } = JSON.parse(line);
   const cells = [
-    ...textOrBase64(entry.key, entry.keyBase64),
-    ...textOrBase64(storedText(line, entry), entry.valueBase64),
+    ...textOrBase64(entry.key, { base64: entry.keyBase64, delimiter }),
+    ...textOrBase64(storedText(line, entry), { base64: entry.valueBase64, delimiter }),
     guarded(entry.contentType ?? ""),
     entry.versionstamp,
     entry.expiresAt ?? "",
   ];
-  return `${cells.map(quotedCell).join(",")}\r\n`;
+  return `${cells.map(quotedCell).join(delimiter)}\r\n`;
 }
 
-function textOrBase64(text: string | undefined, base64 = ""): [string, string] {
+function textOrBase64(
+  text: string | undefined,
+  { base64 = "", delimiter }: { readonly base64?: string; readonly delimiter: string },
+): [string, string] {
   if (text === undefined) return ["", guarded(base64)];
   const isSafe = negativeNumber.test(text) || !(formula.test(text) || unprintable.test(text));
-  return isSafe ? [text, ""] : ["", encoder.encode(text).toBase64()];
+  // Many readers of TSV know no quotes, and take \N for null.
+  const breaksRow = delimiter === "\t" && /[\t\r\n]|^\\N$/.test(text);
+  return isSafe && !breaksRow ? [text, ""] : ["", encoder.encode(text).toBase64()];
 }
 
 /** Base64 and media types can start with `+` too. They get an apostrophe, which `import` removes. */

@@ -1,14 +1,14 @@
 /**
- * `ankylo export`: writes all entries of a range as NDJSON, JSON or CSV, from one snapshot.
+ * `ankylo export`: writes all entries of a range as NDJSON, JSON, CSV or TSV, from one snapshot.
  *
  * An incomplete file is called `<name>.partial`. Only its user can read it, as with the data folder.
  *
  * @module
  */
 import { type Command, Option } from "commander";
-import { usageError } from "../support/cli_error.ts";
 import { type CliIo, givenPath } from "../cli_io.ts";
 import { columnFormat } from "./export_columns.ts";
+import { chooseFormat } from "./export_file_name.ts";
 import { type ExportFormat, exportFormats } from "./export_formats.ts";
 import {
   keyBytes,
@@ -44,7 +44,7 @@ const pieceLengthMax = 262_144;
 export function addExport(program: Command, io: CliIo): void {
   const command = program
     .command("export")
-    .description("export keys and values as NDJSON, JSON or CSV from a consistent snapshot")
+    .description("export keys and values as NDJSON, JSON, CSV or TSV from a consistent snapshot")
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--at <version>", atHelp, moment)
@@ -54,7 +54,10 @@ export function addExport(program: Command, io: CliIo): void {
       (condition: string, before: string[] = []) => [...before, condition],
     )
     .addOption(
-      new Option("--format <format>", "file format; csv for a .csv file, otherwise ndjson").choices(
+      new Option(
+        "--format <format>",
+        "file format; by default as the extension of --file says, or ndjson",
+      ).choices(
         Object.keys(exportFormats),
       ),
     )
@@ -62,7 +65,7 @@ export function addExport(program: Command, io: CliIo): void {
       "--columns <fields>",
       "write the key and these fields as CSV columns, such as name,address.city",
     )
-    .option("-f, --file <path>", "write to a file instead of stdout");
+    .option("-f, --file <path>", "write to a file instead of stdout; .gz compresses it");
   withServer(command, [
     "export city/ --file cities.ndjson",
     "export city/ --format csv --file cities.csv",
@@ -80,7 +83,9 @@ async function runExport(
   text: string | undefined,
   options: ExportOptions,
 ): Promise<void> {
-  const format = formatOf(options);
+  const choice = chooseFormat(options);
+  const format = formatOf(choice.format, options);
+  if (choice.warning !== undefined) io.writeError(`warning: ${choice.warning}\n`);
   const { where, columns } = options;
   const client = rangeClientOf(io, options).retryOverload(io);
   const prefix = text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
@@ -105,7 +110,7 @@ async function runExport(
   try {
     entryCount = options.file === undefined
       ? await copyEntries(source, (chunk) => io.write(chunk))
-      : await writeFile(source, givenPath(io, options.file));
+      : await writeFile(source, { path: givenPath(io, options.file), isGzip: choice.isGzip });
   } finally {
     progress.stop();
   }
@@ -127,12 +132,13 @@ async function runExport(
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
 }
 
-function formatOf({ format, columns, file = "" }: ExportOptions): ExportFormat {
-  if (columns === undefined) {
-    return exportFormats[format ?? (/\.csv$/i.test(file) ? "csv" : "ndjson")];
-  }
-  if ((format ?? "csv") !== "csv") throw usageError("--columns applies only to --format csv");
-  return columnFormat(columns);
+function formatOf(name: string, { columns, file }: ExportOptions): ExportFormat {
+  if (columns === undefined) return exportFormats[name];
+  // A spreadsheet needs the mark to read UTF-8, but it would confuse the next program in a pipe.
+  return columnFormat(columns, {
+    delimiter: name === "tsv" ? "\t" : ",",
+    hasByteOrderMark: file !== undefined,
+  });
 }
 
 interface Source {
@@ -146,7 +152,10 @@ interface Source {
   readonly locks: { count: number };
 }
 
-async function writeFile(source: Source, path: string): Promise<number> {
+async function writeFile(
+  source: Source,
+  { path, isGzip }: { readonly path: string; readonly isGzip: boolean },
+): Promise<number> {
   const partial = `${path}.partial`;
   // A file that is there would keep its mode, and a link would lead elsewhere.
   await Deno.remove(partial).catch((error) => {
@@ -155,20 +164,45 @@ async function writeFile(source: Source, path: string): Promise<number> {
   let entryCount: number;
   {
     using file = await Deno.open(partial, { write: true, createNew: true, mode: 0o600 });
-    entryCount = await copyEntries(source, async (chunk) => {
+    const write = async (chunk: Uint8Array): Promise<void> => {
       for (let written = 0; written < chunk.length;) {
         written += await file.write(chunk.subarray(written));
       }
-    });
+    };
+    entryCount = await (isGzip ? copyCompressed : copyEntries)(source, write);
     await file.sync();
   }
   await Deno.rename(partial, path);
   return entryCount;
 }
 
-async function copyEntries(
+async function copyCompressed(
   source: Source,
   write: (chunk: Uint8Array) => Promise<void>,
+): Promise<number> {
+  const { readable, writable } = new CompressionStream("gzip");
+  const writer = writable.getWriter();
+  const compress = async (): Promise<number> => {
+    try {
+      const entryCount = await copyEntries(source, (chunk) => writer.write(chunk));
+      await writer.close();
+      return entryCount;
+    } catch (error) {
+      // Without its trailer, the partial file cannot pass for a complete one.
+      await writer.abort(error);
+      throw error;
+    }
+  };
+  const [entryCount] = await Promise.all([
+    compress(),
+    readable.pipeTo(new WritableStream({ write })),
+  ]);
+  return entryCount;
+}
+
+async function copyEntries(
+  source: Source,
+  write: (chunk: Uint8Array<ArrayBuffer>) => Promise<void>,
 ): Promise<number> {
   let entryCount = 0;
   let piece = source.format.head;

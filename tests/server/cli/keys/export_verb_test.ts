@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { gunzipSync } from "node:zlib";
 import { cli, withNode } from "../harness.ts";
 
 Deno.test("export writes a prefix to a file that is whole when it has its name", async () => {
@@ -54,7 +55,7 @@ Deno.test("export filters with --where, and writes fields as CSV columns that im
     const { stdout } = await run(["export", "c/", "--where", "n>0", "--columns", "n,zip,a.b,on"]);
     equal(
       stdout,
-      '"key","n","zip","a.b","on"\r\n"c/0",9007199254740993,"1010","say ""hi""",true\r\n"c/1",1.50,"",,false\r\n',
+      'key,"n","zip","a.b","on"\r\n"c/0",9007199254740993,"1010","say ""hi""",true\r\n"c/1",1.50,"",,false\r\n',
     );
     await run(["import", "-", "--key", "copy/{key}"], { stdin: stdout });
     equal(
@@ -65,4 +66,72 @@ Deno.test("export filters with --where, and writes fields as CSV columns that im
     match(guarded.stdout, /"c\/2","'=1\+1",\r\n/);
     match(guarded.stderr, /fields: typo\n.*apostrophe to 1 cell/);
     equal((await run(["export", "--columns", "n", "--format", "json"])).exitCode, 2);
+  }));
+
+Deno.test("export --columns round-trips through import, and writes the format that a file name says", () =>
+  withNode(async (run, _server, folder) => {
+    const texts = [
+      "+43 1",
+      "'=1",
+      "\t\t=1",
+      "a;-b\n@c",
+      "[1]",
+      "'{}",
+      "007",
+      "1",
+      "true",
+      "",
+      "\\N",
+    ];
+    const documents = [...texts, 1.5, false, null, { a: [1, ";=x"] }, []].map((v, index) => ({
+      key: `=/${10 + index}`,
+      value: { v, zip: "1010", address: { city: "Zürich" }, tags: ["a", 2] },
+    }));
+    await run(["import", "-"], { stdin: JSON.stringify(documents) });
+    const valuesUnder = async (prefix: string) =>
+      JSON.parse((await run(["export", prefix, "--format", "json"])).stdout)
+        .map(({ key, value }: typeof documents[0]) => ({
+          key: key.slice(prefix.length - 2),
+          value,
+        }));
+    const columns = ["--columns", "v,zip,address.city,tags.0,tags.1"];
+    for (const name of ["a.csv", "a.TSV.gz"]) {
+      await run(["export", "=/", ...columns, "--file", `${folder}/${name}`]);
+      await run(["import", `${folder}/${name}`, "--key", `${name}{key}`]);
+      deepEqual(await valuesUnder(`${name}=/`), documents);
+    }
+    deepEqual([...(await Deno.readFile(`${folder}/a.csv`)).slice(0, 3)], [0xef, 0xbb, 0xbf]);
+    for (
+      const [name, start, ...flags] of [
+        ["b.JSON", "[\n{", "--format", "ndjson"],
+        ["b.tsv", "key\tkeyBase64\t", "--format", "ndjson"],
+        ["b.csv.GZ", "key,keyBase64,"],
+        ["b.gz", '{"key"'],
+        ["b.bak", '{"key"'],
+      ]
+    ) {
+      const path = `${folder}/${name}`;
+      await run(["export", "=/", "--file", path]);
+      const bytes = await Deno.readFile(path);
+      const text = new TextDecoder().decode(/gz$/i.test(name) ? gunzipSync(bytes) : bytes);
+      equal(text.slice(0, start.length), start);
+      match(
+        (await run(["import", path, "--verify", ...flags])).stdout,
+        /16 entries: 0 missing, 0 d/,
+      );
+    }
+    for (
+      const [name, ...flags] of [
+        ["c.XLSX"],
+        ["c.tar.gz"],
+        ["c.json.zst"],
+        ["c.json", "--format", "csv"],
+        ["c.ndjson", "--columns", "v"],
+      ]
+    ) {
+      equal((await run(["export", "--file", `${folder}/${name}`, ...flags])).exitCode, 2, name);
+      await rejects(() => Deno.stat(`${folder}/${name}`));
+    }
+    const lines = await run(["export", "=/10", "--format", "ndjson", "--file", `${folder}/d.json`]);
+    deepEqual([lines.exitCode, /^warning: .*\.ndjson$/m.test(lines.stderr)], [0, true]);
   }));

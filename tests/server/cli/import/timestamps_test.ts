@@ -1,0 +1,67 @@
+import { deepEqual, doesNotMatch, equal, match } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { unwrapMongo } from "../../../../server/cli/import/json_wrappers.ts";
+import * as fc from "../../../support/fast_check.ts";
+import { preview } from "./preview.ts";
+
+const dateOf = (json: string): string => JSON.parse(unwrapMongo(`{"$date":${json}}`));
+const long = (ms: bigint): string => dateOf(`{"$numberLong":"${ms}"}`);
+
+Deno.test("every form of a MongoDB date becomes the same text", () => {
+  for (
+    const json of [
+      '"2026-03-01T10:00:00.1Z"',
+      '"2026-03-01T10:00:00.100Z"',
+      '"2026-03-01T10:00:00.100000Z"',
+      '"2026-03-01T11:00:00.10+01:00"',
+      '"2026-02-28T23:30:00.1-1030"',
+      '{"$numberLong":"1772359200100"}',
+      "1772359200100",
+      "1.7723592001E12",
+    ]
+  ) equal(dateOf(json), "2026-03-01T10:00:00.100Z", json);
+  equal(long(-1n), "1969-12-31T23:59:59.999Z");
+  equal(dateOf('"0001-01-01T00:00:00Z"'), "0001-01-01T00:00:00.000Z");
+  equal(long(253_402_300_800_000n), "Y000010000 +010000-01-01T00:00:00.000Z");
+  equal(long(2n ** 63n - 1n), "Y292278994 +292278994-08-17T07:12:55.807Z");
+  const notes: string[] = [];
+  equal(unwrapMongo('{"$date":"2026-02-30"}', (note) => notes.push(note)), '"2026-02-30"');
+  match(notes.join(), /invalid/);
+});
+
+Deno.test("MongoDB dates sort as text in the order of time, and agree with Date", () => {
+  const ms = fc.tuple(fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n), fc.nat(24))
+    .map(([value, shift]) => value >> BigInt(shift));
+  fc.assert(fc.property(ms, ms, (a, b) => {
+    equal(long(a) < long(b), a < b);
+    const date = new Date(Number(a));
+    if (Number.isNaN(date.getTime())) return;
+    equal(long(a).split(" ").at(-1), date.toISOString());
+    equal(dateOf(`"${date.toISOString()}"`), long(a));
+  }));
+});
+
+Deno.test("import advises the type timestamp for times that do not sort as text", async () => {
+  const run = (cells: readonly string[], flags = "") =>
+    preview([Buffer.from(`at\n${cells.join("\n")}\n`)], `--format pg-csv --key {#} ${flags}`);
+  const ascending = [
+    "-infinity",
+    "0044-03-15 12:00:00+00:53:28 BC",
+    "2026-10-25 02:30:00+02",
+    "2026-10-25 02:10:00.5+01",
+    "10000-01-01 00:00:00+00",
+    "infinity",
+  ];
+  const { first } = await run(ascending, "--types at=timestamp");
+  const values = first.map(({ preview }) => JSON.parse(preview).at);
+  deepEqual([values.toSorted(), values[3]], [values, "2026-10-25T01:10:00.500000Z"]);
+  equal(values.length, ascending.length);
+  for (const cells of [ascending.slice(2, 4), ["2026-01-01T00:00:00Z", "2026-01-01T00:00:00.1Z"]]) {
+    match((await run(cells)).stderr, /--types at=timestamp/);
+  }
+  for (const zone of ["", "+00"]) {
+    const cells = [`2026-01-01 00:00:00${zone}`, `2026-01-01 00:00:00.1${zone}`];
+    doesNotMatch((await run(cells)).stderr, /timestamp/);
+  }
+  equal((await run(["03/01/2026"], "--types at=timestamp")).exitCode, 1);
+});
