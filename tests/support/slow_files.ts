@@ -71,6 +71,7 @@ export const slowTestFiles: readonly string[] = [
   "tests/server/cli/cluster/permissions_test.ts",
   "tests/server/cli/cluster/serve_verb_test.ts",
   "tests/server/cli/help_test.ts",
+  "tests/server/cli/import/repeated_keys_test.ts",
   "tests/server/cli/import/run_test.ts",
   "tests/server/cli/keys/data_commands_test.ts",
   "tests/server/cli/keys/delete_verb_test.ts",
