@@ -47,6 +47,7 @@ import { shardRoutes } from "./routes/monitoring/shards.ts";
 import { standbyRoutes } from "./routes/admin/standby.ts";
 import { switchoverRoutes } from "./routes/admin/switchover.ts";
 import { statisticsRoutes } from "./routes/admin/statistics.ts";
+import { requestRoutes } from "./routes/monitoring/requests.ts";
 import { statusRoutes } from "./routes/monitoring/status.ts";
 import { tokenRoutes } from "./routes/admin/tokens.ts";
 import { transactionRoutes } from "./routes/keys/transaction.ts";
@@ -100,6 +101,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...shardRoutes,
     ...shardMapRoutes(context, server.authenticator),
     ...hotRoutes(server),
+    ...requestRoutes(server),
     ...overviewRoutes(server),
     ...statusRoutes(server),
     ...healthRoutes,

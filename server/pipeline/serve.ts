@@ -21,10 +21,11 @@ import {
 import { MemoryGuard } from "../admission/memory_guard.ts";
 import { RequestMemory } from "../admission/request_memory.ts";
 import type { AppContext } from "../http/context.ts";
-import { problemOf, RequestError } from "../wire/errors.ts";
+import { type ProblemBody, problemOf, RequestError } from "../wire/errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
 import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
+import { isFailure, type LoggedRequests, RequestLog } from "../telemetry/request_log.ts";
 import { type RouteFigures, RouteMeter } from "../telemetry/route_meter.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
@@ -54,6 +55,7 @@ export interface Figures {
   readonly writeCount: number;
   readonly rateRefusedCount: number;
   readonly admission: AdmissionCounts;
+  readonly requests: LoggedRequests;
   readonly gauges: Readonly<Record<string, number>>;
   /** Since the start of the front. */
   readonly load: ThreadLoad | undefined;
@@ -90,6 +92,7 @@ export class RequestServer implements ExchangeHost {
   readonly quotas: Quotas;
   readonly queues: QueueCounts = new QueueCounts();
   readonly hotKeys = new HotKeys();
+  readonly requestLog = new RequestLog();
   readonly dataCounts = { readCount: 0, writeCount: 0 };
   /** Set in the main thread of a node with fronts. */
   fronts: FrontsView | undefined;
@@ -248,9 +251,11 @@ export class RequestServer implements ExchangeHost {
       this.audit.saw({ route, exchange, rank: meter.auditRank, status });
     }
     // Under overload every request waits, and a line for each would add to the load.
-    if (durationMs - exchange.resources.queuedMs >= config.slowRequestMs || config.isAccessLogged) {
+    const isSlow = durationMs - exchange.resources.queuedMs >= config.slowRequestMs;
+    if (isSlow || config.isAccessLogged) {
       this.#log(exchange, { operation: route.operation, status, durationMs });
     }
+    if (isSlow || isFailure(status)) this.#record(route, exchange, { status, durationMs, isSlow });
     return response;
   }
 
@@ -315,13 +320,17 @@ export class RequestServer implements ExchangeHost {
       meters,
       ...counts,
       admission,
+      requests: this.requestLog.take(),
       gauges: this.#gauges(),
       load: this.context.meter?.load(),
     };
   }
 
   /** Counts the figures of a front as those of this thread. */
-  addFigures({ meters, readCount, writeCount, rateRefusedCount, admission }: Figures): void {
+  addFigures(
+    { meters, readCount, writeCount, rateRefusedCount, admission, requests }: Figures,
+  ): void {
+    this.requestLog.add(requests);
     this.admission.addCounts(admission);
     for (const [operation, figures] of meters) {
       const meter = this.#meters.get(operation) ?? new RouteMeter(figures.auditRank);
@@ -422,6 +431,37 @@ export class RequestServer implements ExchangeHost {
       if (refusal instanceof RequestError) return this.#refuse(route, exchange, refusal);
       throw refusal;
     }
+  }
+
+  /** Adds a failed or slow request to the request log. */
+  #record(
+    { access, operation, traits }: Route,
+    exchange: Exchange,
+    seen: { readonly status: number; readonly durationMs: number; readonly isSlow: boolean },
+  ): void {
+    // Health checks report with 503, and a forwarded request counts on the node that received it.
+    if (access === "open" || exchange.request instanceof PassedRequest) return;
+    const { status, durationMs, isSlow } = seen;
+    const atMs = Math.floor(this.context.clock.wallMicros() / 1_000);
+    if (isFailure(status)) {
+      const code = (exchange.answered as Partial<ProblemBody> | undefined)?.code ?? null;
+      this.requestLog.addFailure({ operation, status, code, count: 1, atMs });
+    }
+    const { method, path, query, resources } = exchange;
+    // The duration of a forwarded long poll includes its wait on the other node.
+    const hasWaitedElsewhere = traits.isLongPoll && resources.waitedMs === 0 &&
+      /(?:^|&)wait=/.test(query);
+    if (!isSlow || hasWaitedElsewhere) return;
+    this.requestLog.addSlow({
+      atMs,
+      requestId: exchange.requestId,
+      method,
+      // The parameters of other routes may contain credentials.
+      path: path === "/v1/kv" && query !== "" ? `${path}?${query}` : path,
+      status,
+      durationMs: Math.round(durationMs * 10) / 10,
+      token: exchange.caller.id || null,
+    });
   }
 
   #log(

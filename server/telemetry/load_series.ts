@@ -6,6 +6,7 @@
  * @module
  */
 import { type Clock, durationBoundsMs, PeriodicTask } from "../../storage/env/mod.ts";
+import type { FailureCounts } from "./request_log.ts";
 
 /** Counts since the start of the process. */
 export interface LoadCounts {
@@ -18,6 +19,7 @@ export interface LoadCounts {
   readonly writeTimes: readonly number[];
   /** CPU time of the process. */
   readonly cpuMs: number;
+  readonly failures: FailureCounts;
 }
 
 /** The load of one step. */
@@ -31,6 +33,8 @@ export interface Load {
   readonly putP99Ms: number | null;
   /** CPU time as a part of one core. */
   readonly cpuRatio: number;
+  /** Requests that failed during the step. Absent on older releases. */
+  readonly failures?: FailureCounts;
 }
 
 /** Dependencies of {@linkcode LoadSeries}. */
@@ -90,6 +94,8 @@ export class LoadSeries {
       rounded((now.counts[name] - before.counts[name]) * 1_000 / spanMs);
     const slowest = (name: "readTimes" | "writeTimes") =>
       slowestOfHundred(now.counts[name].map((count, place) => count - before.counts[name][place]));
+    const failed = (name: keyof FailureCounts) =>
+      now.counts.failures[name] - before.counts.failures[name];
     this.#steps.push({
       step,
       getsPerSecond: grown("readCount"),
@@ -97,6 +103,11 @@ export class LoadSeries {
       getP99Ms: slowest("readTimes"),
       putP99Ms: slowest("writeTimes"),
       cpuRatio: Math.round((now.counts.cpuMs - before.counts.cpuMs) / spanMs * 1_000) / 1_000,
+      failures: {
+        serverErrors: failed("serverErrors"),
+        rejections: failed("rejections"),
+        clientErrors: failed("clientErrors"),
+      },
     });
     if (this.#steps.length > stepCount) this.#steps.shift();
   }
@@ -109,7 +120,15 @@ export class LoadSeries {
 /** Columns of a chart: one value for each step, null where nothing is known. */
 export type LoadColumns = Readonly<Record<typeof columnNames[number], readonly (number | null)[]>>;
 
-const columnNames = ["getsPerSecond", "putsPerSecond", "getP99Ms", "putP99Ms"] as const;
+const columnNames = [
+  "getsPerSecond",
+  "putsPerSecond",
+  "getP99Ms",
+  "putP99Ms",
+  "serverErrors",
+  "rejections",
+  "clientErrors",
+] as const;
 
 /**
  * Adds up the load of several nodes. Of the durations the longest counts.
@@ -131,12 +150,16 @@ export function loadColumns(
     putsPerSecond: emptyColumn(),
     getP99Ms: emptyColumn(),
     putP99Ms: emptyColumn(),
+    serverErrors: emptyColumn(),
+    rejections: emptyColumn(),
+    clientErrors: emptyColumn(),
   };
   for (const load of [own, ...others].flat()) {
     const place = load.step - lastStep + stepCount - 1;
     if (place < 0 || place >= stepCount) continue;
+    const values = { ...load, ...load.failures };
     for (const name of columnNames) {
-      const [sum, value] = [columns[name][place], load[name]];
+      const [sum, value] = [columns[name][place], values[name] ?? null];
       if (value === null) continue;
       columns[name][place] = sum === null
         ? value

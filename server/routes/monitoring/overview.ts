@@ -111,12 +111,15 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
   const disk = diskMeter(context);
   const figures = new NodeQuestion<null, NodeFigures>(context, {
     kind: "figures",
-    answer: () =>
-      figuresOf(context, {
-        load: series["5m"].steps.at(-1) ?? null,
+    answer() {
+      const last = series["5m"].steps.at(-1);
+      return figuresOf(context, {
+        // Only the charts need the failures.
+        load: last === undefined ? null : { ...last, failures: undefined },
         disk: disk(),
         quotas: server.quotas.uses,
-      }),
+      });
+    },
   });
   const loads = new NodeQuestion<WindowName, readonly Load[]>(context, {
     kind: "load",
@@ -198,7 +201,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       operation: "getSeries",
       traits: traits.localRead,
       access: "token",
-      summary: "Get cluster-wide throughput and latency as time series",
+      summary: "Get cluster-wide throughput, latency and failures as time series",
       parameters: { window: "Time span; 5m by default" },
       isAboutNode: true,
       query: { window: word("5m", "1h") },
@@ -211,6 +214,9 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
             putsPerSecond: column,
             getP99Ms: column,
             putP99Ms: column,
+            "serverErrors?": described(column, "Responses with status 500 or above in the step"),
+            "rejections?": described(column, "Responses with status 429"),
+            "clientErrors?": described(column, "Other 4xx responses, except 404, 409 and 412"),
           }),
           "One value for each step; null where nothing is known",
         ),
@@ -252,6 +258,7 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
       readTimes: server.timesOf("read"),
       writeTimes: server.timesOf("write"),
       cpuMs: (user + system) / 1_000,
+      failures: server.requestLog.counts,
     };
   };
   const { clock } = server.context;

@@ -16,6 +16,7 @@ Deno.test("LoadSeries has a rate for each step, keeps so many, and ends its time
     readTimes: [count],
     writeTimes: [0],
     cpuMs: count,
+    failures: { serverErrors: count, rejections: 0, clientErrors: 0 },
   });
   const series = new LoadSeries({ clock, stepMs: 2_000, stepCount: 3, counts });
   clock.advance(2_000 - clock.wallMicros() / 1_000 % 2_000);
@@ -24,6 +25,7 @@ Deno.test("LoadSeries has a rate for each step, keeps so many, and ends its time
     clock.advance(2_000);
   }
   deepEqual(series.steps.map(({ getsPerSecond }) => getsPerSecond), [5, 10, 15]);
+  deepEqual(series.steps.map(({ failures }) => failures?.serverErrors), [10, 20, 30]);
   const [first, , last] = series.steps;
   equal(last.step - first.step, 2);
   deepEqual([last.putsPerSecond, last.putP99Ms, last.cpuRatio], [0, null, 0.015]);
@@ -51,6 +53,13 @@ Deno.test("loadColumns() adds up rates, takes the longest time, and waits for a 
   deepEqual(early.columns.getP99Ms, [null, 9, null]);
   const none = loadColumns([], [], options);
   deepEqual([none.lastStep, none.columns.putsPerSecond], [9, [null, null, null]]);
+});
+
+Deno.test("loadColumns() adds up failures, without the nodes of older releases", () => {
+  const failures = { serverErrors: 2, rejections: 1, clientErrors: 0 };
+  const steps = [load(8, 1), { ...load(9, 1), failures }];
+  const { columns } = loadColumns(steps, [steps, [load(9, 1)]], { stepCount: 2, stepNow: 9 });
+  deepEqual([columns.serverErrors, columns.rejections], [[null, 4], [null, 2]]);
 });
 
 Deno.test("slowestOfHundred() estimates within the bucket, and knows nothing without requests", () => {

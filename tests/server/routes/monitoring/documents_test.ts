@@ -82,6 +82,7 @@ const answers: [string, string, string, unknown?][] = [
   ["Cluster", "GET", "/v1/cluster"],
   ["Overview", "GET", "/v1/overview"],
   ["Series", "GET", "/v1/series"],
+  ["Requests", "GET", "/v1/admin/requests"],
   ["Events", "GET", "/v1/events"],
   ["ClusterDone", "POST", "/v1/admin/cluster/drain", { name: "node1" }],
   ["Job", "POST", "/v1/admin/check"],

@@ -1,0 +1,55 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { RequestError } from "../../../../server/wire/errors.ts";
+import { type Harness, harness, put } from "../../../support/server/harness.ts";
+import { memberView } from "../../../support/server/memory_cluster.ts";
+
+const read = async (h: Harness, path = "/v1/admin/requests") =>
+  await (await h.send("GET", path)).json();
+
+Deno.test("failed requests are listed and charted, but normal outcomes and health checks are not", async () => {
+  const h = harness();
+  h.cluster.shown = ["node1", "node2"].map((name) => memberView(name));
+  await put(h, "a", "1");
+  const create = { body: "2", headers: { "if-none-match": "*" } };
+  equal((await h.send("PUT", "/v1/kv/a", create)).status, 412);
+  equal((await h.send("GET", "/v1/kv/none")).status, 404);
+  equal((await h.send("GET", "/replica?max_lag=soon")).status, 400);
+  equal((await h.send("GET", "/v1/kv/a?mistake")).status, 400);
+  for (const code of ["no_leader", "no_leader", "overloaded"] as const) {
+    h.database.get = () => Promise.reject(new RequestError(code, "Planned failure"));
+    await h.send("GET", "/v1/kv/a");
+  }
+  const { failures, missingNodes } = await read(h);
+  deepEqual(
+    failures.map(({ status, code, operation, count, nodes }: Record<string, unknown>) =>
+      `${status} ${code} ${operation} ${count} ${nodes}`
+    ).sort(),
+    [
+      "400 invalid_request getKey 1 node1",
+      "429 overloaded getKey 1 node1",
+      "503 no_leader getKey 2 node1",
+    ],
+  );
+  deepEqual(missingNodes, ["node2"]);
+  h.clock.advance(4_000);
+  const { columns } = await read(h, "/v1/series");
+  const total = (name: string) => columns[name].reduce((sum: number, one: number) => sum + one, 0);
+  deepEqual(["serverErrors", "rejections", "clientErrors"].map(total), [2, 1, 1]);
+  equal(columns.serverErrors.at(-1), 0);
+});
+
+Deno.test("slow requests are listed, with parameters only for queries", async () => {
+  const h = harness({ slowRequestMs: 0 });
+  for (const path of ["/v1/kv/a?consistency=eventual", "/v1/kv?prefix=a", "/livez"]) {
+    await (await h.send("GET", path, { headers: { "x-request-id": "r1" } })).text();
+    h.clock.advance(10);
+  }
+  const { slow, slowRequestMs } = await read(h);
+  deepEqual(
+    slow.map(({ node, requestId, path, status }: Record<string, unknown>) =>
+      `${node} ${requestId} ${path} ${status}`
+    ),
+    ["node1 r1 /v1/kv?prefix=a 200", "node1 r1 /v1/kv/a 404"],
+  );
+  equal(slowRequestMs, 0);
+});
