@@ -4,6 +4,7 @@
  * @module
  */
 import { decodeUtf8, encodeName } from "./key_names.js";
+import { warnings } from "./warnings.js";
 
 /** Extra time for the node to report why a request timed out. */
 const graceMs = 1_000;
@@ -41,7 +42,7 @@ export const token = {
 
 /**
  * Asks the node. Returns the JSON of the answer, or throws a `AskError`. A list has `isCut` if the
- * token may read only a part of it.
+ * token may read only a part of it. The warnings of every response, even of an error, go to `warnings`.
  *
  * `onlyIf` is the versionstamp that the key must still have; null if it must have no value. With `isRaw`, the
  * result is the `{ text, etag }` of a stored value.
@@ -56,10 +57,13 @@ export async function ask(path, { method = "GET", body, onlyIf, isRaw, timeoutMs
   if (onlyIf === null) headers["if-none-match"] = "*";
   else if (onlyIf !== undefined) headers["if-match"] = `"${onlyIf}"`;
   const signal = AbortSignal.timeout(timeoutMs + graceMs), sentMs = Date.now();
+  const address = method === "GET" ? location.hash : undefined;
   let response, value;
   try {
     response = await fetch(path, { method, headers, signal, body, cache: "no-store" });
     compareClocks(response, sentMs);
+    const warning = response.headers.get("ankylo-warning");
+    if (warning) warnings.add(warning, address);
     value = isRaw && response.ok
       ? { text: decodeUtf8(await response.arrayBuffer()), etag: response.headers.get("etag") }
       : readJson(await response.text());

@@ -53,6 +53,13 @@ export function totalOf(values) {
   return `${sum < 0n ? "-" : ""}${digits.slice(0, point)}${scale ? "." : ""}${digits.slice(point)}`;
 }
 
+/** Returns paths without the quotes of the query language, except where two fields would get the same header. */
+export function csvHeaders(paths) {
+  const unquote = (path) => path.replace(/"(?:[^"\\]|\\.)*"/g, (name) => JSON.parse(name));
+  const byHeader = Map.groupBy(new Set(paths), unquote);
+  return paths.map((path) => byHeader.get(unquote(path)).length > 1 ? path : unquote(path));
+}
+
 /** Text that a spreadsheet would run as a formula gets a leading apostrophe. */
 function csvCell(value) {
   if (value === undefined || value === null) return "";

@@ -1,5 +1,5 @@
 /**
- * A live line chart of one or two series, drawn by uPlot, with its newest figures as the legend.
+ * A live line chart of a few series, drawn by uPlot, with its newest figures or their sums as the legend.
  *
  * Colours are read from the style sheet at each drawing, so a change of theme needs no new chart.
  *
@@ -38,7 +38,7 @@ function drawMarks({ ctx, bbox, valToPos }, marks) {
     const isLeft = x < bbox.left + bbox.width / 2;
     const start = isLeft ? x : x - ctx.measureText(label).width;
     // Two marks side by side have one label.
-    if (start < labelEnd) continue;
+    if (start < labelEnd + 8 * devicePixelRatio) continue;
     ctx.textAlign = isLeft ? "left" : "right";
     ctx.fillText(label, x, bbox.top - 4 * devicePixelRatio);
     labelEnd = isLeft ? x + ctx.measureText(label).width : x;
@@ -50,7 +50,7 @@ function drawMarks({ ctx, bbox, valToPos }, marks) {
 const isWithin = ({ bbox, valToPos }, tick) =>
   valToPos(tick, "x") < bbox.width / devicePixelRatio - 14;
 
-function makeOptions({ series, axisFormat, height, marks, onPoint }) {
+function makeOptions({ series, axisFormat, height, marks, onPoint, isCount }) {
   const axis = { stroke: () => colour("--soft"), font: `11px ${font}`, ticks: { show: false } };
   const xAxis = {
     ...axis,
@@ -72,6 +72,12 @@ function makeOptions({ series, axisFormat, height, marks, onPoint }) {
     stroke: () => colour(token),
     width: 1.6,
     points: { show: false },
+    // Bars leave the chart empty while nothing is counted.
+    ...isCount && {
+      width: 0,
+      fill: () => colour(token),
+      paths: globalThis.uPlot.paths.bars({ size: [0.8, Infinity, 2] }),
+    },
   }));
   return {
     height,
@@ -80,10 +86,10 @@ function makeOptions({ series, axisFormat, height, marks, onPoint }) {
     cursor: {
       sync: { key: "dashboard" },
       y: false,
-      points: { size: 7 },
+      points: isCount ? { show: false } : { size: 7 },
       drag: { x: false, y: false },
     },
-    scales: { y: { range: (_plot, _low, high) => [0, Math.max(high * 1.12, 1)] } },
+    scales: { y: { range: (_plot, _low, high) => [0, Math.max(high * 1.12, isCount ? 4 : 1)] } },
     axes: [xAxis, yAxis],
     series: [{}, ...lines],
     hooks: {
@@ -92,6 +98,15 @@ function makeOptions({ series, axisFormat, height, marks, onPoint }) {
     },
   };
 }
+
+const sumOf = (values) => values.reduce((sum, value) => value === null ? sum : sum + value, null);
+
+/** Adds to each series those before it. The tallest comes first, so that the others are drawn over it. */
+const stacked = (series) =>
+  series.map(({ token, values }, index) => ({
+    token,
+    values: values.map((_, at) => sumOf(series.slice(0, index + 1).map((one) => one.values[at]))),
+  })).reverse();
 
 /** Keeps a plot in `place` as wide as that is, and in the colours of the theme. */
 function openPlot(place, options, data) {
@@ -111,16 +126,21 @@ function openPlot(place, options, data) {
 
 /**
  * `series` is a list of `{name, token, values}`; `times` are seconds; `marks` are events,
- * `{ time, label }`. Children stand in the legend.
+ * `{ time, label }`. Children stand in the legend. With `isCount`, the series are stacked bars, and the legend
+ * has their sums.
  */
-export function Chart({ title, times, series, format, axisFormat = format, marks = [], children }) {
+export function Chart(
+  { title, times, series, format, axisFormat = format, marks = [], isCount = false, children },
+) {
   const place = useRef(), opened = useRef(), marked = useRef(marks);
   const [point, setPoint] = useState(null);
   marked.current = marks;
-  const data = [times, ...series.map(({ values }) => values)];
+  const drawn = isCount ? stacked(series) : series;
+  const data = [times, ...drawn.map(({ values }) => values)];
   useEffect(() => {
     const options = makeOptions({
-      series,
+      series: drawn,
+      isCount,
       axisFormat,
       height: 132,
       marks: marked,
@@ -131,11 +151,11 @@ export function Chart({ title, times, series, format, axisFormat = format, marks
   }, []);
   useEffect(() => opened.current.plot.setData(data), data);
   const show = (values) => {
-    const value = values[point ?? values.length - 1];
+    const value = isCount && point === null ? sumOf(values) : values[point ?? values.length - 1];
     return value === null || value === undefined ? unknown : format(value);
   };
   const spoken = series.map(({ name, values }) => `${name} ${show(values)}`).join(", ");
-  return htm`<section class="chart">
+  return htm`<section class=${`chart ${isCount ? "counts" : ""}`}>
     <div class="legend">
       <h2>
         ${title}

@@ -17,6 +17,7 @@ const paths = {
   query: "M2 3h12L9.5 8.5V13l-3-1.5v-3z",
   workers: "M2 4h2.5v8H2zM6.8 4h2.5v8H6.8zM12 5.5 14.5 8 12 10.5",
   replication: "M2 5h11M10.5 2.5 13 5l-2.5 2.5M14 11H3M5.5 8.5 3 11l2.5 2.5",
+  more: "M2.6 8h.8M7.6 8h.8M12.6 8h.8",
   search: "M7 12A5 5 0 1 0 7 2a5 5 0 0 0 0 10zM10.8 10.8 14 14",
   folder: "M6 4l4 4-4 4",
   theme: "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2zM8 2v12M10.5 2.6v10.8M12.7 4.4v7.2",

@@ -1,5 +1,5 @@
 /**
- * The results of a query: entries as a table of their fields, or groups as a bar chart.
+ * The entries that a query has found, as a table of their fields.
  *
  * @module
  */
@@ -8,21 +8,28 @@ import { preview } from "../core/changes.js";
 import { download } from "../core/download.js";
 import { nameOf, showKey } from "../core/key_names.js";
 import { linkTo } from "../core/place.js";
-import { cellText, fieldsOf, isNumber, pathsOf, toCsv, totalOf } from "../core/result_columns.js";
+import {
+  cellText,
+  csvHeaders,
+  fieldsOf,
+  isNumber,
+  pathsOf,
+  toCsv,
+  totalOf,
+} from "../core/result_columns.js";
 import { htm, useState } from "../core/view.js";
-import { count, many, percent, visible } from "../core/words.js";
+import { count, many, visible } from "../core/words.js";
 import { Section } from "./heading.js";
-import { Bar } from "./node_table.js";
 import { Table } from "./table.js";
 import { attempt } from "../core/actions.js";
 
 export const patience = { timeoutMs: 60_000 };
-const columnCountMax = 20, cellLengthMax = 120, groupCountMax = 100;
+const columnCountMax = 20, cellLengthMax = 120;
 /** A download is held in memory. */
 const downloadCountMax = 100_000;
 
 const rowOf = (entry) => ({ entry, fields: fieldsOf(entry.value) });
-const showCell = (value) => {
+export const showCell = (value) => {
   const text = cellText(value).replace(/\r?\n/g, "↵");
   return visible(text.length > cellLengthMax ? `${text.slice(0, cellLengthMax)}…` : text);
 };
@@ -33,7 +40,7 @@ function entriesCsv(entries) {
   const plain = ({ entry, fields }) =>
     fields.size > 0 ? undefined : entry.value ?? entry.valueBase64;
   return toCsv([
-    ["(key)", ...paths, ...hasPlain ? ["(value)"] : []],
+    ["(key)", ...csvHeaders(paths), ...hasPlain ? ["(value)"] : []],
     ...rows.map((row) => [
       showKey(nameOf(row.entry)),
       ...paths.map((path) => row.fields.get(path)),
@@ -136,62 +143,5 @@ export function EntryResults(
       nameOf=${({ entry }) => nameOf(entry)} />`
   }
     ${children}
-  <//>`;
-}
-
-/** `groups` arrive in the order of their values. */
-export function GroupResults({ groups, field, isCut }) {
-  const [isByCount, sortByCount] = useState(true);
-  const [shownCount, setShownCount] = useState(groupCountMax);
-  const rows = isByCount ? groups.toSorted((left, right) => right.count - left.count) : groups;
-  const total = groups.reduce((sum, group) => sum + group.count, 0);
-  const valueOf = (group) => group.value ?? group.valueBase64 ?? null;
-  const columns = [
-    {
-      title: field,
-      kind: "cell",
-      show: (group) =>
-        valueOf(group) === null
-          ? htm`<span class="soft">(missing)</span>`
-          : showCell(valueOf(group)),
-      total: "Total",
-      sorted: isByCount ? undefined : "ascending",
-      sort: () => sortByCount(false),
-    },
-    {
-      title: "Count",
-      kind: "number",
-      show: (group) => count(group.count),
-      total: count(total),
-      sorted: isByCount ? "descending" : undefined,
-      sort: () => sortByCount(true),
-    },
-    {
-      title: "Share",
-      kind: "preview",
-      show: (group) =>
-        htm`<span class="with-bar">
-        <${Bar} parts=${[{ name: "live", size: group.count }]} whole=${total}
-          label=${count(group.count)} />
-        ${percent(group.count / total)}
-      </span>`,
-    },
-  ];
-  const save = () =>
-    download(
-      "groups.csv",
-      toCsv([[field, "count"], ...rows.map((group) => [valueOf(group), group.count])]),
-    );
-  return htm`<${Section} title=${many(groups.length, "group")}
-    end=${rows.length > 0 && htm`<button class="bare" onClick=${save}>Download CSV</button>`}>
-    ${isCut && htm`<p class="soft small">Filtered by token permissions</p>`}
-    ${
-    rows.length > 0 && htm`<${Table} columns=${columns} rows=${rows.slice(0, shownCount)}
-      nameOf=${JSON.stringify} />`
-  }
-    ${
-    rows.length > shownCount && htm`<button
-      onClick=${() => setShownCount(shownCount + groupCountMax)}>Show more</button>`
-  }
   <//>`;
 }

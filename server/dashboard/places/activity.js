@@ -1,16 +1,19 @@
 /**
- * The jobs of all nodes, and the events of the cluster in sentences.
+ * What went wrong: failed and slow requests, hot keys, the events of the cluster, and manually started jobs.
  *
  * @module
  */
-import { htm } from "../core/view.js";
+import { htm, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
-import { many, tellJob } from "../core/words.js";
+import { gather, many, tellJob } from "../core/words.js";
 import { Events } from "../parts/events.js";
 import { Headline, Section } from "../parts/heading.js";
 import { Bar } from "../parts/node_table.js";
+import { HotKeys, Requests } from "../parts/requests.js";
+import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
 const endedCountMax = 3;
+const shortEventCount = 10, eventCountMax = 200;
 
 function Job({ job }) {
   const { title, part, detail } = tellJob(job);
@@ -21,23 +24,56 @@ function Job({ job }) {
   </div>`;
 }
 
-export function Activity() {
-  const { value: { jobs } = { jobs: [] } } = useAnswer("/v1/admin/jobs", 1000);
-  const { value } = useAnswer("/v1/events?limit=1000", 5000);
+function EventSection({ events }) {
+  const [isWhole, setWhole] = useState(false);
+  return htm`<${Section} title="Events" end="outages, elections, membership and backups">
+    <${Events} events=${events} most=${isWhole ? eventCountMax : shortEventCount} isLong />
+    ${
+    !isWhole && gather(events).length > shortEventCount &&
+    htm`<button class="bare" onClick=${() => setWhole(true)}>Show older events</button>`
+  }
+  <//>`;
+}
+
+export function Activity({ isAdmin }) {
+  const { value: { jobs } = { jobs: [] } } = useAnswer(isAdmin ? "/v1/admin/jobs" : null, 1000);
+  const { value: { events } = { events: [] } } = useAnswer(
+    isAdmin ? "/v1/events?limit=1000" : null,
+    5000,
+  );
+  const series = useSeries();
   const runningCount = jobs.filter(({ state }) => state === "running").length;
   return htm`
     <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
-      Node outages, leader elections, membership changes and backup results.
+      ${
+    isAdmin
+      ? "Errors, slow requests, hot keys and events of the whole cluster."
+      : "Failed requests and hot keys. Details and events require admin permission on all keys."
+  }
     <//>
+    ${
+    series.columns
+      ? htm`<${FailureChart} series=${series} marks=${leaderMarks(events, "new leader")}>
+        ${series.choice}
+      <//>`
+      : htm`<p class="soft" style="height: 182px">${series.problem?.message}</p>`
+  }
+    <div class=${isAdmin ? "columns" : ""}>
+      ${
+    isAdmin && htm`<div class="stack">
+        <${Requests} />
+        ${events.length > 0 && htm`<${EventSection} events=${events} />`}
+      </div>`
+  }
+      <div class="stack"><${HotKeys} /></div>
+    </div>
     ${
     jobs.length > 0 && htm`<${Section} title="Manually started jobs">
       ${
       jobs.slice(0, runningCount + endedCountMax).map((job) =>
-        htm`<${Job} key=${job.id}
-        job=${job} />`
+        htm`<${Job} key=${job.id} job=${job} />`
       )
     }
-    <//><br />`
-  }
-    ${value && htm`<${Events} events=${value.events} most=${200} isLong />`}`;
+    <//>`
+  }`;
 }

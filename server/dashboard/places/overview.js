@@ -4,12 +4,12 @@
  *
  * @module
  */
-import { htm, useState } from "../core/view.js";
+import { htm } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
 import { maySome } from "../core/rights.js";
 import { answerQuestions, judge, nextStep, runbookOf } from "../core/verdict.js";
-import { count, duration, leaderChanges, tick } from "../core/words.js";
+import { count, duration, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
 import { Command } from "../parts/command.js";
 import { ConflictNotice } from "../parts/conflicts.js";
@@ -17,6 +17,7 @@ import { Events } from "../parts/events.js";
 import { Section } from "../parts/heading.js";
 import { NodeTable } from "../parts/node_table.js";
 import { nodeCountMax, Ring } from "../parts/ring.js";
+import { FailureChart, leaderMarks, useSeries } from "../parts/series.js";
 
 function Verdict({ overview }) {
   const { tone, headline, detail } = judge(overview);
@@ -67,26 +68,12 @@ function Questions({ overview, who, isAdmin }) {
   </div>`;
 }
 
-const windows = { "5m": "5 min", "1h": "1 hour" };
-
-const WindowChoice = ({ chosen, choose }) =>
-  htm`<span class="choice" role="group" aria-label="Window">
-    ${
-    Object.entries(windows).map(([name, title]) =>
-      htm`<button aria-pressed=${name === chosen} onClick=${() => choose(name)}>${title}</button>`
-    )
-  }
-  </span>`;
-
-/** Rates and latencies over time, with a mark where a leader was replaced. */
+/** Rates, latencies and failures over time, with a mark where a leader was replaced. */
 function Load({ events }) {
-  const [window, setWindow] = useState("5m");
-  const { value } = useAnswer(`/v1/series?window=${window}`, window === "5m" ? 2000 : 15_000);
-  if (!value) return htm`<div style="height: 360px" />`;
-  const { getsPerSecond, putsPerSecond, getP99Ms, putP99Ms } = value.columns;
-  const start = Date.parse(value.start) / 1000;
-  const times = getsPerSecond.map((_, index) => start + (index * value.stepMs) / 1000);
-  const marks = (label) => leaderChanges(events).map((time) => ({ time: time / 1000, label }));
+  const load = useSeries(), { columns, times, choice } = load;
+  if (!columns) return htm`<div style="height: 540px" />`;
+  const { getsPerSecond, putsPerSecond, getP99Ms, putP99Ms } = columns;
+  const marks = (label) => leaderMarks(events, label);
   const series = (reads, writes) => [
     { name: "reads", token: "--sky", values: reads },
     { name: "writes", token: "--moss", values: writes },
@@ -94,10 +81,13 @@ function Load({ events }) {
   return htm`<div>
     <${Chart} title="Requests per second" format=${count} axisFormat=${tick} times=${times}
       series=${series(getsPerSecond, putsPerSecond)} marks=${marks("new leader")}>
-      <${WindowChoice} chosen=${window} choose=${setWindow} />
+      ${choice}
     <//>
     <${Chart} title="Latency (p99)" format=${duration} times=${times}
       series=${series(getP99Ms, putP99Ms)} marks=${marks("")} />
+    <${FailureChart} series=${load} marks=${marks("")}>
+      <a class="link soft small" href="#/activity">Details</a>
+    <//>
   </div>`;
 }
 

@@ -4,14 +4,18 @@
  * @module
  */
 import { ask, queryOf } from "../core/ask.js";
+import { splitFields, totalTitles } from "../core/groups.js";
 import { readTuple } from "../core/key_names.js";
 import { go } from "../core/place.js";
 import { maySome, rightsInWords } from "../core/rights.js";
 import { htm, useEffect, useLayoutEffect, useState } from "../core/view.js";
+import { warnings } from "../core/warnings.js";
 import { Field } from "../parts/field.js";
+import { GroupResults } from "../parts/group_results.js";
 import { Headline } from "../parts/heading.js";
 import { Advice, QueryPlan } from "../parts/query_plan.js";
-import { EntryResults, GroupResults, patience } from "../parts/query_results.js";
+import { EntryResults, patience } from "../parts/query_results.js";
+import { useWarnings } from "../parts/warning_list.js";
 import { onCtrlEnter, submitting } from "../core/actions.js";
 
 const pageSize = 100;
@@ -34,14 +38,22 @@ function pathOf(query, parameters) {
   }`;
 }
 
-/** Returns the request for all results. A grouping has neither an order nor a selection. */
-function resultPathOf(query) {
-  const group = tightenList(query.group);
-  return pathOf(
-    query,
-    group ? { group } : { order: tightenList(query.order), select: tightenList(query.select) },
-  );
+/** Returns the parameters of the requested totals, or undefined if there are none. */
+function totalsOf(query) {
+  const totals = Object.keys(totalTitles).map((kind) => [kind, tightenList(query[kind])]);
+  return totals.some(([, fields]) => fields) ? Object.fromEntries(totals) : undefined;
 }
+
+const isSummary = (query) => Boolean(tightenList(query.group) ?? totalsOf(query));
+
+/** Returns the request for all results. Groups and totals have neither an order nor a selection. */
+const resultPathOf = (query) =>
+  pathOf(
+    query,
+    isSummary(query)
+      ? { group: tightenList(query.group), ...totalsOf(query) }
+      : { order: tightenList(query.order), select: tightenList(query.select) },
+  );
 
 function QueryForm({ query, run }) {
   const [draft, setDraft] = useState(query);
@@ -50,7 +62,7 @@ function QueryForm({ query, run }) {
     value: draft[name] ?? "",
     change: (text) => setDraft((before) => ({ ...before, [name]: text })),
   });
-  const where = bind("where"), isGrouped = Boolean(tightenList(draft.group));
+  const where = bind("where"), isGrouped = isSummary(draft);
   const submit = submitting(() => run(draft));
   const press = onCtrlEnter(submit);
   return htm`<form class="form" onSubmit=${submit}>
@@ -60,7 +72,6 @@ function QueryForm({ query, run }) {
         ...${bind("order")} />
       <${Field} label="Select fields" placeholder="whole value" disabled=${isGrouped}
         ...${bind("select")} />
-      <${Field} label="Group by" placeholder="no grouping" ...${bind("group")} />
     </div>
     <label class="field">
       <span class="soft small">Conditions, one per line</span>
@@ -68,6 +79,14 @@ function QueryForm({ query, run }) {
         autocapitalize="off" value=${where.value}
         onInput=${(event) => where.change(event.target.value)} onKeyDown=${press} />
     </label>
+    <div class="fields summary">
+      <${Field} label="Group by" placeholder="no grouping" ...${bind("group")} />
+      ${
+    Object.entries(totalTitles).map(([kind, title]) =>
+      htm`<${Field} label=${`${title} of`} placeholder="no fields" ...${bind(kind)} />`
+    )
+  }
+    </div>
     <div class="fields">
       <button class="main">Run query</button>
       <span class="soft small">
@@ -81,20 +100,30 @@ function QueryForm({ query, run }) {
 /** A query may be expensive, so it runs once and is neither polled nor retried. */
 function Results({ query, run, ...rest }) {
   const [state, setState] = useState({ isBusy: true });
-  const { entries, groups, cursor, total, isCut, explanation, problem, isBusy } = state;
+  const { entries, groups, cursor, overall, isCut, explanation, problem, isBusy } = state;
   const update = (changes) => setState((before) => ({ ...before, ...changes }));
-  const field = tightenList(query.group), path = resultPathOf(query);
-  const firstPage = field ? path : `${path}&limit=${pageSize}`;
+  const fields = splitFields(tightenList(query.group)), path = resultPathOf(query);
+  const firstPage = isSummary(query) ? path : `${path}&limit=${pageSize}`;
+  // An index does not help a condition that is mistyped.
+  const isMistyped = useWarnings().some(({ code }) => code === "sql_condition");
+  const plan = isMistyped && explanation?.advisedIndex
+    ? { ...explanation, advice: undefined }
+    : explanation;
   const load = async () => {
     update({ isBusy: true, problem: undefined });
     try {
       const page = await ask(cursor ? `/v1/kv?${queryOf({ cursor })}` : firstPage, patience);
-      update(field ? page : { ...page, entries: [...entries ?? [], ...page.entries] });
+      update(
+        isSummary(query)
+          ? { groups: page.groups ?? [page], isCut: page.isCut }
+          : { ...page, entries: [...entries ?? [], ...page.entries] },
+      );
       if (!explanation) update({ explanation: await ask(`${firstPage}&explain`, patience) });
-      if (!cursor && page.cursor) {
-        // The results stand without a count, which may exceed the limits of a query.
-        ask(pathOf(query, { count_only: true, at: page.versionstamp }), patience)
-          .then(({ count }) => update({ total: count }), () => {});
+      if ((!cursor && page.cursor) || page.groups?.length > 0) {
+        // The results stand without these totals, which may exceed the limits of a query.
+        const totals = totalsOf(query) ?? { count_only: true };
+        ask(pathOf(query, { ...totals, at: page.versionstamp }), patience)
+          .then((overall) => update({ overall }), () => {});
       }
     } catch (problem) {
       update({ problem });
@@ -103,16 +132,19 @@ function Results({ query, run, ...rest }) {
   };
   useEffect(() => void load(), []);
   return htm`
-    ${groups && htm`<${GroupResults} groups=${groups} field=${field} isCut=${isCut} />`}
     ${
-    entries && htm`<${EntryResults} entries=${entries} total=${total} hasMore=${Boolean(cursor)}
-      isCut=${isCut}
+    groups && htm`<${GroupResults} groups=${groups} fields=${fields} overall=${overall}
+      isCut=${isCut} />`
+  }
+    ${
+    entries && htm`<${EntryResults} entries=${entries} total=${overall?.count}
+      hasMore=${Boolean(cursor)} isCut=${isCut}
       order=${tightenList(query.order)} sortBy=${(order) => run({ ...query, order })} path=${path}
       say=${rest.say}>
       ${cursor && htm`<button disabled=${isBusy} onClick=${load}>Show more</button>`}
     <//>`
   }
-    ${explanation && htm`<${QueryPlan} explanation=${explanation} ...${rest} />`}
+    ${plan && htm`<${QueryPlan} explanation=${plan} ...${rest} />`}
     ${isBusy && htm`<p class="soft" role="status">Running …</p>`}
     ${
     problem && htm`<p class="critical" role="alert">${problem.message}</p>
@@ -122,14 +154,17 @@ function Results({ query, run, ...rest }) {
 
 export function Query({ place: { query }, who, isAdmin, overview, say }) {
   const [runCount, setRunCount] = useState(0);
-  const rerun = () => setRunCount((count) => count + 1);
+  const rerun = () => {
+    warnings.forgetReads();
+    setRunCount((count) => count + 1);
+  };
   const path = resultPathOf(query);
   const run = (draft) => {
     if (query.run && resultPathOf(draft) === path) rerun();
     go("query", "", { ...draft, run: "1" });
   };
   return htm`
-    <${Headline} title="Query">Filter, sort and group JSON and Deno KV values by their fields.<//>
+    <${Headline} title="Query">Filter, sort, group and total JSON and Deno KV values by their fields.<//>
     <div class="stack">
       <${QueryForm} query=${query} run=${run} />
       ${

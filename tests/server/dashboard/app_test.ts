@@ -291,7 +291,7 @@ async function visitWithRights({ page: first, put }: Visit): Promise<void> {
   await page.keyboard.type("gk");
   await page.getByText("Filtered by token permissions").waitFor();
   deepEqual(await page.locator(".tree .name").allTextContents(), ["news/", "shop/"]);
-  deepEqual(await page.locator(".rail nav a").count(), 6);
+  deepEqual(await page.locator(".rail nav a").count(), 7);
   deepEqual([await mayDelete("shop/a"), await mayDelete("news/a")], [true, false]);
   equal(await page.locator(".read-only").count(), 0);
   await page.evaluate('location.hash = "#/keys/other/a"');
