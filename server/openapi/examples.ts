@@ -667,6 +667,31 @@ export const examples: Readonly<Record<string, Example>> = {
       contended: [{ key: "visits", shard: 1, failedChecksPerSecond: 8.2, lockWaitsPerSecond: 0 }],
     },
   },
+  getRequests: {
+    url: "/v1/admin/requests",
+    response: {
+      failures: [{
+        operation: "putKey",
+        status: 503,
+        code: "no_leader",
+        count: 12,
+        lastAt: "2026-12-27T11:43:08.120Z",
+        nodes: ["node1"],
+      }],
+      slow: [{
+        time: "2026-12-27T11:43:09.502Z",
+        node: "node1",
+        requestId: "5f1c09a7be32-4k",
+        method: "PUT",
+        path: "/v1/kv/greeting",
+        status: 200,
+        durationMs: 1382.4,
+        token: "shop",
+      }],
+      slowRequestMs: 1000,
+      missingNodes: [],
+    },
+  },
   getOverview: {
     url: "/v1/overview",
     response: {
@@ -727,6 +752,9 @@ export const examples: Readonly<Record<string, Example>> = {
         putsPerSecond: [40, 0],
         getP99Ms: [1.2, 1.4],
         putP99Ms: [4.8, null],
+        serverErrors: [0, 12],
+        rejections: [0, 0],
+        clientErrors: [1, 0],
       },
     },
   },
