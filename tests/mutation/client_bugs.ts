@@ -130,8 +130,8 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "a range read in a transaction does not validate the earlier reads",
     file: "client/read_set.ts",
-    find: "if (this.#checks.size > 1) await",
-    replace: "if (false) await",
+    find: "if (this.#checks.size === 1) return",
+    replace: "if (true) return",
     tests: ["tests/client/transaction_ranges_test.ts"],
   },
   {
