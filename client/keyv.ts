@@ -18,6 +18,7 @@ export interface KeyvStore {
   getMany(keys: readonly string[]): Promise<unknown[]>;
   set(key: string, value: unknown, ttl?: number): Promise<boolean>;
   delete(key: string): Promise<boolean>;
+  /** Keyv 5 gets whether all keys existed. Keyv 6 gets an array instead, with one result for each key. */
   deleteMany(keys: readonly string[]): Promise<boolean>;
   has(key: string): Promise<boolean>;
   clear(): Promise<void>;
@@ -44,6 +45,7 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
   const earlier = new Set<string | undefined>();
   let hasSubscriber = false;
   let isAttached = false;
+  let isKeyv6 = false;
   const rangeOf = (namespace?: string) => ({
     prefix: namespace ? `${prefix}${namespace}:` : prefix,
   });
@@ -81,7 +83,10 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
       if (marker !== undefined) await db.delete(marker);
       return await db.delete(prefix + key);
     },
-    deleteMany: async (keys) => (await Promise.all(keys.map(store.delete))).every(Boolean),
+    async deleteMany(keys) {
+      const results = await Promise.all(keys.map(store.delete));
+      return isKeyv6 ? results as never : results.every(Boolean);
+    },
     has: async (key) => await store.get(key) !== undefined,
     async clear() {
       if ([...earlier].some((namespace) => namespace !== current)) {
@@ -119,5 +124,6 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
       }
     },
   };
-  return store;
+  // Only Keyv 6 reads this property, when it is given the store.
+  return Object.defineProperty(store, "capabilities", { get: () => void (isKeyv6 = true) });
 }

@@ -99,3 +99,14 @@ Deno.test("without a namespace, clear() also deletes the keys of earlier release
   await new Keyv({ store: keyvStore(db), namespace: undefined, useKeyPrefix: false }).clear();
   deepEqual((await db.list({ prefix: "" }).toArray()).map(({ key }) => key), ["other"]);
 });
+
+Deno.test("deleteMany() gives Keyv 5 one result, and Keyv 6 one for each key", async () => {
+  const { default: Keyv6 } = await importPackage("keyv@6.2.0");
+  for (const [Class, expected] of [[Keyv, false], [Keyv6, [true, false]]]) {
+    await using db = connect("http://test", { fetch: memory() });
+    const keyv = new Class({ store: keyvStore(db), namespace: "a" });
+    await keyv.set("present", 1);
+    deepEqual(await keyv.deleteMany(["present", "absent"]), expected);
+    equal(await keyv.get("present"), undefined);
+  }
+});
