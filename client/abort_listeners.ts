@@ -4,7 +4,12 @@
  * @module
  */
 
-const listenersBySignal = new WeakMap<AbortSignal, Set<(reason: unknown) => void>>();
+interface Registration {
+  readonly listeners: Set<(reason: unknown) => void>;
+  readonly dispatch: () => void;
+}
+
+const registrations = new WeakMap<AbortSignal, Registration>();
 
 /** Calls a listener when a signal aborts, or at once if it has. Returns a function that removes the listener. */
 export function onAbort(
@@ -12,12 +17,28 @@ export function onAbort(
   listener: (reason: unknown) => void,
 ): () => void {
   if (signal?.aborted) listener(signal.reason);
-  if (!signal || signal.aborted) return () => {};
-  const listeners = listenersBySignal.get(signal) ?? new Set();
-  if (!listenersBySignal.has(signal)) {
-    listenersBySignal.set(signal, listeners);
-    signal.addEventListener("abort", () => listeners.forEach((one) => one(signal.reason)));
-  }
-  listeners.add(listener);
-  return () => void listeners.delete(listener);
+  else if (signal) addAbortListener(signal, listener);
+  return () => signal && removeAbortListener(signal, listener);
+}
+
+/** As `addEventListener`. Listeners are called in the order in which they were added. */
+export function addAbortListener(signal: AbortSignal, listener: (reason: unknown) => void): void {
+  const known = registrations.get(signal);
+  if (known) return void known.listeners.add(listener);
+  const listeners = new Set([listener]);
+  const dispatch = () => listeners.forEach((one) => one(signal.reason));
+  registrations.set(signal, { listeners, dispatch });
+  signal.addEventListener("abort", dispatch);
+}
+
+/** As `removeEventListener`. */
+export function removeAbortListener(
+  signal: AbortSignal,
+  listener: (reason: unknown) => void,
+): void {
+  const known = registrations.get(signal);
+  if (!known?.listeners.delete(listener) || known.listeners.size > 0) return;
+  // A listener keeps a signal from `AbortSignal.timeout()` or `any()` in memory.
+  registrations.delete(signal);
+  signal.removeEventListener("abort", known.dispatch);
 }

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import { batchPath } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isConflict, isFinal, refusal } from "./errors.ts";
@@ -214,12 +215,12 @@ function lingering(signal?: AbortSignal): { readonly signal: AbortSignal; clear(
   const controller = new AbortController();
   let timer: Timer | undefined;
   const start = () => timer = host.setTimeout(() => controller.abort(), lingerMs);
-  signal?.addEventListener("abort", start);
+  if (signal) addAbortListener(signal, start);
   return {
     signal: controller.signal,
     clear() {
       host.clearTimeout(timer);
-      signal?.removeEventListener("abort", start);
+      if (signal) removeAbortListener(signal, start);
     },
   };
 }

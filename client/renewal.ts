@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { addAbortListener } from "./abort_listeners.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, isFinal } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
@@ -96,7 +97,7 @@ export class Renewal implements Holding {
     if (known) return known;
     const all = new Set<Renewal>();
     const { signal } = connection.closing;
-    signal.addEventListener("abort", () => all.forEach((one) => one.lose(signal.reason)));
+    addAbortListener(signal, () => all.forEach((one) => one.lose(signal.reason)));
     running.set(connection, all);
     return all;
   }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import { AnkyloError } from "./errors.ts";
 import { host } from "./host.ts";
 import type { Duration } from "./types.ts";
@@ -57,13 +58,13 @@ export function alarm(delayMs: number, ...others: (AbortSignal | undefined)[]): 
   // A timer cannot wait for longer.
   const timer = delayMs < 2 ** 31 ? host.setTimeout(ring, Math.max(0, delayMs)) : undefined;
   for (const other of others) {
-    other?.addEventListener("abort", ring);
+    if (other) addAbortListener(other, ring);
     if (other?.aborted) ring();
   }
   return Object.assign(controller, {
     clear() {
       host.clearTimeout(timer);
-      for (const other of others) other?.removeEventListener("abort", ring);
+      for (const other of others) if (other) removeAbortListener(other, ring);
     },
   });
 }
