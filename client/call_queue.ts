@@ -3,12 +3,15 @@
  *
  * @module
  */
+import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
 import type { Routes } from "./routing.ts";
+import { isTypedPatch, patchJsonOf } from "./schema_patches.ts";
+import { jsonOf } from "./schema_writes.ts";
 import { now } from "./time.ts";
-import { jsonOf, nameOf, type Operation, type Shown, uncheckedJsonOf } from "./wire.ts";
+import { nameOf, type Operation, type Shown, uncheckedJsonOf } from "./wire.ts";
 
 export const batchPath = "/v1/batch";
 /** Batches in flight to one node. */
@@ -101,11 +104,13 @@ export class CallQueue {
         resolve,
         reject,
       };
+      // The read that a typed patch needs must enter the queue first.
+      const encoding = call.json ? undefined : this.#encode(operation, options);
       this.#waiting.push(call);
       giveUp = () => reject(signal?.reason);
-      signal?.addEventListener("abort", giveUp);
-      if (call.json) return this.#plan();
-      jsonOf(operation, this.#connection.json).then((json) => {
+      if (signal) addAbortListener(signal, giveUp);
+      if (!encoding) return this.#plan();
+      encoding.then((json) => {
         call.json = json;
         this.#plan();
       }, (error) => {
@@ -114,12 +119,23 @@ export class CallQueue {
         this.#plan();
       });
     });
-    return signal ? result.finally(() => signal.removeEventListener("abort", giveUp)) : result;
+    return signal ? result.finally(() => removeAbortListener(signal, giveUp)) : result;
   }
 
   /** True if no call waits or is on the way. */
   get isIdle(): boolean {
     return this.#waiting.length + this.#busy.size === 0;
+  }
+
+  /** Returns an operation as JSON, once its key's schema has been applied. */
+  #encode(operation: Operation, options: Timed): Promise<string> {
+    const connection = this.#connection;
+    if (!isTypedPatch(operation)) return jsonOf(operation, connection);
+    const read = async () => {
+      const found = await this.add({ op: "get", key: nameOf(operation.key) }, options);
+      return found.status === 200 ? found : undefined;
+    };
+    return patchJsonOf(operation, { connection, read });
   }
 
   /** Sends what waits once this turn's calls are all there. */

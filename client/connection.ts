@@ -21,7 +21,8 @@ import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
 import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
-import { warn, warningsOf } from "./warnings.ts";
+import { WarningReporter } from "./warning_reporter.ts";
+import { warningsOf } from "./warnings.ts";
 
 /** Options with the time at which a call ends, and a limit for its attempts that doubles whenever one reaches it. */
 export type Timed = Call & { readonly endsAt?: number; readonly attemptMsMax?: number };
@@ -88,6 +89,7 @@ export class Connection {
   callCount = 0;
   /** Reads and writes values without rounding them silently. */
   readonly json: JsonCodec;
+  readonly warnings: WarningReporter;
   readonly #options: ConnectOptions;
   readonly #urls: readonly string[];
   /** Number of failures: each moves on to the next URL. */
@@ -95,14 +97,13 @@ export class Connection {
   /** Beginning of the idempotency keys. */
   readonly #name = host.randomWords(4).join("-");
   #writeCount = 0;
-  /** Codes of the warnings that were reported. */
-  readonly #warned = new Set<string>();
   /** The node that has sent each stream. */
   readonly #senders = new WeakMap<Response, string>();
   /** Undefined with a single URL: there is no other node to turn to. */
   readonly #liveness: Liveness | undefined;
 
-  constructor(given: readonly string[], options: ConnectOptions) {
+  /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
+  constructor(given: readonly string[], options: ConnectOptions, reportsEveryWarning = false) {
     const urls = given.map((url) =>
       /^([\w.-]+|\[.+\]):\d+(\/|$)/.test(url) ? `http://${url}` : url
     );
@@ -115,6 +116,7 @@ export class Connection {
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
     this.#options = options;
     this.json = new JsonCodec(options.bigint);
+    this.warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
     this.session = options.session ?? noSession;
     this.routing = new Routing(this.#urls, options, this.closing.signal);
     this.#liveness = urls.length > 1
@@ -157,16 +159,6 @@ export class Connection {
     return this.#liveness?.watch(this.#senders.get(stream) ?? "", streamLimits, onSilent);
   }
 
-  #report(header: string): void {
-    const { onWarning = ({ code, message }) => warn(code ? `${code}: ${message}` : message) } =
-      this.#options;
-    for (const warning of warningsOf(header).filter(({ code }) => !this.#warned.has(code))) {
-      this.#warned.add(warning.code);
-      // An error in the callback must not cause a retry.
-      queueMicrotask(() => onWarning(warning));
-    }
-  }
-
   /** Sends a request to node after node, until one answers or the time is over. */
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
@@ -191,6 +183,7 @@ export class Connection {
     let retryAfterMs: number | undefined;
     let shedRoundCount = 0;
     let silentCount = 0;
+    let reported: string | undefined;
     for (let tryCount = 0;; tryCount++) {
       this.closing.signal.throwIfAborted();
       const url = request.url || (!tryCount && leader) || this.#nextUrl;
@@ -226,7 +219,10 @@ export class Connection {
         // An error in it is the program's, and no reason for another try.
         if (options.onCut && answer.headers.has("ankylo-cut")) queueMicrotask(options.onCut);
         const warnings = answer.headers.get("ankylo-warning");
-        if (warnings) this.#report(warnings);
+        if (warnings && warnings !== reported) {
+          reported = warnings;
+          this.warnings.report(...warningsOf(warnings));
+        }
         if (answer.ok) {
           return read ? await read(answer, doubt) : await this.json.read<Answer>(answer);
         }

@@ -151,7 +151,7 @@ class MemoryStore {
       .find((name) => name in query);
     if (parameter !== undefined) {
       const detail =
-        `The in-memory client does not support ${parameter}: test queries with openServer()`;
+        `The in-memory client does not support ${parameter}: test queries with startTestServer() or openServer()`;
       throw refusal(400, "invalid_request", detail, { parameter });
     }
     const rest = this.#rests.get(String(query.cursor));
@@ -351,7 +351,10 @@ class MemoryStore {
   }
 
   #watch(query: Fields, signal: AbortSignal): Response {
-    const missed = query.from === undefined ? [] : this.#log.since(versionAt(query.from));
+    const from = query.from ?? query.at;
+    const missed = from === undefined ? [] : this.#log.since(versionAt(from));
+    const at = query.at === undefined ? undefined : versionAt(query.at);
+    const state = at === undefined ? this.#values : this.#log.valuesAt(at);
     const encoder = new TextEncoder();
     let stop = () => {};
     const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
@@ -383,10 +386,10 @@ class MemoryStore {
         this.#plan();
       };
       if (query.initial !== undefined) {
-        for (const key of keysIn(this.#values, query)) {
-          send("set", { key, ...this.#values.get(key) });
-        }
-      } else missed.forEach(tell);
+        for (const key of keysIn(state, query)) send("set", { key, ...state.get(key) });
+        if (at !== undefined) send("progress", { versionstamp: at }, at);
+      }
+      missed.forEach(tell);
       this.#watches.add(tell);
       progress();
       this.#plan();

@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { jsonOf } from "./schema_writes.ts";
+import { parse } from "./schemas.ts";
 import type { CallQueue } from "./call_queue.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
@@ -21,7 +23,7 @@ import type {
   Taking,
 } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
-import { jsonOf, nameOf, type Operation, parse } from "./wire.ts";
+import { nameOf, type Operation } from "./wire.ts";
 
 type Named = { readonly id: string } | string;
 
@@ -69,7 +71,7 @@ export function queueOf(
   const add = (method: string, value: unknown, options: Enqueuing & Call = {}) =>
     during([method, ...enqueueOptions], options, () => {
       const operation = operationOf(key, value, { defaults, options });
-      return requests.add(jsonOf(operation, connection.json), options);
+      return requests.add(jsonOf(operation, connection), options);
     });
   const queue: Queue = {
     name,

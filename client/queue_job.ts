@@ -17,7 +17,7 @@ import { deliveries, Delivery, type DeliveryObserver } from "./queue_delivery.ts
 import { elapsedMs, type Instant, instant, Renewal } from "./renewal.ts";
 import { now, sleep } from "./time.ts";
 import type { Duration, Job, Key, LeasedItem, Releasing } from "./types.ts";
-import { parse } from "./wire.ts";
+import { parse } from "./schemas.ts";
 
 /** What the jobs of one worker share. */
 export interface JobContext {

@@ -5,6 +5,7 @@
  */
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { skipInvalid } from "./schemas.ts";
 import { now } from "./time.ts";
 import type {
   Call,
@@ -38,6 +39,7 @@ export const listOptions = [
   "order",
   "select",
   "keysOnly",
+  "onInvalid",
 ];
 /** The options that choose the version to read. */
 export const versionOptions = ["at", "maxStaleness"];
@@ -232,15 +234,21 @@ export async function* childrenOf(
 export function entriesOf(
   pages: AsyncIterable<Pick<RangeAnswer, "entries">> | readonly RangeAnswer[],
   range: Range,
-  { select, keysOnly }: Selecting,
+  { select, keysOnly, onInvalid }: Selecting,
 ): Entries<never> {
   return collectable(async function* () {
     const named = select || keysOnly ? {} : range;
     for await (const { entries } of pages) {
       for (const found of entries) {
-        if (found.key) {
-          yield await entryOf(named, keysOnly ? withoutValue(found) : found) as Entry<never>;
+        if (!found.key) continue;
+        let entry;
+        try {
+          entry = await entryOf(named, keysOnly ? withoutValue(found) : found);
+        } catch (error) {
+          skipInvalid(error, onInvalid);
+          continue;
         }
+        yield entry as Entry<never>;
       }
     }
   }());

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { AnkyloError } from "./errors.ts";
 
 /** A duration such as `30s`, `1.5h` or `1h30m`. */
 export type Duration = `${"" | `${number}${"w" | "d" | "h" | "m"}`}${number}${
@@ -27,7 +28,12 @@ export interface StandardSchemaV1<Input = unknown, Output = Input> {
 /** Result of a schema: a value, or the reasons why there is none. */
 export type SchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly { readonly message: string }[] };
+  | {
+    readonly issues: readonly {
+      readonly message: string;
+      readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+    }[];
+  };
 
 /** A key whose value has a schema. */
 export interface KeyOf<Schema extends StandardSchemaV1> {
@@ -174,6 +180,8 @@ export interface Listing extends Filtering {
   readonly after?: string;
   /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. */
   readonly order?: readonly string[];
+  /** Receives the error for each value that fails the schema, which is then skipped. It counts towards `limit`. */
+  readonly onInvalid?: (error: AnkyloError) => void;
 }
 
 /** A way to run a query, with the entries that it should examine and their cost. */
@@ -211,7 +219,12 @@ export interface Entry<Stored = unknown> {
  * Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. If a write came over a
  * link, `cluster` names where it was made.
  */
-export type Change<Stored = unknown> =
+export type Change<Stored = unknown> = ChangeEvent<Stored> & {
+  /** Pass it as `from` to resume after this change. Unlike `version`, it also works within a commit. */
+  readonly cursor: string;
+};
+
+type ChangeEvent<Stored> =
   | (
     & { readonly type: "set"; readonly cluster?: string; readonly prev?: Entry<Stored> | null }
     & Entry<Stored>
@@ -232,7 +245,7 @@ export type Change<Stored = unknown> =
 
 /** Options of `watch`. */
 export interface Watching extends Call {
-  /** Starts after this version or time instead of now. */
+  /** Starts after a change's `cursor`, a version or a time, instead of now. */
   readonly from?: Moment;
   /** Starts with a `set` for each existing key. */
   readonly initial?: boolean;
@@ -241,6 +254,8 @@ export interface Watching extends Call {
   /** Adds the previous entry, or null, to each change. */
   readonly prev?: boolean;
   readonly conflicts?: boolean;
+  /** Receives the error for each value that fails the schema. The change, or only its `prev`, is then omitted. */
+  readonly onInvalid?: (error: AnkyloError) => void;
 }
 
 /** A version in the history of a key. */
@@ -335,6 +350,8 @@ export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDispos
   readonly heardAt: Date;
   /** Set once it follows no more, because its token has ended. The values stay as they were. */
   readonly error?: Error;
+  /** Stops following changes, as disposing of the mirror does. */
+  close(): Promise<void>;
 }
 
 /** What a check is about, and what it requires. */
@@ -648,9 +665,11 @@ export interface Client extends AsyncDisposable {
   ): Promise<T>;
   /** Highest version that this client has seen, for `connect` in another place. */
   readonly session: string;
+  /** Waits for the calls under way and closes the client, as disposing of it does. */
+  close(): Promise<void>;
 }
 
-/** A likely mistake that the server has noticed. It does not change the result. */
+/** A likely mistake that the server or the client has noticed. It does not change the result. */
 export interface Warning {
   readonly code: string;
   readonly message: string;
@@ -668,7 +687,7 @@ export interface ConnectOptions {
   readonly bigint?: boolean;
   /** Set to false to use only the given URLs, in order, instead of the leader of each key. */
   readonly routing?: boolean;
-  /** Receives the warnings of the first response with each code; `console.warn` by default. */
+  /** Receives every warning. By default, `console.warn` prints each different one once. */
   readonly onWarning?: (warning: Warning) => void;
   /** Sends the requests: `memory()` in tests. */
   readonly fetch?: typeof fetch;

@@ -7,9 +7,11 @@ import type { Connection } from "./connection.ts";
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
 import { host } from "./host.ts";
 import type { SilenceWatch } from "./liveness.ts";
+import { skipInvalid } from "./schemas.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "./types.ts";
 import { checkOptions, checkRange } from "./warnings.ts";
+import { watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
 import { entryOf, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
@@ -19,6 +21,7 @@ interface WatchEvent extends Shown {
   readonly prev?: Shown | null;
   /** A drop has it in place of a key. */
   readonly prefix: string;
+  readonly cursor: string;
 }
 
 /** Changes of one commit, if any; or all entries, for a mirror that begins anew. */
@@ -35,31 +38,39 @@ export async function* changesOf(
   options: Watching = {},
 ): AsyncGenerator<Change<never>> {
   refuseWhere(range, options);
-  checkOptions("watch", options, ["from", "initial", "onReady", "prev", "conflicts"]);
+  checkOptions("watch", options, ["from", "initial", "onReady", "prev", "conflicts", "onInvalid"]);
   if (options.initial && options.from !== undefined) {
     throw new AnkyloError("invalid", "Cannot use from with initial");
   }
   const from = options.initial ? null : momentOf(options.from);
   for await (const { changes, isWhole, version } of follow(connection, range, options, from)) {
     for (const change of changes) {
-      const { type, key, prefix, versionstamp, cluster, prev } = change;
-      const more = {
-        ...cluster && { cluster },
-        ...prev !== undefined &&
-          { prev: prev && await entryOf(range, { ...prev, key }) as Entry<never> },
-      };
-      if (type === "set") yield { type, ...await entryOf(range, change) as Entry<never>, ...more };
-      else if (type === "drop") yield { type, prefix, version: versionstamp };
-      else yield { type, key, version: versionstamp, ...more };
+      const { type, key, prefix, versionstamp, cluster, cursor } = change;
+      let prev: Entry<never> | null | undefined;
+      let entry: Entry<never> | undefined;
+      try {
+        prev = change.prev && await entryOf(range, { ...change.prev, key }) as Entry<never>;
+      } catch (error) {
+        skipInvalid(error, options.onInvalid);
+      }
+      try {
+        if (type === "set") entry = await entryOf(range, change) as Entry<never>;
+      } catch (error) {
+        skipInvalid(error, options.onInvalid);
+      }
+      const more = { ...cluster && { cluster }, ...prev !== undefined && { prev }, cursor };
+      if (type === "drop") yield { type, prefix, version: versionstamp, cursor };
+      else if (type !== "set") yield { type, key, version: versionstamp, ...more };
+      else if (entry) yield { type, ...entry, ...more };
     }
-    if (isWhole && options.initial) options.onReady?.(version);
+    if (isWhole) options.onReady?.(version);
   }
 }
 
 /**
  * Follows the changes of a range from node to node, until the client is closed.
  *
- * @param from Version to begin after; null for all entries first. Without `options.initial`, it also sends them
+ * @param from Version or cursor to begin after; null for all entries first. Without `options.initial`, it also sends them
  * again where too much was missed.
  */
 async function* follow(
@@ -71,14 +82,19 @@ async function* follow(
   checkRange(range);
   const ending = alarm(Infinity, connection.closing.signal, options.signal);
   const { signal } = ending;
+  const after = watchPositionOf(from ?? undefined);
   let version = from;
   let isOpen = false;
   try {
     for (;;) {
       let answer: Response | undefined;
       try {
-        let isWhole = version === null;
-        const start = isWhole ? { initial: true } : { from: version };
+        const start = after && version === from
+          ? watchStartOf(after)
+          : version === null
+          ? { initial: true }
+          : { from: version };
+        let isWhole = start.initial === true;
         const stream = answer = await connection.send<Response>({
           path: pathOf("/v1/watch", {
             ...range,
@@ -92,9 +108,13 @@ async function* follow(
         isOpen = true;
         const watchSender = (end: () => void) => connection.watchSender(stream, end);
         for await (const { id, events } of commitsOf(stream, signal, watchSender)) {
-          const changes = events.map((
-            { type, data },
-          ) => ({ ...connection.json.parse<object>(data), type } as News["changes"][number]))
+          const changes = withCursors({ id, events }, { isInitial: isWhole, after }).map((
+            { type, data, cursor },
+          ) => ({
+            ...connection.json.parse<object>(data),
+            type,
+            cursor,
+          } as News["changes"][number]))
             .filter((
               { key, prefix },
             ) => key ?? prefix);
@@ -194,12 +214,20 @@ export async function mirrorOf<R extends Range>(
     signal: ending.signal,
   }, null);
   const values = new Map<string, Value<R>>();
+  const warnOfOmission = ({ message }: Error): undefined => {
+    connection.warnings.report({
+      code: "schema_mismatch",
+      message: `${message}; a mirror omits it`,
+    });
+  };
   const next = async () => {
     const { done, value } = await news.next();
     if (done) return false;
     // A value that its schema refuses is none: the others must not wait for it.
     const entries = await Promise.all(
-      value.changes.map((change) => entryOf(range, change).catch(() => undefined)),
+      value.changes.map((change) =>
+        change.type === "set" ? entryOf(range, change).catch(warnOfOmission) : undefined
+      ),
     );
     if (value.isWhole) values.clear();
     value.changes.forEach(({ type, key, prefix }, at) => {
@@ -217,14 +245,16 @@ export async function mirrorOf<R extends Range>(
     mirror.heardAt = new Date();
     return true;
   };
+  const close = async () => {
+    ending.abort();
+    ending.clear();
+    await running;
+  };
   const mirror = Object.assign(values, {
     heardAt: new Date(),
     error: undefined as Error | undefined,
-    async [Symbol.asyncDispose]() {
-      ending.abort();
-      ending.clear();
-      await running;
-    },
+    close,
+    [Symbol.asyncDispose]: close,
   });
   await next();
   const run = async () => {

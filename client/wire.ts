@@ -1,11 +1,12 @@
 /**
- * Keys, values and queries in the form of the HTTP API. Schemas check values in both directions.
+ * Keys, values and queries in the form of the HTTP API.
  *
  * @module
  */
 import { AnkyloError, type ShownProblem } from "./errors.ts";
 import type { Entry, Key, KeyOf, Moment, Range, StandardSchemaV1, Value } from "./types.ts";
-import { JsonCodec } from "./numbers.ts";
+import type { JsonCodec } from "./numbers.ts";
+import { parse } from "./schemas.ts";
 
 /** An entry, the result of an operation, an event or a problem, as the server writes it. */
 export interface Shown extends ShownProblem {
@@ -30,18 +31,6 @@ export interface Operation {
 
 const valueOps = ["set", "merge", "patch", "append", "enqueue"];
 
-/** Returns an operation as JSON, once its schema has let the value pass. */
-export async function jsonOf(
-  operation: Operation,
-  codec: JsonCodec = new JsonCodec(),
-): Promise<string> {
-  const json = uncheckedJsonOf(operation, codec);
-  if (operation.op === "set" || operation.op === "enqueue") {
-    await parse(operation.key, operation.given);
-  }
-  return json;
-}
-
 /** Returns an operation as JSON without consulting its schema. */
 export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string {
   const { op, key, given } = operation;
@@ -62,7 +51,7 @@ export async function entryOf<K extends Key | Range>(
   const { key, versionstamp, expiresAt, lease } = found;
   return {
     key,
-    value: await parse(named, valueOf(found)) as Value<K>,
+    value: await parse(named, valueOf(found), key) as Value<K>,
     version: versionstamp,
     expiresAt: expiresAt === null ? null : new Date(expiresAt),
     ...lease && { lease },
@@ -139,16 +128,6 @@ export function conditionHeaders(ifVersion: string | null | undefined): Record<s
 
 export function nameOf(key: Key): string {
   return (key as Partial<KeyOf<StandardSchemaV1>>).key ?? key as string;
-}
-
-/** Returns what a schema makes of a value; without one, the value. */
-export async function parse(named: unknown, value: unknown): Promise<unknown> {
-  const { schema } = named as { readonly schema?: StandardSchemaV1 };
-  if (!schema) return value;
-  const result = await schema["~standard"].validate(value);
-  if (!result.issues) return result.value;
-  const { issues } = result;
-  throw new AnkyloError("invalid", issues[0].message, { code: "schema", issues });
 }
 
 /** Returns the value that an answer shows. */

@@ -15,7 +15,7 @@ Deno.test("A client watches, lists and decides conflicts", () =>
     for await (const change of db.watch({ prefix: "k" }, { from, conflicts: true })) {
       if (changes.push(change) === 2) break;
     }
-    deepEqual(changes, [
+    deepEqual(changes.map(({ cursor: _, ...change }) => change), [
       { type: "set", key: "k", value: "theirs", version, expiresAt: null, cluster: "west" },
       { type: "conflict", key: "k", version },
     ]);

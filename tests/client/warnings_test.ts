@@ -88,7 +88,7 @@ Deno.test("a warning names the likely option, and known or undefined options cau
   throws(() => db.atomic().delete("k").set("k", 1, { where: ["a"] } as never), { code: "invalid" });
 });
 
-Deno.test("the client reports each kind of the server's warnings once", async () => {
+Deno.test("the client passes every warning of the server to onWarning", async () => {
   const { app } = harness();
   const warnings: Warning[] = [];
   await using db = connect("http://127.0.0.1", {
@@ -98,7 +98,7 @@ Deno.test("the client reports each kind of the server's warnings once", async ()
   await db.count({}, { where: [["s", "=", "'CA'"]] });
   equal(warnings.length, 0);
   for (const condition of ["s='CA'", "s<>CA"]) await db.count({}, { where: [condition] });
-  deepEqual(warnings.map(({ code }) => code), ["sql_condition"]);
+  deepEqual(warnings.map(({ code }) => code), ["sql_condition", "sql_condition"]);
 });
 
 Deno.test("an option inside a range gets one warning", async () => {
@@ -126,4 +126,33 @@ Deno.test("the delete of a builder works as a callback, without a warning", asyn
   keys.slice(2).forEach(atomic.delete);
   await atomic.commit();
   deepEqual([await db.count({}), output.lines], [0, []]);
+});
+
+Deno.test("every kind of call reports its warnings, and the console shows each text once", async () => {
+  using output = captured();
+  const inner = memory();
+  let message = "";
+  await using db = connect("http://test", {
+    async fetch(url, init) {
+      const response = await inner(url, init);
+      if (!`${url}`.includes("shards")) response.headers.set("ankylo-warning", `odd: ${message}`);
+      return response;
+    },
+  });
+  const calls: Record<string, () => Promise<unknown>> = {
+    batch: () => Promise.all([db.set("a", 1), db.set("b", 1)]),
+    commit: () => db.atomic().set("a", 2).commit(),
+    failure: () => db.atomic().check("a", null).commit().catch(() => {}),
+    transaction: () => db.transaction(async (tx) => void tx.set("b", await tx.get("a"))),
+    list: () => db.list({}).toArray(),
+    enqueue: () => db.queue("jobs").add(1),
+    async watch() {
+      for await (const _ of db.watch({}, { initial: true })) break;
+    },
+  };
+  for (message in calls) await calls[message]();
+  deepEqual(output.lines, Object.keys(calls).map((name) => `ankylo: odd: ${name}`));
+  for (message of "abcdefghijklmnopqrstuvwxyz") await db.get("a");
+  equal(output.lines.length, 20);
+  match(output.lines[19], /further warnings with this code are not printed/);
 });

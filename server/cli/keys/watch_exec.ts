@@ -18,7 +18,10 @@ import { withInheritedHangUp } from "../support/hang_up.ts";
 export async function runForEvent(
   io: CliIo,
   [program, ...args]: readonly string[],
-  { event, signal }: { readonly event: Commit["events"][number]; readonly signal: AbortSignal },
+  { event, signal }: {
+    readonly event: Commit["events"][number] & { readonly cursor: string };
+    readonly signal: AbortSignal;
+  },
 ): Promise<void> {
   const entry = JSON.parse(event.data);
   const keyBase64 = entryKey({
@@ -32,6 +35,7 @@ export async function runForEvent(
     ANKYLO_WATCH_KEY: key.includes("\0") ? `base64:${keyBase64}` : key,
     ANKYLO_WATCH_KEY_BASE64: keyBase64,
     ANKYLO_WATCH_VERSIONSTAMP: entry.versionstamp,
+    ANKYLO_WATCH_CURSOR: event.cursor,
     ANKYLO_WATCH_CONTENT_TYPE: entry.contentType ?? "",
   };
   const child = spawn(program, { args, env, signal, cwd: givenPath(io, "."), stdin: "piped" });

@@ -4,7 +4,15 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { AnkyloError, type Commit, commitsOf, SilenceError } from "../../../client/mod.ts";
+import {
+  AnkyloError,
+  type Commit,
+  commitsOf,
+  SilenceError,
+  watchPositionOf,
+  watchStartOf,
+  withCursors,
+} from "../../../client/mod.ts";
 import { type Clock, SystemClock } from "../../../storage/env/mod.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
 import { backoffMs, retryAfterOf } from "../support/backoff.ts";
@@ -60,7 +68,11 @@ export function addWatch(program: Command, io: CliIo): void {
     .addOption(new Option("--prefix <prefix>", "only keys with this prefix").conflicts("key"))
     .option("--key <key>", "same as the key argument")
     .option("--key-base64", "the key or prefix is base64-encoded")
-    .option("--from <version>", "start after this versionstamp or time, such as 14:05", moment)
+    .option(
+      "--from <version>",
+      "start after this cursor, versionstamp or time, such as 14:05",
+      (text: string) => watchPositionOf(text) === undefined ? moment(text) : text,
+    )
     .addOption(new Option("--initial", "print the current values first").conflicts("from"))
     .option("--prev", "include the previous value")
     .option("--conflicts", "include conflicts with writes from linked clusters")
@@ -68,7 +80,7 @@ export function addWatch(program: Command, io: CliIo): void {
       new Option(
         "--exec [command...]",
         "run a program for each event, without a shell, and stop if it fails. It gets the value on stdin, " +
-          "and ANKYLO_WATCH_EVENT, _KEY, _KEY_BASE64, _VERSIONSTAMP and _CONTENT_TYPE",
+          "and ANKYLO_WATCH_EVENT, _KEY, _KEY_BASE64, _VERSIONSTAMP, _CURSOR and _CONTENT_TYPE",
       ).conflicts("prev"),
     )
     .option("-n, --count <n>", "exit after this many events", wholeNumber(1));
@@ -106,12 +118,17 @@ function moveArgumentsToOptions(command: Command): void {
 async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
   const named = (text: string | undefined) =>
     text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
+  const after = watchPositionOf(options.from);
+  const start: ReturnType<typeof watchStartOf> = after === undefined
+    ? { from: options.from }
+    : watchStartOf(after);
   const query = queryOf({
     prefix: named(options.prefix),
     end: tupleEnd(named(options.prefix), options),
     key: named(options.key),
     // On later connections the last id counts.
-    initial: options.initial === true ? "true" : undefined,
+    initial: options.initial === true || start.initial ? "true" : undefined,
+    at: start.at,
     prev: options.prev === true ? "true" : undefined,
     exact: options.exec === undefined ? undefined : "true",
     conflicts: options.conflicts === true ? "true" : undefined,
@@ -120,33 +137,53 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
   const stop = () => stopping.abort();
   const commits = watchedCommits(rangeClientOf(io, options), {
     path: `/v1/watch${query}`,
-    from: options.from,
+    from: start.from,
     signal: stopping.signal,
     clock: new SystemClock(),
     onCut: (reason) => io.writeError(`reconnecting: ${reason}\n`),
   });
   let left = options.count ?? Infinity;
   using _signals = onSignals(["SIGINT"], stop);
-  for await (const { events } of commits) {
-    const shown = events.slice(0, left);
-    left -= shown.length;
-    if (options.exec === undefined) {
-      await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
-    } else {
-      for (const event of shown) {
-        if (stopping.signal.aborted) return;
-        await runForEvent(io, options.exec, { event, signal: stopping.signal });
+  /** The position after the last event that was handled. */
+  let cursor = options.from;
+  try {
+    for await (const commit of commits) {
+      const events = withCursors(commit, { isInitial: isState(commit), after });
+      const shown = events.slice(0, left);
+      left -= shown.length;
+      if (options.exec === undefined) {
+        await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
+        cursor = shown.at(-1)?.cursor ?? cursor;
+      } else {
+        for (const event of shown) {
+          if (stopping.signal.aborted) return;
+          await runForEvent(io, options.exec, { event, signal: stopping.signal });
+          // An interrupted command may not have handled its event.
+          if (!stopping.signal.aborted) cursor = event.cursor;
+        }
       }
+      if (left === 0) break;
     }
-    if (left === 0) break;
+  } finally {
+    if (watchPositionOf(cursor) !== undefined && options.output !== "json") {
+      io.writeError(`note: more events belong to this version; resume with --from ${cursor}\n`);
+    }
   }
 }
 
-function lineOf({ type: kind, id, data }: Commit["events"][number], output: OutputForm): string {
+/** Returns true for the initial entries. Only the last event of a real commit has an ID. */
+function isState({ events }: Commit): boolean {
+  return events.at(-1)?.id === undefined;
+}
+
+function lineOf(
+  { type: kind, id, data, cursor }: Commit["events"][number] & { readonly cursor: string },
+  output: OutputForm,
+): string {
   if (output === "json") {
     // The data stays unparsed: its numbers may have more digits than JavaScript's.
     const lead = id === undefined ? "" : `"id":${JSON.stringify(id)},`;
-    return `{"kind":${JSON.stringify(kind)},${lead}${data.slice(1)}\n`;
+    return `{"kind":${JSON.stringify(kind)},${lead}${data.slice(1, -1)},"cursor":"${cursor}"}\n`;
   }
   const { key, keyBase64, versionstamp, prev, ...rest } = parseExactJson(data) as EventData;
   const name = shownKey({ key: key ?? rest.prefix, keyBase64: keyBase64 ?? rest.prefixBase64 });

@@ -35,6 +35,7 @@ const watchQuery = {
   key: text,
   from: moment,
   initial: flag,
+  at: moment,
   prev: flag,
   exact: flag,
   conflicts: flag,
@@ -56,6 +57,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       key: "Watch a single key instead of a range",
       from: "Start after this version or time",
       initial: "Send the current contents of the range first",
+      at: "With initial, send the contents at this version, and then the changes after it",
       prev: "Include the previous value in each event",
       conflicts: "Include conflict events",
       progress: "Interval between progress events; 5s by default",
@@ -74,7 +76,10 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       if (initial && query.from !== undefined) {
         throw unreadable({ parameter: "initial" }, "it cannot be combined with from=");
       }
-      const from = lastId ?? query.from;
+      if (!initial && query.at !== undefined) {
+        throw unreadable({ parameter: "at" }, "it requires initial; to resume a watch, use from=");
+      }
+      const from = lastId ?? query.from ?? query.at;
       if (exchange.method === "HEAD") return answer(exchange, null);
       // Who comes back with an id has the state already.
       const hasState = initial && lastId === undefined;

@@ -35,7 +35,7 @@ Deno.test("a partition is set, listed and dropped, and all who watch hear of it"
     );
     await db.set("e/last", 1);
     for await (const change of db.watch({ prefix: "e/" }, { from })) {
-      deepEqual(change, { type: "drop", prefix: "e/2026-11-01", version });
+      deepEqual(change, { type: "drop", prefix: "e/2026-11-01", version, cursor: version });
       break;
     }
     const isHeard = () => mirror.has("last") && removed.length >= 2;

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { connect } from "../../../../client/mod.ts";
 import type { ApiRequest } from "../../../../server/cli/support/server_calls.ts";
 import { CliError } from "../../../../server/cli/support/cli_error.ts";
 import { watchedCommits } from "../../../../server/cli/keys/watch_verb.ts";
@@ -60,6 +61,26 @@ Deno.test("watch follows a node from where it is told to", async () => {
       " delete a/2",
       "",
     ]);
+  });
+});
+
+Deno.test("watch resumes from a cursor within the initial entries and within a commit", async () => {
+  await withNode(async (run, { url }) => {
+    const db = connect(url, { timeout: "2m" });
+    const write = (value: number) => db.atomic().set("a/1", value).set("a/2", value).commit();
+    await write(1);
+    const watch = (...args: string[]) => run(["watch", "--prefix", "a/", "-n", "1", ...args]);
+    const first = await watch("--initial");
+    await write(2);
+    await db.close();
+    let [, cursor] = /resume with --from (\S+)/.exec(first.stderr) ?? [];
+    const seen = [];
+    for (let count = 0; count < 3; count++) {
+      const event = JSON.parse((await watch("--from", cursor, "-o", "json")).stdout);
+      seen.push(`${event.key}=${event.value}`);
+      cursor = event.cursor;
+    }
+    deepEqual(seen, ["a/2=1", "a/1=2", "a/2=2"]);
   });
 });
 

@@ -175,6 +175,7 @@ Deno.test("initial is for those who have seen nothing", async () => {
   const listener = await watching(h, "?initial=true", { "last-event-id": first });
   deepEqual((await listener.next())?.id, second);
   await problem(await h.send("GET", `/v1/watch?initial&from=${first}`), 400, "invalid_request");
+  await problem(await h.send("GET", `/v1/watch?at=${first}`), 400, "invalid_request");
 });
 
 Deno.test("initial tells no old state as the present one on a node that finds no leader", async () => {
