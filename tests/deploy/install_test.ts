@@ -31,6 +31,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const cwd = await install(file);
       await useCommand(cwd);
       await embed(cwd);
+      await useTestServer(cwd);
       // Yarn 2 and later start the command with Node.
       const command = "node node_modules/ankylo/bin/ankylo";
       match(await sh(`${command} --version`, { cwd }), /\d+\.\d+\.\d+/);
@@ -96,14 +97,20 @@ async function useClient(cwd: string, name: string, connectArguments: string): P
     await db.set("greeting", "hello");
     await keyvStore(db).set("a", "b");
     console.log(await db.get("greeting"), await keyvStore(db).get("a"), await unstorageDriver(db).hasItem("c"));
-    await db[Symbol.asyncDispose]();`;
+    await db.close();`;
   Deno.writeTextFileSync(`${cwd}/app.js`, program);
   equal(await sh("node app.js", { cwd }), "hello b false\n");
 }
 
+async function useTestServer(cwd: string): Promise<void> {
+  Deno.copyFileSync(`${root}tests/deploy/test_server_program.mjs`, `${cwd}/test_server.mjs`);
+  const env = { TESTING_MODULE: "ankylo/client/testing" };
+  equal(await sh("node test_server.mjs", { cwd, env }), "passed\n");
+}
+
 async function checkCommonJsTypes(cwd: string, name: string, client: string): Promise<void> {
   const program = `export { AnkyloError } from "${name}"; export { connect } from "${client}";
-    export { memory } from "${client}/memory";`;
+    export { memory } from "${client}/memory"; export { startTestServer } from "${client}/testing";`;
   Deno.writeTextFileSync(`${cwd}/common.ts`, program);
   const flags = "--noEmit --strict --skipLibCheck --module commonjs -t es2022";
   await sh(`npx -y -p typescript@5.9.3 tsc ${flags} common.ts`, { cwd });

@@ -147,7 +147,13 @@ const modules: readonly Module[] = [
   {
     name: "client",
     files: /^client\//,
-    entryPoints: ["client/mod.ts", "client/memory.ts", "client/keyv.ts", "client/unstorage.ts"],
+    entryPoints: [
+      "client/mod.ts",
+      "client/memory.ts",
+      "client/keyv.ts",
+      "client/testing.ts",
+      "client/unstorage.ts",
+    ],
     uses: [],
   },
   {
