@@ -218,21 +218,20 @@ export interface Entry<Stored = unknown> {
 /**
  * Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. If a write came over a
  * link, `cluster` names where it was made.
+ *
+ * To resume after a change, pass its `cursor` as `from`. Unlike `version`, it also works within a commit.
  */
-export type Change<Stored = unknown> = ChangeEvent<Stored> & {
-  /** Pass it as `from` to resume after this change. Unlike `version`, it also works within a commit. */
-  readonly cursor: string;
-};
-
-type ChangeEvent<Stored> =
+export type Change<Stored = unknown> =
   | (
     & { readonly type: "set"; readonly cluster?: string; readonly prev?: Entry<Stored> | null }
+    & { readonly cursor: string }
     & Entry<Stored>
   )
   | {
     readonly type: "delete" | "expire" | "conflict";
     readonly key: string;
     readonly version: string;
+    readonly cursor: string;
     readonly cluster?: string;
     readonly prev?: Entry<Stored> | null;
   }
@@ -241,6 +240,7 @@ type ChangeEvent<Stored> =
     readonly prefix: string;
     readonly key?: undefined;
     readonly version: string;
+    readonly cursor: string;
   };
 
 /** Options of `watch`. */
