@@ -10,9 +10,10 @@ import { ackOf, enqueueOf } from "./queue.ts";
 import { addedJobsOf, type Enqueued } from "./queue_calls.ts";
 import { Delivery } from "./queue_delivery.ts";
 import { conditionsOf } from "./range.ts";
+import { CommitEncoder } from "./schema_patches.ts";
 import type { Atomic, Checked, Conditional, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
-import { entryOf, jsonOf, nameOf, type Operation, refuseWhere, type Shown } from "./wire.ts";
+import { entryOf, nameOf, type Operation, refuseWhere, type Shown } from "./wire.ts";
 import { operationOf, writeOptions } from "./writes.ts";
 
 /** A check as the HTTP API receives it. */
@@ -42,6 +43,7 @@ export class CommitRequest {
   /** The position of each acknowledgment among the mutations. */
   #acks: Map<Delivery, number> | undefined;
   #firstWritten: Key | undefined;
+  #encoder: CommitEncoder | undefined;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -53,7 +55,7 @@ export class CommitRequest {
 
   /** Adds a mutation, and returns its JSON. */
   write(operation: Operation): Promise<string> {
-    const mutation = jsonOf(operation, this.#connection.json);
+    const mutation = (this.#encoder ??= new CommitEncoder(this.#connection)).encode(operation);
     // The commit reports a failure.
     mutation.catch(() => {});
     this.#mutations.push(mutation);

@@ -39,6 +39,7 @@ import {
   type Selecting,
   versionOptions,
 } from "./range.ts";
+import { anyValue } from "./schemas.ts";
 import { pauseBefore } from "./time.ts";
 import { totalsOf } from "./totals.ts";
 import { transact } from "./transaction.ts";
@@ -131,19 +132,17 @@ export type {
   WorkOptions,
 } from "./types.ts";
 export { type Commit, commitsOf } from "./watch.ts";
+export { type WatchPosition, watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
 
 const connectOptions = ["token", "timeout", "session", "bigint", "routing", "onWarning", "fetch"];
 const filtering = ["where", "index", ...versionOptions];
 const listing = [...listOptions, ...versionOptions];
 const totaling = [...filtering, "sum", "avg", "min", "max"];
-const anyValue: StandardSchemaV1 = {
-  "~standard": { version: 1, vendor: "ankylo", validate: (value) => ({ value }) },
-};
 
 /** Connects to the nodes at some URLs: to one of them, and to the next if it does not answer. */
 export function connect(urls: string | readonly string[], options: ConnectOptions = {}): Client {
   checkOnly("connect", options, connectOptions);
-  const connection = new Connection([urls].flat(), options);
+  const connection = new Connection([urls].flat(), options, true);
   const queue = new CallQueue(connection);
   const db: Client = {
     get session() {
@@ -232,6 +231,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       checkOptions("lock", options, ["lease", "wait", "prefix", "holder", "grace"]);
       return holdLock(db, connection, { name, run, options });
     },
+    close: async () => await db[Symbol.asyncDispose](),
     async [Symbol.asyncDispose]() {
       const closed = new AnkyloError("invalid", "Cannot call a closed client");
       abortWorkers(connection, closed);

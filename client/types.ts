@@ -537,7 +537,7 @@ export interface Client extends AsyncDisposable {
   ): Promise<string>;
   /** Gives a value another time to live. Tells whether there was one. */
   touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;
-  /** Changes fields of a document and keeps its TTL. No schema checks the patch. Returns the new entry. */
+  /** Changes fields of a document and keeps its TTL. A schema checks the result first. Returns the new entry. */
   merge<K extends Key>(
     key: K,
     patch: MergePatch<Input<K>>,
