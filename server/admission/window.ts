@@ -50,6 +50,8 @@ const idleMs = 5_000;
 /** Least time without a completion after which the requests in flight count as blocked. */
 const stallMsMin = 200;
 const stallMsMax = 500;
+/** Time for which a stall explains the requests that remain in flight. It covers two default timeouts. */
+const blockedMs = 10_000;
 /** Time for which a request that came close to its deadline makes the window cautious. */
 const lateMs = 20_000;
 
@@ -77,6 +79,7 @@ export class AdmissionWindow {
   #isFailing = false;
   #previousPeakCost = Infinity;
   #progressAtMs = -Infinity;
+  #stalledAtMs = -Infinity;
   #round = newRound(-Infinity);
 
   /**
@@ -148,7 +151,7 @@ export class AdmissionWindow {
     const isPatient = this.#bounds === heavy && nowMs - this.#lateAtMs < lateMs;
     const waitMs = Math.min(isPatient ? Infinity : stallMsMax, stallMsMin + 2 * this.latencyMs);
     if (this.cost < this.limit || nowMs - this.#progressAtMs < waitMs) return;
-    this.#progressAtMs = nowMs;
+    this.#progressAtMs = this.#stalledAtMs = nowMs;
     // After a timeout it only probes: the blocked requests may be the overload themselves.
     const isCautious = this.#bounds === heavy || this.#isFailing;
     const step = isCautious ? windowMin : Math.max(windowInitial, this.cost / 2);
@@ -182,9 +185,11 @@ export class AdmissionWindow {
     this.#previousPeakCost = peakCost;
     // Requests that wait in a queue are no samples yet, but the rate of completions shows how long they will take.
     const drainedCost = requestCost * sampleCount * latencyMsMax / (nowMs - startMs);
+    // A queue keeps completing requests when the window is full. Those that wait for an unavailable shard do not.
+    const mayBeQueued = isCapped && nowMs - this.#stalledAtMs >= blockedMs;
     const grownCostMax = Math.min(
       safeCost,
-      isCapped ? Math.max(this.limit, drainedCost) : Infinity,
+      mayBeQueued ? Math.max(this.limit, drainedCost) : Infinity,
     );
     const limit = factor < 1
       ? factor * Math.min(this.limit, peakCost)

@@ -76,3 +76,26 @@ Deno.test("AdmissionWindow does not grow on the few requests that overtake a que
   }
   ok(window.limit > 2 * windowInitial && window.limit <= 310, `${window.limit}`);
 });
+
+Deno.test("AdmissionWindow keeps up with the available shards while one has no leader", () => {
+  for (const cost of [1, 16]) {
+    const window = new AdmissionWindow(cost > 1);
+    const blockedAt: number[] = [];
+    let [startedCount, delayedMs] = [0, 0];
+    // A request arrives every 10 ms. Every second one waits for its timeout, and the others take 5 ms.
+    for (let nowMs = 0; nowMs < 30_000; nowMs += 10) {
+      while (blockedAt[0] <= nowMs - 5_000) blockedAt.shift(), window.fail(cost, nowMs);
+      let availableCount = 0;
+      for (; startedCount <= nowMs / 10 && window.cost < window.limit; startedCount++) {
+        window.start(cost, nowMs);
+        if (startedCount % 2 === 0) blockedAt.push(nowMs);
+        else availableCount++;
+      }
+      while (availableCount-- > 0) window.end(cost, nowMs + 5, 5);
+      if (startedCount > nowMs / 10) continue;
+      delayedMs += 10;
+      window.widenIfStalled(nowMs + 5);
+    }
+    ok(delayedMs < 3_000, `Requests of cost ${cost} were held up for ${delayedMs} ms`);
+  }
+});
