@@ -37,7 +37,7 @@ interface Node {
 type Found = readonly Combination[] | undefined;
 
 /**
- * Returns the combinations of a document, which may repeat; undefined if there are more than `countMax`.
+ * Returns the distinct combinations of a document; undefined if there are more than `countMax`.
  *
  * @param options.keyValues The value of each field that is a key segment, by its place.
  * @param options.spelled The result of `spelledObjectOf`, if a field has a large integer.
@@ -61,6 +61,7 @@ export function* pairedCombinations(
 
 class Pairing {
   readonly #meter = new StepMeter();
+  readonly #numbers = new Map<Scalar, number>();
   readonly #countMax: number;
 
   constructor(countMax: number) {
@@ -120,23 +121,28 @@ class Pairing {
   *#visitElements(array: Node, cursors: readonly Cursor[], selected: number): Steps<Found> {
     const named = cursors.map((cursor) => ({ ...cursor, isNameOnly: true }));
     const all: Combination[] = [];
-    const seen = new Set<Scalar>();
+    const seen = new Set<string>();
     for (const index of (array.item as unknown[]).keys()) {
       const inner = index === selected ? cursors.map(advanced) : named;
       const found = yield* this.visit(childOf(array, index), inner);
       if (found === undefined) return undefined;
       for (const combination of found) {
-        // The repeated values of a single field must not count towards the limit.
-        if (cursors.length === 1) {
-          const value = combination[cursors[0].place];
-          if (seen.has(value)) continue;
-          seen.add(value);
-        }
+        // Repetitions must not count towards the limit, because an index without pairing accepts them.
+        const name = cursors.map(({ place }) => this.#numberOf(combination[place])).join();
+        if (seen.has(name)) continue;
+        seen.add(name);
         all.push(combination);
       }
       if (all.length > this.#countMax) return undefined;
     }
     return all;
+  }
+
+  /** Numbers the distinct values, so that long texts are not copied. */
+  #numberOf(value: Scalar): number {
+    const number = this.#numbers.get(value) ?? this.#numbers.size;
+    this.#numbers.set(value, number);
+    return number;
   }
 }
 

@@ -17,6 +17,7 @@ import { ByteReader, ByteWriter, finishSteps } from "../../../../storage/env/mod
 import { type Harness, harness } from "../../../support/server/harness.ts";
 import { ExactClient } from "../../../support/server/exact_client.ts";
 import { loneNode } from "../../../support/sharding/indexed_cluster.ts";
+import { placedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { numbersTo } from "../../../support/share.ts";
 
 const encoder = new TextEncoder();
@@ -156,7 +157,8 @@ Deno.test("a check keeps the meaning with which it entered the log", () => {
   const envelope = new ByteWriter();
   encodeValue(envelope, jsonValue(shirt));
   const older = { key: "k", where: ["sizes.0.stock!=0"] };
-  for (const check of [older, { ...older, hasPositions: true as const }]) {
+  const positional = { ...older, hasPositions: true as const };
+  for (const check of [older, positional, { ...positional, isStrict: true, orAbsent: true }]) {
     const out = new ByteWriter();
     encodeCheck(out, check);
     deepEqual(decodeCheck(new ByteReader(out.view())), check);
@@ -184,4 +186,43 @@ Deno.test("only combinations across arrays are limited", () => {
   equal(held("l.p,l.id", logins(1_100)).length, 1_100);
   equal(held("l.p,l.id", { l: { p: numbersTo(32), id: numbersTo(32) } }).length, 1_024);
   deepEqual(held("l.p,l.id", { l: { p: numbersTo(33), id: numbersTo(32) } }), ["oversized"]);
+});
+
+Deno.test("repeated elements do not count towards the limit, as under the older rules", () => {
+  const value = { l: numbersTo(600).map(() => ({ p: 1, id: 2 })), t: [3, 4] };
+  for (const hasArrayPaths of [false, true]) {
+    deepEqual(held("l.p,l.id,t", value, hasArrayPaths), ["1 2 3", "1 2 4"]);
+  }
+});
+
+Deno.test("strict and orAbsent checks read positions, in reads and in writes across shards", async () => {
+  await using cluster = await placedCluster();
+  const client = new ExactClient(cluster);
+  await client.put("shirt", JSON.stringify(shirt));
+  await client.put("text", JSON.stringify(shirt), "text/plain");
+  await client.put("expired?ttl=1s", JSON.stringify(shirt));
+  await cluster.run(2_000);
+  const upserts = numbersTo(4).map((n) => ({
+    op: "merge",
+    key: `o/${n}`,
+    value: {},
+    upsert: true,
+  }));
+  for (
+    const [key, where, orAbsent, status] of [
+      ["shirt", "sizes.0.stock!=0", false, 409],
+      ["shirt", "sizes.1.stock!=0", false, 200],
+      ["shirt", "sizes.0.stock>0", true, 409],
+      ["shirt", "sizes.1.stock>0", true, 200],
+      ["text", "sizes.1.stock!=0", false, 409],
+      ["text", "!sizes.2", true, 409],
+      ["expired", "sizes.0.stock>0", true, 200],
+      ["expired", "sizes.1.stock!=0", false, 409],
+    ] as const
+  ) {
+    for (const mutations of [[], upserts]) {
+      const body = JSON.stringify({ checks: [{ key, where: [where], orAbsent }], mutations });
+      equal((await client.send("POST /v1/txn", body)).status, status, body);
+    }
+  }
 });
