@@ -225,13 +225,7 @@ export class LocalDatabase implements Database, ShardReader {
     if (unsupported !== undefined) return Promise.reject(new ShardError("upgrading", unsupported));
     if (
       queryHasPositions(options.query) && this.#features.olderMember("arrayPaths") !== undefined
-    ) {
-      return this.query(range, {
-        ...options,
-        query: mapQueryFields(options.query, withoutPositions),
-      })
-        .then((found) => ({ ...found, ignoresPositions: true }));
-    }
+    ) return this.#queryByNames(range, options);
     return this.atVersion({ ...options, range }, async (at, context) => {
       const held = options.snapshot
         ? undefined
@@ -250,11 +244,18 @@ export class LocalDatabase implements Database, ShardReader {
         if (isLegacy) return await run({ ...query, where: query.where.map(roundedCondition) });
         const found = await run({ ...query, rules: "exact" });
         if (!found.needsLegacyIndex) return found;
+        if (found.needsNamesOnly) return await this.#queryByNames(range, options);
         return { ...await run({ ...query, rules: "transitional" }), isTransitional: true };
       } finally {
         held?.release();
       }
     });
+  }
+
+  /** Runs a query that reads the numbers in its paths only as names. */
+  #queryByNames(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+    return this.query(range, { ...options, query: mapQueryFields(options.query, withoutPositions) })
+      .then((found) => ({ ...found, ignoresPositions: true }));
   }
 
   catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog> {
@@ -299,10 +300,13 @@ export class LocalDatabase implements Database, ShardReader {
   async #runWithArrayPaths(command: Command, options: WriteOptions): Promise<CommandResult> {
     const refusal = this.#features.refusal("arrayPaths");
     if (refusal === undefined) return await this.#run(withArrayPaths(command), options);
-    if (await checksArrayElement(command, { database: this, deadlineMs: options.deadlineMs })) {
-      throw new ShardError("upgrading", refusal);
+    if (!await checksArrayElement(command, { database: this, deadlineMs: options.deadlineMs })) {
+      return await this.#run(command, options);
     }
-    return await this.#run(command, options);
+    const error = new ShardError("upgrading", refusal);
+    if (options.request === undefined) throw error;
+    // The first attempt of this request may have written the array. Its retry gets the recorded result.
+    return await this.#run(command, { ...options, refusalOf: () => error });
   }
 
   #run(command: Command, options: WriteOptions): Promise<CommandResult> {

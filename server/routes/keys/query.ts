@@ -78,8 +78,10 @@ const legacyIndexWarning =
   "This query used an index that is not upgraded yet: it omits JSON with a " +
   "byte order mark or a +json type, and sorts large integers as doubles. Pass index=none to scan";
 
-const ignoredPositionsWarning = "A member runs an older version, so the numbers in this query's " +
-  "paths matched only the names of object members, not array positions. Upgrade all members";
+const ignoredPositionsWarning =
+  "The numbers in this query's paths matched only the names of object " +
+  "members, not array positions, because a member or the index that it used is not upgraded yet. " +
+  "Upgrade all members; until the index is rebuilt, pass index=none to scan";
 
 /** Returns the text of the query that parameters state; undefined for a plain list. */
 export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText | undefined {

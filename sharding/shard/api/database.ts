@@ -266,7 +266,9 @@ export interface QueryResult extends ScanResult {
   readonly needsLegacyIndex?: boolean;
   /** Set if the query was repeated with those rules. */
   readonly isTransitional?: boolean;
-  /** Set if the numbers in its paths were read only as names, because a member is older than peer protocol 16. */
+  /** Set with `needsLegacyIndex` if the query must instead be repeated without array positions. */
+  readonly needsNamesOnly?: boolean;
+  /** Set if the numbers in its paths were read only as names, because of an older member or index. */
   readonly ignoresPositions?: boolean;
   /** The bound that has stopped it; undefined if the answer is whole. */
   readonly stoppedBy: "examined" | "groups" | "digits" | undefined;

@@ -25,10 +25,14 @@ import {
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "../documents/filter.ts";
-import type { FieldCondition } from "../documents/language.ts";
+import { valuesOf } from "../documents/fields.ts";
+import type { FieldCondition, Query } from "../documents/language.ts";
+import { withoutPositions } from "../documents/positions.ts";
+import { dependsOnArrayPaths } from "../indexes/entries.ts";
 import { groupsByValue, isCovered } from "./coverage.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { mayHaveOdd, oddSpanOf } from "./path_cursor.ts";
+import { mapQueryFields, positionalFieldsOf, queryHasPositions } from "./query_fields.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
@@ -132,6 +136,38 @@ export function needsLegacyIndex(request: PlanRequest, source: PlanSource): bool
       .examinedCount ?? 0
   );
   return exactCount > Math.min(exactScanCountMax, examinedCountMax) && 2 * legacyCount < exactCount;
+}
+
+/**
+ * Returns whether a query with numbers in its paths would be too slow without an index that reads them only as names.
+ * It is false if the sample has a value for which that would change the result.
+ */
+export function needsNamesOnly(request: PlanRequest, source: PlanSource): boolean {
+  const { query, keySpans, examinedCountMax = Infinity } = request;
+  // Only the first attempt of a query is repeated.
+  if (query.rules !== "exact") return false;
+  // A query without a bound can afford the scan.
+  if (examinedCountMax === Infinity || !queryHasPositions(query)) return false;
+  const hasOlder = source.catalog.indexes.some((index) =>
+    !index.hasArrayPaths && isUnder(index, keySpans) && dependsOnArrayPaths(index)
+  );
+  if (!hasOlder) return false;
+  const countOf = (asked: Query) =>
+    planOf({ ...request, query: asked, isExplained: true }, source).estimates?.[0].examinedCount ??
+      0;
+  const count = countOf(query);
+  if (count <= Math.min(exactScanCountMax, examinedCountMax)) return false;
+  const named = mapQueryFields(query, withoutPositions);
+  if (2 * Math.min(countOf(named), countOf({ ...named, rules: "transitional" })) >= count) {
+    return false;
+  }
+  const fields = positionalFieldsOf(query);
+  return thinned(samplesOver(source, keySpans), triedCounts[0]).every(({ key, document }) =>
+    fields.every((field) =>
+      valuesOf(field, key, document).length ===
+        valuesOf(withoutPositions(field), key, document).length
+    )
+  );
 }
 
 /** Tells whether the entries of a path have the values that a query groups by, and no key has several. */

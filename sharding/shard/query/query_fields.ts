@@ -15,6 +15,16 @@ export function queryHasPositions({ where, order, select, group, totals }: Query
       (totals.groupBy.some(hasPosition) || totals.measures.some(isPositional)));
 }
 
+/** Returns the fields of a query that can select an array element. */
+export function positionalFieldsOf(query: Query): FieldPath[] {
+  const fields: FieldPath[] = [];
+  mapQueryFields(query, (field) => {
+    if (hasPosition(field)) fields.push(field);
+    return field;
+  });
+  return fields;
+}
+
 /** Returns a query with each field converted. */
 export function mapQueryFields(
   query: Query,

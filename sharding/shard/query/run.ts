@@ -69,6 +69,7 @@ export async function runQuery(
   let matchedCount = 0;
   let invalidCount = 0;
   let needsLegacyIndex = false;
+  let needsNamesOnly = false;
   const isBefore = (left: string, right: string) => isReverse ? left > right : left < right;
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
   const take = (result: StepResult) => {
@@ -76,6 +77,7 @@ export async function runQuery(
     matchedCount += result.matchedCount;
     invalidCount += result.invalidCount ?? 0;
     needsLegacyIndex ||= result.needsLegacyIndex === true;
+    needsNamesOnly ||= result.needsNamesOnly === true;
     const taken = result.found.filter((ranked) => ranking.takes(ranked));
     const isSorted = ranking.kept.length === 0;
     ranking.kept.push(...taken);
@@ -181,6 +183,7 @@ export async function runQuery(
     plans: all.map(([{ plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
     invalidCount: query.isValidation ? invalidCount : undefined,
     needsLegacyIndex,
+    needsNamesOnly,
   };
 }
 

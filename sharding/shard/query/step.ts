@@ -66,7 +66,7 @@ import type { Query } from "../documents/language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath, staysIn } from "./path.ts";
 import { mayHaveOdd, oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
 import { groupReader, groupsByValue, isCovered, provesConditions } from "./coverage.ts";
-import { needsLegacyIndex, planOf } from "./planner.ts";
+import { needsLegacyIndex, needsNamesOnly, planOf } from "./planner.ts";
 import {
   compareRanks,
   type Frontier,
@@ -130,6 +130,8 @@ export interface StepResult {
   readonly isIndexLost?: boolean;
   /** Set if nothing was examined, and the query has to restart with transitional rules. */
   readonly needsLegacyIndex?: boolean;
+  /** Set with `needsLegacyIndex` if that index reads no array positions. */
+  readonly needsNamesOnly?: boolean;
   /** Values that a validation has rejected. Absent before peer protocol 14, which also ignores `Query.rules`. */
   readonly invalidCount?: number;
   /** Confirms `QueryStep.hasPositions`, which holders before peer protocol 16 ignore. */
@@ -181,13 +183,15 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
       after,
       wantedCount: limit && share,
     };
+    let isNamesOnly = false;
     let planned = readWithoutBlocking(() => {
       const data = {
         store: planningStore(store),
         catalog: catalogNow(),
         samplesOf: (keys: KeyRange) => replica.samplesOf(keys),
       };
-      if (needsLegacyIndex(request, data)) return undefined;
+      isNamesOnly = needsNamesOnly(request, data);
+      if (isNamesOnly || needsLegacyIndex(request, data)) return undefined;
       const chosen = planOf(request, data);
       // No entry can be added at the version of the query any more.
       isOddFree = !mayHaveOdd(chosen.path, data.store);
@@ -199,7 +203,8 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
       planned = await planned;
     }
     if (planned === undefined) {
-      return { ...new Examiner(step, scanPath(asked), store).result(), needsLegacyIndex: true };
+      const empty = new Examiner(step, scanPath(asked), store).result();
+      return { ...empty, needsLegacyIndex: true, needsNamesOnly: isNamesOnly };
     }
     const { isOrderGiven, estimates, statistics } = planned;
     path = planned.path;

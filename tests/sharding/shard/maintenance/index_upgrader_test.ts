@@ -355,3 +355,56 @@ Deno.test("a legacy index on a position is upgraded twice, and survives a restor
   equal(await client.put("u/3", '{"t":["x"]}'), 409);
   deepEqual(await client.keys("prefix=u/&where=t.0=x&index=t.0"), ["u/1"]);
 });
+
+Deno.test("an index on numeric names serves large queries until it is upgraded", async () => {
+  await using cluster = await loneNode();
+  const fields = "years.2024,t.0";
+  const value = (at: number) => ({ years: { 2024: at }, t: [at] });
+  await putAll(cluster, Array.from({ length: 300 }, (_, at) => [`u/${at}`, value(at)]));
+  // These duplicates exist only under the newer rules, so they block the upgrade.
+  await putAll(cluster, ["u/a", "u/b"].map((key) => [key, { years: { 2024: -1 }, t: [0] }]));
+  const declaration = { ...unique, fields, isExact: true, hasArrayPaths: false };
+  await commit(cluster, { kind: "declare", declaration });
+  await until(cluster, ({ indexes }) => indexes[1]?.clash);
+  await cluster.run(5_000);
+  const count = async (where: string[], examinedCountMax: number, index?: string) => {
+    const { node, scheduler, soon } = cluster.member();
+    const found = await scheduler.until(node.database.query(prefixRange("u/"), {
+      ...{ ...soon, query: { where: where.map(parseCondition), order: [] }, index },
+      ...{ limit: 0, sizeBytesMax: 1e6, examinedCountMax },
+    }));
+    return [found.stoppedBy ?? found.matchedCount, found.ignoresPositions];
+  };
+  deepEqual(await count(["years.2024=7"], 100), [1, true]);
+  deepEqual(await count(["years.2024=7"], 100, fields), [1, true]);
+  deepEqual(await count(["years.2024=7"], 100, ""), ["examined", undefined]);
+  deepEqual(await count(["years.2024=7"], 1_000), [1, undefined]);
+  // The sample shows that the older rules would give a wrong result here.
+  deepEqual(await count(["years.2024=7", "t.0=7"], 100), ["examined", undefined]);
+});
+
+Deno.test("a retry gets its first result although an older member now prevents its condition", async () => {
+  await using cluster = ArchivedCluster.closed(["a", "b", "c"], { shardCount: 2 });
+  await cluster.start(cluster.names.map((one) => [one, undefined]), {
+    isArchiving: false,
+    protocolVersion: 15,
+  });
+  await cluster.run(3_000);
+  const client = new ExactClient(cluster);
+  await client.put("k", '{"open":true}');
+  const body = JSON.stringify({
+    checks: [{ key: "k", where: ["open=true", "!tags.0"] }],
+    mutations: [{ op: "merge", key: "k", value: { tags: ["first"] } }],
+  });
+  const send = (id: string) => client.send("POST /v1/txn", body, { "idempotency-key": id });
+  const first = await send("one");
+  equal(first.status, 200, first.text);
+  match((await send("two")).text, /"upgrading"/);
+  equal((await send("one")).text, first.text);
+  for (const one of cluster.names) await restart(cluster, one);
+  await cluster.run(3_000);
+  const upgraded = new ExactClient(cluster);
+  const retry = await upgraded.send("POST /v1/txn", body, { "idempotency-key": "one" });
+  equal(retry.text, first.text);
+  match((await upgraded.send("POST /v1/txn", body)).text, /"check_failed"/);
+});
