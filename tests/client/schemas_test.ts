@@ -166,3 +166,11 @@ Deno.test("errors name the key and the field, and onInvalid skips old documents"
   }
   deepEqual([changes, skipped], [["user/3", "user/2"], Array(5).fill("user/2")]);
 });
+
+Deno.test("a typed upsert validates the document that it creates", () =>
+  withClient(async (db) => {
+    await rejects(db.merge(user("1"), { role: "admin" }, { upsert: true }), { code: "invalid" });
+    equal(await db.get("user/1"), undefined);
+    await db.merge(user("1"), { ...given, role: "reader" }, { upsert: true });
+    deepEqual(await db.get("user/1"), ada);
+  }));
