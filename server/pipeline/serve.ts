@@ -24,6 +24,7 @@ import type { AppContext } from "../http/context.ts";
 import { type ProblemBody, problemOf, RequestError } from "../wire/errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
+import { loggedQuery } from "./logged_query.ts";
 import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
 import { isFailure, type LoggedRequests, RequestLog } from "../telemetry/request_log.ts";
 import { type RouteFigures, RouteMeter } from "../telemetry/route_meter.ts";
@@ -457,7 +458,7 @@ export class RequestServer implements ExchangeHost {
       requestId: exchange.requestId,
       method,
       // The parameters of other routes may contain credentials.
-      path: path === "/v1/kv" && query !== "" ? `${path}?${query}` : path,
+      path: path === "/v1/kv" && query !== "" ? `${path}?${loggedQuery(query)}` : path,
       status,
       durationMs: Math.round(durationMs * 10) / 10,
       token: exchange.caller.id || null,

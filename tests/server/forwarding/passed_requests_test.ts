@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { appConfig } from "../../../server/http/context.ts";
 import type { PeerChannel } from "../../../server/node/mod.ts";
+import { RequestError } from "../../../server/wire/errors.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
@@ -288,4 +289,23 @@ Deno.test("a poll is cancelled on a former leader when it is sent to the new one
     forwarding.sent.map(({ to, signal }) => [to, signal.aborted]),
     [["node2", true], ["node3", false]],
   );
+});
+
+Deno.test("a forwarded request that fails is counted once, on the node that received it", async () => {
+  await using pair = await openPair();
+  let callCount = 0;
+  pair.database.get = () => {
+    callCount++;
+    return Promise.reject(new RequestError("invalid_request", "Planned failure"));
+  };
+  await problem(await pair.router.fetch(raw("/v1/kv/a")), 400, "invalid_request");
+  equal(callCount, 1);
+  for (const node of [pair.router, pair.data]) {
+    const { failures, missingNodes } = await (await node.fetch(raw("/v1/admin/requests"))).json();
+    deepEqual(missingNodes, []);
+    deepEqual(
+      failures.map(({ status, count, nodes }: Record<string, unknown>) => [status, count, nodes]),
+      [[400, 1, ["node1"]]],
+    );
+  }
 });

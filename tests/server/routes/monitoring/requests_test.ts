@@ -53,3 +53,17 @@ Deno.test("slow requests are listed, with parameters only for queries", async ()
   );
   equal(slowRequestMs, 0);
 });
+
+Deno.test("a slow query is listed without its operands, its cursor or unknown parameters", async () => {
+  const h = harness({ slowRequestMs: 0 });
+  const where = ["pin=secret", '"a=b".c>=secret', "a:secret,secret", "!gone", "=secret"]
+    .map((condition) => `where=${encodeURIComponent(condition)}`).join("&");
+  await (await h.send("GET", `/v1/kv?prefix=a&${where}&cursor=secret&token=secret&secret`)).text();
+  await (await h.send("PUT", "/v1/kv/a?token=secret", { body: "secret" })).text();
+  const log = await read(h);
+  deepEqual(log.slow.map(({ path }: { path: string }) => decodeURIComponent(path)).sort(), [
+    "/v1/kv/a",
+    '/v1/kv?prefix=a&where=pin=?&where="a=b".c>=?&where=a:?&where=!gone&where=?&cursor=?&token=?&?',
+  ]);
+  equal(JSON.stringify(log).includes("secret"), false);
+});
