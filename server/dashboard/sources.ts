@@ -3,6 +3,7 @@
  *
  * @module
  */
+export { default as "wire/column_cells.js" } from "../wire/column_cells.js" with { type: "text" };
 export { default as "wire/tuples.js" } from "../wire/tuples.js" with { type: "text" };
 export { default as "app.js" } from "./app.js" with { type: "text" };
 export { default as "core/actions.js" } from "./core/actions.js" with { type: "text" };

@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { formatTuple } from "../../wire/tuples.js";
-import { utf8Text } from "../../node/mod.ts";
+import { documentForm, isInvalidJson, utf8Text } from "../../node/mod.ts";
 import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
@@ -90,6 +90,10 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
     }
   }
   const hasGivenBase64 = "operation" in record && record.hasGivenBase64;
+  // The server's warning names only the first such key, and a preview never reaches the server.
+  if (hasGivenBase64 && operation.op === "set" && hasInvalidJson(operation)) {
+    context.note("values declared as JSON that are not valid JSON, which queries cannot read");
+  }
   return { id, line, operation, isExpired, expiresAtMs, hasGivenBase64 };
 }
 
@@ -97,6 +101,11 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
 export function keyLabel(id: string | Uint8Array): string {
   const bytes = typeof id === "string" ? Buffer.from(id, "latin1") : id;
   return formatTuple(bytes) ?? utf8Text(bytes) ?? `base64:${bytes.toBase64()}`;
+}
+
+function hasInvalidJson({ valueBase64 = "", contentType = "" }: ImportOperation): boolean {
+  const form = documentForm(contentType);
+  return form.endsWith("json") && isInvalidJson(Buffer.from(valueBase64, "base64"), form);
 }
 
 function setOperation(

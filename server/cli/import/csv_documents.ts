@@ -3,9 +3,10 @@
  *
  * @module
  */
+import { unguardFormulas } from "../../wire/column_cells.js";
 import { shorten } from "../support/output.ts";
 import type { InputRecord } from "./changes.ts";
-import { isLiteral, textCellJson, unguardFormulas } from "./column_cells.ts";
+import { isLiteral, textCellJson } from "./column_cells.ts";
 import { cellConverter, type Column, type ConvertCell, keyPartConverter } from "./csv_cells.ts";
 import { inferColumns } from "./csv_columns.ts";
 import { columnIndex, exportKeyColumns, type Layout } from "./csv_layout.ts";
@@ -23,6 +24,8 @@ interface Table {
 
 type BuildDocument = (row: Row) => string;
 
+const plainNote = "values without fields, imported as JSON " +
+  "(an NDJSON download keeps content types and binary values)";
 const guardNote = "cells that keep an apostrophe before text that looks like a formula " +
   "(if `export --columns` added it, use --from-export)";
 
@@ -49,11 +52,12 @@ export async function documentConverter(
   if (isExport) {
     context.explain(
       "reading an export of columns: restoring nested fields and removing formula apostrophes " +
-        "(override with --no-from-export). Each row replaces the whole value of its key",
+        "(override with --no-from-export). Each row replaces the whole value of its key, " +
+        "and empty cells become null",
     );
   }
   const build = isExport || options.nested === true
-    ? nestedBuilder(values, { names, input, keyIndex: isExport ? exportedKeyIndex(names) : -1 })
+    ? nestedBuilder(values, { names, input, isExport })
     : flatBuilder(values, { names, input });
   const keyIndexes = template.fields.map((field) => columnIndex(names, field));
   const keyParts = keyIndexes.map((index): ConvertCell | undefined => {
@@ -131,26 +135,39 @@ function exportedKeyIndex(names: readonly string[]): number {
   return indexes.includes(0) ? 0 : indexes.findLast((index) => index >= 0) ?? -1;
 }
 
-/** @param keyIndex The column of the exported key, which was no field of the document, or -1. */
 function nestedBuilder(
   values: readonly ConvertCell[],
-  { names, input, keyIndex }: {
+  { names, input: { context }, isExport }: {
     readonly names: readonly string[];
     readonly input: TextInput;
-    readonly keyIndex: number;
+    readonly isExport: boolean;
   },
 ): BuildDocument {
-  const build = documentBuilder(
-    names.map((name, index) => index === keyIndex ? undefined : name),
-    (name, outer) =>
-      input.context.explain(
+  // The exported key was no field of the document.
+  const keyIndex = isExport ? exportedKeyIndex(names) : -1;
+  // The dashboard writes arrays whole, and has a column for values that are not documents.
+  const isDownload = names[keyIndex] === "(key)";
+  const plainIndex = isDownload ? names.indexOf("(value)") : -1;
+  const fields = names.map((name, index) =>
+    index === keyIndex || index === plainIndex ? undefined : isExport ? unguardFormulas(name) : name
+  );
+  const build = documentBuilder(fields, {
+    hasPositions: !isDownload,
+    dropsNulls: isExport,
+    onOverlap: (name, outer) =>
+      context.explain(
         `column "${name}" becomes a field with a dot in its name, because "${outer}" is also a column`,
       ),
-  );
-  return ({ cells, quoted }) =>
-    build(
-      values.map((convert, index) =>
-        index === keyIndex ? "" : convert(cells[index] ?? "", quoted?.[index] === true)
-      ),
+  });
+  return ({ cells, quoted }) => {
+    const row = values.map((convert, index) =>
+      index === keyIndex ? "" : convert(cells[index] ?? "", quoted?.[index] === true)
     );
+    if (plainIndex < 0 || row[plainIndex] === "null") return build(row);
+    if (row.some((json, index) => fields[index] !== undefined && json !== "null")) {
+      throw new TypeError('the row has both fields and a "(value)"; clear one or the other');
+    }
+    context.note(plainNote);
+    return row[plainIndex];
+  };
 }

@@ -55,7 +55,7 @@ export async function findLayout(input: TextInput): Promise<Layout> {
   const names = (options.columns?.split(",") ?? header.cells).map((name) => name.trim());
   while (names.at(-1) === "") names.pop();
   if (names.join().includes(undecodable)) throw lineError(header.line, undecodableReason);
-  const exported = options.columns === undefined ? exportKind(header) : undefined;
+  const exported = options.columns === undefined ? exportKind(header, rows) : undefined;
   if (!isHeader(names, input)) {
     if (template === undefined) {
       const records = rows.filter(({ line, cells }) =>
@@ -72,6 +72,12 @@ export async function findLayout(input: TextInput): Promise<Layout> {
         shorten(names.join(", "), 300)
       }. ` +
         "If that is not the header, use --header-line, --columns or --delimiter",
+    );
+  }
+  if (exported === "intact" && template === undefined) {
+    context.explain(
+      'the column "value" becomes the whole value of each key; if it is a field that ' +
+        `export --columns wrote, use --key '{${names[0]}}'`,
     );
   }
   const repeated = names.find((name, index) => name !== "" && names.indexOf(name) < index);
@@ -97,11 +103,15 @@ export async function findLayout(input: TextInput): Promise<Layout> {
 }
 
 /** `export --columns` quotes every name but the first, which other programs have no reason to do. */
-function exportKind({ cells, quoted }: Row): Layout["exported"] {
+function exportKind({ cells, quoted, line }: Row, rows: readonly Row[]): Layout["exported"] {
   if (!exportKeyColumns.has(cells[0]) || cells.length < 2) return undefined;
   const isQuoted = cells.every((_, index) => index === 0 || quoted?.[index] === true);
   if (cells[0] === "(key)") return isQuoted ? "intact" : "resaved";
-  const isNeedless = cells.slice(1).some((name) => !/[\s",;|]/.test(name));
+  const needsNoQuotes = (cell: string): boolean => !/[\s",;|]/.test(cell);
+  // If all names need their quotes, the keys tell: the export quotes these too.
+  const keyed = rows.filter((row) => row.line > line && needsNoQuotes(row.cells[0] ?? ""));
+  const isNeedless = cells.slice(1).some(needsNoQuotes) ||
+    (keyed.length > 0 && keyed.every((row) => row.quoted?.[0] === true));
   return isQuoted && isNeedless && quoted?.[0] !== true ? "intact" : undefined;
 }
 

@@ -3,43 +3,95 @@
  *
  * @module
  */
+import { headerSegments } from "../../wire/column_cells.js";
+import { usageError } from "../support/cli_error.ts";
 
 /** Each field is the index of a column, or has fields of its own. */
 type Tree = Map<string, number | Tree>;
 
-const depthMax = 32;
+/** The names on the path of each column, or undefined for a column to leave out. */
+type Paths = readonly (readonly string[] | undefined)[];
+
+/** Returns the JSON of a document, given that of each column. */
+type Build = (values: readonly string[]) => string;
+
+interface NestingOptions {
+  /** Whether fields named 0 to n form an array. */
+  readonly hasPositions: boolean;
+  /** Whether a null gives way to a column inside or around it, as an export writes null for a missing field. */
+  readonly dropsNulls: boolean;
+  /** Called for a column inside another column, which stays a field with dots in its name. */
+  onOverlap(name: string, outer: string): void;
+}
+
+const builderCountMax = 256;
 
 /** Returns whether a column name is a path. "No. of items" is not. */
 export function isPath(name: string): boolean {
-  const steps = name.split(".");
-  return steps.length > 1 && steps.length <= depthMax &&
-    steps.every((step) => step !== "" && step === step.trim());
+  return headerSegments(name).length > 1;
 }
 
-/**
- * Returns a function from the JSON of each column to the JSON of a document.
- *
- * @param names Undefined for a column to leave out.
- * @param onOverlap Called for a column inside another column, which stays a field with dots in its name.
- */
+/** @param names Undefined for a column to leave out. */
 export function documentBuilder(
   names: readonly (string | undefined)[],
-  onOverlap: (name: string, outer: string) => void,
-): (values: readonly string[]) => string {
+  options: NestingOptions,
+): Build {
+  const paths = names.map((name) => name === undefined ? undefined : headerSegments(name));
+  const ids = paths.map((path) => JSON.stringify(path));
+  const repeated = names.find((name, index) =>
+    name !== undefined && ids.indexOf(ids[index]) < index
+  );
+  if (repeated !== undefined) {
+    throw usageError(`Two columns name the field ${repeated}; rename one of them`);
+  }
+  const overlaps = paths.flatMap((path, inner) =>
+    paths.flatMap((other, outer) => isInside(path, other) ? [{ inner, outer }] : [])
+  );
+  const reported = new Set<number>();
+  const builderWithout = (dropped: ReadonlySet<number>): Build => {
+    const kept = paths.map((path, index) => dropped.has(index) ? undefined : path);
+    for (const { inner, outer } of overlaps) {
+      if (dropped.has(inner) || dropped.has(outer)) continue;
+      kept[inner] = [names[inner] ?? ""];
+      if (!reported.has(inner)) options.onOverlap(names[inner] ?? "", names[outer] ?? "");
+      reported.add(inner);
+    }
+    return fixedBuilder(kept, options.hasPositions);
+  };
+  if (!options.dropsNulls || overlaps.length === 0) return builderWithout(new Set());
+  const builders = new Map<string, Build>();
+  return (values) => {
+    const dropped = new Set<number>();
+    for (const { inner, outer } of overlaps) {
+      if (values[inner] !== "null" && values[outer] === "null") dropped.add(outer);
+    }
+    for (const { inner, outer } of overlaps) {
+      if (values[inner] === "null" && !dropped.has(outer)) dropped.add(inner);
+    }
+    const id = [...dropped].join();
+    const build = builders.get(id) ?? builderWithout(dropped);
+    if (builders.size < builderCountMax) builders.set(id, build);
+    return build(values);
+  };
+}
+
+function isInside(path: Paths[number], outer: Paths[number]): boolean {
+  return path !== undefined && outer !== undefined && outer.length < path.length &&
+    outer.every((name, at) => name === path[at]);
+}
+
+function fixedBuilder(paths: Paths, hasPositions: boolean): Build {
   const root: Tree = new Map();
-  names.forEach((name, index) => {
-    if (name === undefined) return;
-    const outer = names.find((other) => other !== undefined && name.startsWith(`${other}.`));
-    if (outer !== undefined && isPath(name)) onOverlap(name, outer);
-    const steps = outer === undefined && isPath(name) ? name.split(".") : [name];
+  paths.forEach((steps, index) => {
+    if (steps === undefined) return;
     let tree = root;
     for (const step of steps.slice(0, -1)) {
-      if (!tree.has(step)) tree.set(step, new Map());
+      if (!(tree.get(step) instanceof Map)) tree.set(step, new Map());
       tree = tree.get(step) as Tree;
     }
     tree.set(steps[steps.length - 1], index);
   });
-  const pieces = piecesOf(root, false);
+  const pieces = piecesOf(root, false, hasPositions);
   return (values) => {
     let json = "";
     for (const piece of pieces) json += typeof piece === "number" ? values[piece] : piece;
@@ -48,13 +100,16 @@ export function documentBuilder(
 }
 
 /** Returns the JSON of a tree, with column indexes in place of values. Fields 0 to n form an array. */
-function piecesOf(tree: Tree, mayBeArray: boolean): (string | number)[] {
+function piecesOf(tree: Tree, mayBeArray: boolean, hasPositions: boolean): (string | number)[] {
   const positions = Array.from(tree.keys(), (_, index) => String(index));
   const isArray = mayBeArray && positions.every((position) => tree.has(position));
   const items = (isArray ? positions : [...tree.keys()]).flatMap((name, index) => {
     const item = tree.get(name) as number | Tree;
     const label = (index === 0 ? "" : ",") + (isArray ? "" : `${JSON.stringify(name)}:`);
-    return [label, ...typeof item === "number" ? [item] : piecesOf(item, true)];
+    return [
+      label,
+      ...typeof item === "number" ? [item] : piecesOf(item, hasPositions, hasPositions),
+    ];
   });
   return isArray ? ["[", ...items, "]"] : ["{", ...items, "}"];
 }

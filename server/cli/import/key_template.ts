@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { pathSegments } from "../../wire/column_cells.js";
 import { isRawNumber } from "../../wire/exact_json.ts";
 import { usageError } from "../support/cli_error.ts";
 
@@ -57,10 +58,19 @@ export class KeyTemplate {
   }
 }
 
-/** Returns a nested field. A field whose name contains dots takes precedence. */
+/** Returns a nested field. A field whose name contains dots or quotes takes precedence. */
 export function fieldAt(value: unknown, path: string): unknown {
   if (typeof value !== "object" || value === null) return undefined;
   if (Object.hasOwn(value, path)) return (value as Record<string, unknown>)[path];
+  if (path[0] === '"') {
+    return pathSegments(path).reduce<unknown>(
+      (item, name) =>
+        typeof item === "object" && Object.hasOwn(item ?? {}, name)
+          ? Object(item)[name]
+          : undefined,
+      value,
+    );
+  }
   const dot = path.indexOf(".");
   return dot < 0 ? undefined : fieldAt(fieldAt(value, path.slice(0, dot)), path.slice(dot + 1));
 }

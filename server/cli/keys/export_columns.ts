@@ -1,16 +1,15 @@
 /**
  * Writes fields of JSON documents as the columns of a CSV file.
  *
- * `import/column_cells.ts` defines the cells. Null and missing fields are both empty.
+ * `wire/column_cells.js` defines the cells. Null and missing fields are both empty.
  *
  * @module
  */
 import { isRawNumber, parseExactJson } from "../../wire/exact_json.ts";
-import { usageError } from "../support/cli_error.ts";
 import { type EntryFields, shownKey } from "../support/entry_text.ts";
 import type { ExportFormat } from "./export_formats.ts";
-import { guardFormulas, guardJson } from "../import/column_cells.ts";
-import { fieldAt } from "../import/key_template.ts";
+import { guardFormulas, guardJson } from "../../wire/column_cells.js";
+import { type ColumnField, columnFields } from "./column_fields.ts";
 import { counted } from "../support/output.ts";
 
 /** @param list Field paths, separated by commas. */
@@ -21,17 +20,14 @@ export function columnFormat(
     readonly hasByteOrderMark: boolean;
   },
 ): ExportFormat {
-  const names = list.split(",").map((name) => name.trim());
-  if (names.includes("") || new Set(names).size < names.length) {
-    throw usageError("Invalid --columns: use distinct fields, such as name,address.city");
-  }
-  const unseen = new Set(names);
+  const fields = columnFields(list);
+  const headers = fields.map(({ header }) => header);
   let guardedCount = 0;
   let otherCount = 0;
   let missingCount = 0;
   let binaryKeyCount = 0;
   let jsonTextCount = 0;
-  const dotted = new Set<string>();
+  let surrogateCount = 0;
   const textCell = (text: string): string => {
     const guarded = guardFormulas(text);
     if (guarded !== text) guardedCount++;
@@ -42,24 +38,26 @@ export function columnFormat(
     if (typeof value === "string") {
       const text = guardJson(value);
       if (text !== value) jsonTextCount++;
+      if (!text.isWellFormed()) surrogateCount++;
       return textCell(text);
     }
     const json = JSON.stringify(value);
     return typeof value === "object" && !isRawNumber(value) ? textCell(json) : json;
   };
   // An import recognizes the file by its header, in which only the first name is unquoted.
-  const header = [names.includes("key") ? "_key" : "key", ...names.map(textCell)].join(delimiter);
+  const keyName = ["key", "_key"].find((name) => !headers.includes(name)) ?? "(key)";
+  const header = [keyName, ...headers.map(textCell)].join(delimiter);
+  const listing = (text: string, test: (field: ColumnField) => boolean): string | false =>
+    fields.some(test) && `${text}: ${fields.filter(test).map(({ name }) => name).join(", ")}`;
   return {
     head: `${hasByteOrderMark ? "\ufeff" : ""}${header}\r\n`,
     tail: "",
     entry(line) {
       const entry = parseExactJson(line) as EntryFields;
       if (typeof entry.value !== "object" || isRawNumber(entry.value)) otherCount++;
-      const cells = names.map((name) => {
-        const value = fieldAt(entry.value, name);
+      const cells = fields.map((field) => {
+        const value = field.read(entry.value);
         if (value === undefined) missingCount++;
-        else unseen.delete(name);
-        if (name.includes(".") && Object.hasOwn(Object(entry.value), name)) dotted.add(name);
         return cellOf(value);
       });
       const key = shownKey(entry);
@@ -68,7 +66,7 @@ export function columnFormat(
     },
     remarks: () =>
       [
-        unseen.size > 0 && `no exported value has these fields: ${[...unseen].join(", ")}`,
+        listing("no exported value has these fields", ({ isFound }) => !isFound),
         otherCount > 0 && `wrote only the key of ${counted(otherCount, "value")} without fields`,
         guardedCount > 0 &&
         `added an apostrophe to ${counted(guardedCount, "cell")} that a spreadsheet would evaluate`,
@@ -76,12 +74,20 @@ export function columnFormat(
         `added an apostrophe to ${
           counted(jsonTextCount, "string")
         } that an import would read as JSON`,
+        surrogateCount > 0 &&
+        `replaced unpaired surrogates with U+FFFD in ${counted(surrogateCount, "string")}`,
         missingCount > 0 &&
         `wrote ${
           counted(missingCount, "empty cell")
         } for missing fields, which an import reads as null`,
-        dotted.size > 0 &&
-        `an import reads these names with dots as nested fields: ${[...dotted].join(", ")}`,
+        listing(
+          "warning: queries and imports read these fields differently (put double quotes around a name with a dot)",
+          ({ isInexact }) => isInexact,
+        ),
+        listing(
+          "an import will not restore the shape of these fields (export their whole array or object instead)",
+          ({ isReshaped }) => isReshaped,
+        ),
         binaryKeyCount > 0 &&
         `wrote ${
           counted(binaryKeyCount, "binary or tuple key")

@@ -39,27 +39,26 @@ const unsupported: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** @throws {CliError} `invalid_usage` if the file name and the options disagree. */
+/**
+ * An explicit `--format` is obeyed, with a warning if the file name promises another one.
+ *
+ * @throws {CliError} `invalid_usage` if the format that the file name promises cannot be written.
+ */
 export function chooseFormat({ file = "", format: given, columns }: FormatOptions): FormatChoice {
   const name = file.toLowerCase().replace(/\.(gz|gzip)$/, "");
   const isGzip = name !== file.toLowerCase();
   const extension = /\.([a-z\d]+)$/.exec(name)?.[1] ?? "";
   const advice = unsupported.find(([pattern]) => pattern.test(extension))?.[1];
-  if (advice !== undefined) throw usageError(`Cannot write a .${extension} file. ${advice}`);
+  if (advice !== undefined && given === undefined) {
+    throw usageError(`Cannot write a .${extension} file. ${advice}`);
+  }
   const named = formatsByExtension.get(extension);
   const format = given ?? named ?? (columns === undefined ? "ndjson" : "csv");
   if (columns !== undefined && format !== "csv" && format !== "tsv") {
     throw usageError("--columns applies only to --format csv or tsv, and to .csv or .tsv files");
   }
-  if (named === undefined || named === format) return { format, isGzip };
-  // Many tools, such as mongoexport, use .json for this format.
-  if (format === "ndjson" && named === "json") {
-    const warning = "the file has one JSON value per line, as --format ndjson requests, and is " +
-      "not one JSON document; name it .ndjson";
-    return { format, isGzip, warning };
-  }
-  throw usageError(
-    `--format ${format} does not match the extension .${extension}; ` +
-      `name the file .${format}, or omit --format`,
-  );
+  if (advice === undefined && (named ?? format) === format) return { format, isGzip };
+  const warning = `the file contains ${format.toUpperCase()}, as --format requests, which does ` +
+    `not match its extension .${extension}; name it .${format}`;
+  return { format, isGzip, warning };
 }

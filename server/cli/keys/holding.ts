@@ -39,7 +39,7 @@ export async function withClient(
   options: ServerVerbOptions,
   run: (db: Client, interruption: Interruption) => Promise<number>,
 ): Promise<number> {
-  const { urls, token, ca } = clientOf(io, options);
+  const { urls, token, ca, onWarning } = clientOf(io, options);
   const { fetch: send, close } = trustingFetch(ca);
   const ending = new AbortController();
   const interruption = { signal: ending.signal, isRepeated: false };
@@ -52,7 +52,11 @@ export async function withClient(
       end();
     });
     using _hangUp = onSignals(["SIGHUP"], end);
-    await using db = connect(urls, { token, fetch: (url, init = {}) => send(String(url), init) });
+    await using db = connect(urls, {
+      token,
+      fetch: (url, init = {}) => send(String(url), init),
+      onWarning: ({ code, message }) => onWarning?.(code ? `${code}: ${message}` : message),
+    });
     return await run(db, interruption);
   } finally {
     close();

@@ -3,7 +3,9 @@
  *
  * @module
  */
+import { guardFormulas, guardJson, headerOf } from "../../wire/column_cells.js";
 import { isRawNumber } from "./ask.js";
+import { nameOf, showKey } from "./key_names.js";
 
 export const isNumber = (value) => typeof value === "number" || isRawNumber(value);
 const isRecord = (value) =>
@@ -53,21 +55,30 @@ export function totalOf(values) {
   return `${sum < 0n ? "-" : ""}${digits.slice(0, point)}${scale ? "." : ""}${digits.slice(point)}`;
 }
 
-/** Returns paths without the quotes of the query language, except where two fields would get the same header. */
-export function csvHeaders(paths) {
-  const unquote = (path) => path.replace(/"(?:[^"\\]|\\.)*"/g, (name) => JSON.parse(name));
-  const byHeader = Map.groupBy(new Set(paths), unquote);
-  return paths.map((path) => byHeader.get(unquote(path)).length > 1 ? path : unquote(path));
-}
+/** Returns paths without the quotes of the query language, except where an import needs them. */
+export const csvHeaders = (paths) => paths.map(headerOf);
 
-/** Text that a spreadsheet would run as a formula gets a leading apostrophe. */
 function csvCell(value) {
   if (value === undefined || value === null) return "";
   if (isNumber(value) || typeof value === "boolean") return cellText(value);
-  const text = cellText(value).replace(/^(?=\s*[=+\-@]|[\t\r])/, "'");
+  const text = guardFormulas(typeof value === "string" ? guardJson(value) : cellText(value));
   return `"${text.replaceAll('"', '""')}"`;
 }
 
 /** Returns rows of values as CSV. The byte order mark makes spreadsheets read it as UTF-8. */
 export const toCsv = (rows) =>
   `\ufeff${rows.map((row) => `${row.map(csvCell).join(",")}\r\n`).join("")}`;
+
+/** Returns entries as CSV that `ankylo import` reads back. */
+export function entriesCsv(entries) {
+  const rows = entries.map(({ value }) => fieldsOf(value)), paths = pathsOf(rows);
+  const hasPlain = rows.some((fields) => fields.size === 0);
+  return toCsv([
+    ["(key)", ...csvHeaders(paths), ...hasPlain ? ["(value)"] : []],
+    ...entries.map((entry, at) => [
+      showKey(nameOf(entry)),
+      ...paths.map((path) => rows[at].get(path)),
+      ...hasPlain ? [rows[at].size > 0 ? undefined : entry.value ?? entry.valueBase64] : [],
+    ]),
+  ]);
+}

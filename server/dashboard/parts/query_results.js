@@ -10,11 +10,10 @@ import { nameOf, showKey } from "../core/key_names.js";
 import { linkTo } from "../core/place.js";
 import {
   cellText,
-  csvHeaders,
+  entriesCsv,
   fieldsOf,
   isNumber,
   pathsOf,
-  toCsv,
   totalOf,
 } from "../core/result_columns.js";
 import { htm, useState } from "../core/view.js";
@@ -33,21 +32,6 @@ export const showCell = (value) => {
   const text = cellText(value).replace(/\r?\n/g, "↵");
   return visible(text.length > cellLengthMax ? `${text.slice(0, cellLengthMax)}…` : text);
 };
-
-function entriesCsv(entries) {
-  const rows = entries.map(rowOf), paths = pathsOf(rows.map(({ fields }) => fields));
-  const hasPlain = rows.some(({ fields }) => fields.size === 0);
-  const plain = ({ entry, fields }) =>
-    fields.size > 0 ? undefined : entry.value ?? entry.valueBase64;
-  return toCsv([
-    ["(key)", ...csvHeaders(paths), ...hasPlain ? ["(value)"] : []],
-    ...rows.map((row) => [
-      showKey(nameOf(row.entry)),
-      ...paths.map((path) => row.fields.get(path)),
-      ...hasPlain ? [plain(row)] : [],
-    ]),
-  ]);
-}
 
 const entriesNdjson = (entries) => entries.map((entry) => `${JSON.stringify(entry)}\n`).join("");
 

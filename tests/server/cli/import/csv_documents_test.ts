@@ -1,10 +1,14 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { textCellJson } from "../../../../server/cli/import/column_cells.ts";
+import { entriesCsv } from "../../../../server/dashboard/core/result_columns.js";
 import {
   guardFormulas,
   guardJson,
-  textCellJson,
-} from "../../../../server/cli/import/column_cells.ts";
+  headerOf,
+  headerSegments,
+} from "../../../../server/wire/column_cells.js";
+import { fieldText } from "../../../../sharding/shard/documents/language.ts";
 import * as fc from "../../../support/fast_check.ts";
 import { preview } from "./preview.ts";
 
@@ -47,4 +51,46 @@ Deno.test("import --nested builds objects and arrays, and keeps overlapping colu
   );
   deepEqual(entries, ['1 {"a":{"b":1},"t":[3,2],"No. 1":4,"c":5,"c.d":6}']);
   match(stderr, /"c.d" .* "c" is also a column/);
+});
+
+Deno.test("the header of any field names that field", () => {
+  const name = fc.array(fc.constantFrom(...'a0. "\\,', "(key)"), { maxLength: 4 })
+    .map((pieces) => pieces.join(""));
+  fc.assert(fc.property(fc.array(name, { minLength: 1, maxLength: 3 }), (names) => {
+    deepEqual(headerSegments(headerOf(fieldText(names)).trim()), names);
+  }));
+});
+
+Deno.test("what the dashboard downloads as CSV imports as the same values", async () => {
+  const downloads = [
+    [{ "Row ID": 1, "a.b": 2, a: { b: 3, "c d": 4 }, "No. 1": 5 }],
+    [{ "@type": "x", "(key)": 1, "(value)": 2, "": 3, m: { 0: 1, 1: 2 } }],
+    [{ t: "[1]" }, { t: "'=1" }, { t: "a;'-b" }, { t: [1] }, { t: "" }],
+    [{ at: null }, { at: { x: 1, y: null } }, { at: "home" }],
+    [{ n: 1 }, 5, "text", [1], {}],
+  ];
+  for (const values of downloads) {
+    const csv = entriesCsv(values.map((value, index) => ({ key: `k${index}`, value })));
+    const { first } = await run(csv, "--key {(key)}");
+    deepEqual(first.map(({ preview }) => JSON.parse(preview)), values);
+  }
+  const both = await run('"(key)","n","(value)"\n"a",1,2\n', "--key {(key)}");
+  match(both.stderr, /both fields and a "\(value\)"/);
+});
+
+Deno.test("--key takes quoted names, as queries do", async () => {
+  const { first } = await run('{"a":{"b.c":1,"b":{"c":2}}}\n', `--key '{a."b.c"}/{"a".b.c}'`);
+  equal(first[0].key, "1/2");
+});
+
+Deno.test("import says when an exported field named value replaces the whole document", async () => {
+  const { entries, stderr } = await run('key,"value"\r\n"a",1\r\n', "");
+  deepEqual(entries, ["a 1"]);
+  match(stderr, /"value" becomes the whole value.*--key '\{key\}'/);
+});
+
+Deno.test("a preview counts the values that are declared as JSON, but are not", async () => {
+  const rows = ["{a:1}", "{}", "["].map((text, at) => `k${at},${btoa(text)},application/json\n`);
+  const { stderr } = await run(`key,valueBase64,contentType\n${rows.join("")}`, "");
+  match(stderr, /not valid JSON.*: 2$/m);
 });

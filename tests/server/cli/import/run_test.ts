@@ -101,7 +101,9 @@ Deno.test("import restores every export format byte for byte", () =>
     for (const format of ["csv", "json", "ndjson"]) {
       const { stdout } = await run(["export", "--format", format]);
       await run(["del", "--prefix", "", "--yes"]);
-      equal((await run(["import", "-"], { stdin: stdout })).stderr, "");
+      const { exitCode, stderr } = await run(["import", "-"], { stdin: stdout });
+      // Some of the values are invalid JSON on purpose.
+      deepEqual([exitCode, stderr.replaceAll(/^.* not valid JSON.*\n/gm, "")], [0, ""]);
       deepEqual((await exported()).split("\n"), before.split("\n"));
     }
   }));

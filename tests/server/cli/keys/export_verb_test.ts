@@ -125,13 +125,56 @@ Deno.test("export --columns round-trips through import, and writes the format th
         ["c.XLSX"],
         ["c.tar.gz"],
         ["c.json.zst"],
-        ["c.json", "--format", "csv"],
         ["c.ndjson", "--columns", "v"],
       ]
     ) {
       equal((await run(["export", "--file", `${folder}/${name}`, ...flags])).exitCode, 2, name);
       await rejects(() => Deno.stat(`${folder}/${name}`));
     }
-    const lines = await run(["export", "=/10", "--format", "ndjson", "--file", `${folder}/d.json`]);
-    deepEqual([lines.exitCode, /^warning: .*\.ndjson$/m.test(lines.stderr)], [0, true]);
+    for (const [name, format] of [["d.json", "ndjson"], ["d.txt.xls", "csv"], ["d.tsv", "csv"]]) {
+      const path = `${folder}/${name}`;
+      const { stderr } = await run(["export", "=/10", "--format", format, "--file", path]);
+      match(stderr, new RegExp(`^warning: .*name it .${format}$`, "m"));
+      equal(
+        await Deno.readTextFile(path),
+        (await run(["export", "=/10", "--format", format])).stdout,
+      );
+    }
+    const array = await run(["export", "=/10", "--file", `${folder}/e.json`]);
+    match(array.stderr, /one JSON array.*--format ndjson/);
+  }));
+
+Deno.test("export --columns reads paths as queries do", () =>
+  withNode(async (run) => {
+    const value = {
+      "a.b": 1,
+      a: { b: 2 },
+      "x, y": 3,
+      "@type": "+1",
+      "Row ID": 4,
+      "c.d": 5,
+      items: [{ sku: "s", n: 6 }, { sku: "t" }],
+    };
+    await run(["put", "k", JSON.stringify(value), "-t", "json"]);
+    const exported = (columns: string) => run(["export", "k", "--columns", columns]);
+    const restored = async (columns: string): Promise<unknown> => {
+      const { stdout, stderr } = await exported(columns);
+      equal(/warning|an import/.test(stderr), false, stderr);
+      await run(["import", "-", "--key", "copy/{key}"], { stdin: stdout });
+      return JSON.parse((await run(["get", "copy/k"])).stdout);
+    };
+    deepEqual(await restored('"a.b",a."b", "x, y",@type,Row ID,"c.d",items'), value);
+    deepEqual(await restored('"Row ID"'), { "Row ID": 4 });
+    deepEqual(await restored("items.0.sku,items.1.sku"), { items: [{ sku: "s" }, { sku: "t" }] });
+    const reshaped = await exported("items.sku,items.n,items.1.sku");
+    match(reshaped.stdout, /\n"k","\[""s"",""t""\]","\[6\]","t"\r/);
+    match(reshaped.stderr, /not restore the shape .*: items.sku, items.n, items.1.sku\n/);
+    const former = await exported("c.d,items.length");
+    match(former.stdout, /\n"k",5,2\r/);
+    match(former.stderr, /^warning: .*: c.d, items.length$/m);
+    equal((await exported('a.b,"a".b')).exitCode, 2);
+    await run(["put", "k", "[7]", "-t", "json"]);
+    match((await exported("0")).stdout, /\n"k",7\r/);
+    await run(["put", "k", '{"a":"\\ud800"}', "-t", "json"]);
+    match((await exported("a")).stderr, /unpaired surrogates .* 1 string/);
   }));

@@ -19,7 +19,7 @@ Deno.test("groupsCsv() has a column for each field and total, with exact numbers
   );
 });
 
-Deno.test("csvHeaders() keeps quotes only where two fields would get the same header", () => {
+Deno.test("csvHeaders() keeps quotes only where a header would name another field", () => {
   deepEqual(csvHeaders(['"Row ID"', 'a."b c"', '"x.y"', "x.y"]), [
     "Row ID",
     "a.b c",
