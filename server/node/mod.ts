@@ -206,7 +206,12 @@ export {
   QuerySyntaxError,
   type Totals,
 } from "../../sharding/shard/documents/language.ts";
-export { leadsToArray, type ValuePath } from "../../sharding/shard/documents/positions.ts";
+export {
+  leadsToArray,
+  selectedIndex,
+  type ValuePath,
+  withPositions,
+} from "../../sharding/shard/documents/positions.ts";
 export { isOutdated } from "../../sharding/shard/maintenance/index_upgrader.ts";
 export { queryHasPositions } from "../../sharding/shard/query/query_fields.ts";
 export { isUnder } from "../../sharding/shard/query/path.ts";
