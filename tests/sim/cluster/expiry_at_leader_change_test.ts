@@ -247,12 +247,13 @@ Deno.test({
     for (let count = 0; count < 6; count++) {
       await cluster.settle();
       await cluster.write(members[0], 30_000);
-      const view = await scheduler.until(members[0].node!.cluster.view(members[0].deadline(3_000)));
+      ok(members[0].node !== undefined);
+      const view = await scheduler.until(members[0].node.cluster.view(members[0].deadline(3_000)));
       const voters = view.members.filter(({ isReserve }) => isReserve !== true);
       equal(voters.length, 3);
-      const errorsMs = new Map(members.map((member) => [member.name, member.clockErrorMsMax]));
+      const errorsMs = members.map((member) => member.clockErrorMsMax);
       await scheduler.until(strandOracle(nemesis), 30_000);
-      const suspended = members.filter((one) => one.clockErrorMsMax > errorsMs.get(one.name)!);
+      const suspended = members.filter((one, at) => one.clockErrorMsMax > errorsMs[at]);
       if (suspended.length === 2) strandedCount++;
       ok(voters.filter(({ name }) => suspended.some((one) => one.name === name)).length <= 1);
     }

@@ -29,7 +29,9 @@ Deno.test("import and export carry every key, value and media type exactly", asy
     await run(["del", "--prefix", "", "--yes"]);
     equal((await run(["list", "--count"])).stdout, "0\n");
     const imported = await run(["import", file, "-o", "json"]);
-    deepEqual(JSON.parse(imported.stdout), { imported: values.length, failed: 0, expired: 0 });
+    const { notes, ...counts } = JSON.parse(imported.stdout);
+    deepEqual(counts, { imported: values.length, failed: 0, expired: 0 });
+    match(JSON.stringify(notes), /^\{"[^"]*not valid JSON[^"]*":1\}$/);
     for (const [index, [type, body]] of values.entries()) {
       const response = await fetch(`${server.url}/v1/kv/x/%FF%00${index}`);
       deepEqual([response.headers.get("content-type"), await response.text()], [type, body]);
