@@ -157,6 +157,8 @@ export class LogShipping {
   /** Set from a full restart until the timeline has caught up. */
   #pending: PendingShipping | undefined;
   #putAtMs = -Infinity;
+  /** Set once a segment may be in the archive, even if its upload seemed to fail. */
+  #hasTriedPut = false;
   readonly #look: Look;
   #committedAtMs: number;
   #stuckSinceMs = Infinity;
@@ -503,6 +505,7 @@ export class LogShipping {
     const isAlone = await this.#store.call(async () => {
       if (!await this.#isAlone(piece.to)) return false;
       await this.#configuration.write(store, { ...piece, from: 0 });
+      this.#hasTriedPut = true;
       await store.put(pieceName(piece), bytes);
       return true;
     });
@@ -632,7 +635,7 @@ export class LogShipping {
     // Not the newest version: what is on its way below that could still be written.
     const to = await present();
     // At its beginning, nobody has relied on the past yet. But an archiver before may have been beyond the position.
-    const isTold = from > began.at || !this.#config.isNew;
+    const isTold = from > began.at || this.#hasTriedPut || !this.#config.isNew;
     const text = `${target} has a permanent gap from ${timeOf(from)} to ${timeOf(to)}: ${why}`;
     await this.#change({ position: to }, isTold ? eventOf("archive_gap", text) : undefined);
     if (isTold) {

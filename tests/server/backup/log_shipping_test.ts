@@ -159,6 +159,26 @@ Deno.test("LogShipping lets a part of the log go once too much is written behind
   ok(cluster.events().includes("archive_gap"));
 });
 
+Deno.test("LogShipping reports a gap behind a first segment whose upload seemed to fail", async () => {
+  const store = new TestStore();
+  const put = store.put.bind(store);
+  let isLost = false;
+  store.put = async (name, bytes) => {
+    await put(name, bytes);
+    if (isLost || !name.includes("/log/")) return;
+    store.isAway = isLost = true;
+    await put(name, bytes);
+  };
+  await using cluster = await ArchivedCluster.open(["a"], { store, backlogBytesMax: 100_000 });
+  for (let count = 0; count < 40; count++) {
+    await cluster.put("k", "v".repeat(8_000));
+    await cluster.run(1_000);
+  }
+  ok(isLost);
+  equal(cluster.figures().gaps[0]?.from, cluster.state().began.at);
+  ok(cluster.events().includes("archive_gap"));
+});
+
 Deno.test("LogShipping lets nothing go while the store answers, however much is written between two pieces", async () => {
   await using cluster = await ArchivedCluster.open(["a"], { backlogBytesMax: 5_000 });
   await cluster.shipping();

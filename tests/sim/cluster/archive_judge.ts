@@ -154,10 +154,10 @@ function judgeHoles(
 ): void {
   const log = pieces.filter(({ job }) => job === undefined)
     .sort((left, right) => left.from - right.from);
-  let holeCount = 0;
+  const holes: Span[] = [];
   let end = log.at(0)?.from ?? 0;
   for (const { from, to } of log) {
-    if (from > end) holeCount++;
+    if (from > end) holes.push({ from: end, to: from });
     end = Math.max(end, to);
   }
   const events = archiverOf(stage)?.node?.cluster.events({ limit: eventCountMax }) ?? [];
@@ -165,7 +165,7 @@ function judgeHoles(
   if (events.length === eventCountMax) return;
   const gaps = events.filter(({ kind }) => kind === "archive_gap");
   ok(
-    holeCount <= gaps.length,
-    `${holeCount} holes, but ${gaps.length} gaps: ${JSON.stringify(reach)}`,
+    holes.length <= gaps.length,
+    `The log has more holes than declared gaps: ${JSON.stringify({ holes, gaps, reach })}`,
   );
 }
