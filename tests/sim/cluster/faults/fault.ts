@@ -75,6 +75,9 @@ export async function isWhole(nemesis: ClusterNemesis): Promise<boolean> {
   if (view.replicaCount === undefined) return true;
   const telling = leader?.node?.cluster.shards(leader.deadline(1_000)).catch(() => undefined);
   const shards = await Promise.race([telling, sleepExactly(nemesis, 2_000)]);
+  // A replica that is leaving may never have voted, if its move was cancelled.
+  const groups = members.flatMap(({ node }) => node?.shardProgress() ?? []);
+  if (groups.some((group) => group.isLeader && group.voters.length < 3)) return false;
   return shards?.every(({ replicas }) =>
     voters.filter(({ name, state }) =>
       state === "witness" || replicas.some(({ node, move }) => node === name && move !== "coming")
