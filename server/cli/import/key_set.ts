@@ -9,6 +9,7 @@
  */
 import { Buffer } from "node:buffer";
 import { DatabaseSync, type StatementSync } from "node:sqlite";
+import { heapBound } from "./heap_bound.ts";
 
 export interface Repeats {
   /** The number of calls to `add`. */
@@ -75,7 +76,10 @@ export class KeySet {
       CREATE TEMP TABLE candidates (ids TEXT)`);
     const read = database.prepare("SELECT ids FROM log WHERE rowid = ?");
     const insert = database.prepare("INSERT INTO candidates VALUES (?)");
+    // V8 interns short parsed strings, so they survive until a full collection.
+    const boundHeap = heapBound();
     for (let group = 1; group <= this.#groupCount; group++) {
+      boundHeap();
       const ids: string[] = JSON.parse(String(read.all(group)[0].ids));
       const found = ids.filter((id) => candidates.test(id, false));
       if (found.length > 0) insert.run(JSON.stringify(found));
