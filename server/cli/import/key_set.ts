@@ -76,11 +76,10 @@ export class KeySet {
       CREATE TEMP TABLE candidates (ids TEXT)`);
     const read = database.prepare("SELECT ids FROM log WHERE rowid = ?");
     const insert = database.prepare("INSERT INTO candidates VALUES (?)");
-    // V8 interns short parsed strings, so they survive until a full collection.
     const boundHeap = heapBound();
     for (let group = 1; group <= this.#groupCount; group++) {
       boundHeap();
-      const ids: string[] = JSON.parse(String(read.all(group)[0].ids));
+      const ids = parseGroup(String(read.all(group)[0].ids));
       const found = ids.filter((id) => candidates.test(id, false));
       if (found.length > 0) insert.run(JSON.stringify(found));
     }
@@ -103,6 +102,12 @@ export class KeySet {
     this.#recent = [];
     this.#groupCount++;
   }
+}
+
+/** Avoids `JSON.parse` where it can: V8 interns short parsed strings, and millions of them take much memory. */
+function parseGroup(json: string): string[] {
+  if (json === "[]" || json.includes("\\")) return JSON.parse(json);
+  return json.slice(2, -2).split('","');
 }
 
 /** Sets four bits of one word for each key, so that a key costs one cache miss. */
