@@ -53,9 +53,22 @@ export type DiskChange =
     readonly isFailed: boolean;
   };
 
+/** A node looks up the same few paths before each write to its log. */
+const knownNames = new Map<string, readonly string[]>();
+const knownPathCountMax = 4_096;
+
 /** The names on a path, without the root. */
 export function namesOf(path: string): string[] {
   return path.split("/").filter((name) => name !== "" && name !== ".");
+}
+
+function cachedNamesOf(path: string): readonly string[] {
+  let names = knownNames.get(path);
+  if (names === undefined) {
+    if (knownNames.size >= knownPathCountMax) knownNames.clear();
+    knownNames.set(path, names = namesOf(path));
+  }
+  return names;
 }
 
 /** The state of a simulated disk. */
@@ -79,7 +92,7 @@ export class DiskImage {
   /** Returns what has that name now. */
   find(path: string): DiskNode | undefined {
     let node: DiskNode | undefined = this.root;
-    for (const name of namesOf(path)) {
+    for (const name of cachedNamesOf(path)) {
       if (node?.kind !== "directory") return undefined;
       node = node.current.get(name);
     }
