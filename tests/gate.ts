@@ -18,21 +18,38 @@ interface Step {
   readonly arguments: readonly string[];
 }
 
+/** The outcome of a step. */
+interface Result {
+  readonly name: string;
+  readonly succeeded: boolean;
+  readonly seconds: number;
+}
+
 const rooms = ["storage", "consensus", "sharding", "server", "client"];
 
+/** The type checker uses one core, so the other checks run one after another beside it. */
+const checkLanes: readonly (readonly Step[])[] = [
+  [
+    { name: "format", arguments: ["fmt", "--check"] },
+    { name: "lint", arguments: ["lint"] },
+    { name: "docs", arguments: ["check", ...locked, "--doc-only", "."] },
+  ],
+  [
+    { name: "types", arguments: ["check", ...locked, "."] },
+    { name: "dashboard types", arguments: ["task", "check:dashboard"] },
+  ],
+];
+
 /** @param reports A folder for the JUnit reports of the tests. */
-const stepsOf = (reports: string): readonly Step[] => [
-  { name: "format", arguments: ["fmt", "--check"] },
-  { name: "lint", arguments: ["lint"] },
-  { name: "types", arguments: ["check", ...locked, "."] },
-  { name: "dashboard types", arguments: ["task", "check:dashboard"] },
-  { name: "docs", arguments: ["check", ...locked, "--doc-only", "."] },
+const testStepsOf = (reports: string): readonly Step[] => [
   {
     name: "examples",
     arguments: [
       "test",
       ...locked,
       "--doc",
+      // The steps `types` and `docs` have checked the same code.
+      "--no-check",
       "-A",
       "--no-prompt",
       "--permit-no-files",
@@ -46,17 +63,33 @@ const stepsOf = (reports: string): readonly Step[] => [
 ];
 
 const encoder = new TextEncoder();
+const decoder = new TextDecoder();
 
 function print(line: string): void {
-  Deno.stdout.writeSync(encoder.encode(`${line}\n`));
+  const bytes = encoder.encode(`${line}\n`);
+  for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
 }
 
-/** Runs one step and shows its output. @returns True if it succeeded. */
-async function run(step: Step): Promise<boolean> {
-  print(`\ngate: ${step.name}: deno ${step.arguments.join(" ")}`);
-  const command = new Deno.Command(Deno.execPath(), { args: [...step.arguments], stdin: "null" });
-  const { success } = await command.spawn().status;
-  return success;
+/** Runs steps in order. With `piped`, the output of each is shown at its end, so that lanes do not mix. */
+async function runSteps(steps: readonly Step[], output: "inherit" | "piped"): Promise<Result[]> {
+  const results: Result[] = [];
+  for (const { name, arguments: args } of steps) {
+    const heading = `\ngate: ${name}: deno ${args.join(" ")}`;
+    if (output === "inherit") print(heading);
+    const startMs = performance.now();
+    const ended = await new Deno.Command(Deno.execPath(), {
+      args: [...args],
+      stdin: "null",
+      stdout: output,
+      stderr: output,
+    }).output();
+    if (output === "piped") {
+      print(`${heading}\n${decoder.decode(ended.stdout)}${decoder.decode(ended.stderr)}`.trimEnd());
+    }
+    const seconds = Math.round((performance.now() - startMs) / 1_000);
+    results.push({ name, succeeded: ended.success, seconds });
+  }
+  return results;
 }
 
 /** Lists the tests that both suites ignored. @returns True if a test has passed for every guarantee. */
@@ -73,17 +106,9 @@ function checkResults(reports: string): boolean {
 }
 
 if (import.meta.main) {
-  const results: { name: string; succeeded: boolean; seconds: number }[] = [];
   const reports = Deno.makeTempDirSync({ prefix: "ankylo_reports_" });
-  for (const step of stepsOf(reports)) {
-    const startMs = performance.now();
-    const succeeded = await run(step);
-    results.push({
-      name: step.name,
-      succeeded,
-      seconds: Math.round((performance.now() - startMs) / 1_000),
-    });
-  }
+  const results = (await Promise.all(checkLanes.map((lane) => runSteps(lane, "piped")))).flat();
+  results.push(...await runSteps(testStepsOf(reports), "inherit"));
   print("");
   results.push({ name: "guarantees", succeeded: checkResults(reports), seconds: 0 });
   Deno.removeSync(reports, { recursive: true });

@@ -52,6 +52,10 @@ const slowestFiles = [
   "tests/client/readme_test.ts",
 ];
 
+/** As in `deno task sim`. Simulations create much short-lived garbage, and no core is free to collect it. */
+const simulatorFlags =
+  "--v8-flags=--min-semi-space-size=64,--max-semi-space-size=64,--single-threaded-gc,--no-flush-bytecode";
+
 /** Returns the files of a long run, in the order in which they start. */
 export function longTestFiles(): string[] {
   const sampled = ["tests/properties.ts", ...testFilesImporting("share.ts")];
@@ -73,6 +77,7 @@ async function runFile(path: string, settings: RunSettings, reports?: string): P
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: [
       "test",
+      ...path.startsWith("tests/sim/") ? [simulatorFlags] : [],
       ...locked,
       "-A",
       "--no-check",
