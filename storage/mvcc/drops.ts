@@ -88,17 +88,18 @@ export function mayLieOver({ prefix }: Drop, range: TreeRange, horizons: Horizon
 /** Returns the drops over a tree key, newest first. */
 export function dropsOver(drops: readonly Drop[], treeKey: string): readonly Drop[] {
   if (drops.length === 0) return noDrops;
-  const found = withPrefixOf(drops, treeKey);
-  if (treeKey[0] === indexSpace) {
-    found.push(...withPrefixOf(drops, keyOfOwner(treeKey)));
-  }
+  const found = unsortedDropsOver(drops, treeKey);
   return found.length > 1 ? found.sort((left, right) => right.version - left.version) : found;
 }
 
 /** Returns the version up to which the entries of a tree key are hidden from a read; 0 if none is. */
 export function hiddenThrough(drops: readonly Drop[], treeKey: string, version: number): number {
-  for (const drop of dropsOver(drops, treeKey)) if (drop.version <= version) return drop.version;
-  return 0;
+  if (drops.length === 0) return 0;
+  let newest = 0;
+  for (const drop of unsortedDropsOver(drops, treeKey)) {
+    if (drop.version <= version && drop.version > newest) newest = drop.version;
+  }
+  return newest;
 }
 
 /** Returns the drops that may lie over keys of a range. */
@@ -124,13 +125,22 @@ export function hidesAll(
   );
 }
 
+function unsortedDropsOver(drops: readonly Drop[], treeKey: string): Drop[] {
+  const found = withPrefixOf(drops, treeKey);
+  if (treeKey[0] === indexSpace) {
+    found.push(...withPrefixOf(drops, keyOfOwner(treeKey)));
+  }
+  return found;
+}
+
 /** Returns the drops whose prefix a key begins with, in reverse order. */
 function withPrefixOf(drops: readonly Drop[], key: string): Drop[] {
   const found: Drop[] = [];
   for (let slot = countAtOrBefore(drops, key) - 1; slot >= 0;) {
     const { prefix } = drops[slot];
     if (key.startsWith(prefix)) {
-      found.push(drops[slot--]);
+      // A prefix that is dropped repeatedly has many drops in a row.
+      do found.push(drops[slot--]); while (slot >= 0 && drops[slot].prefix === prefix);
       continue;
     }
     // A prefix of the key that comes before this one is a prefix of both.

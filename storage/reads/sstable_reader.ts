@@ -671,9 +671,22 @@ function expectEqual<Description extends object>(
   path: string,
 ): void {
   for (const field of Object.keys(found) as (keyof Description & string)[]) {
+    if (isSameValue(found[field], wanted[field])) continue;
     const [is, want] = [found[field], wanted[field]].map((value) => JSON.stringify(value));
     if (is !== want) throw corruptionAt(path, 0, `its ${field} is ${is}, want ${want}`);
   }
+}
+
+/** Compares plain data without serializing it, since each reload of a table's index does so. */
+function isSameValue(left: unknown, right: unknown): boolean {
+  if (left === right) return true;
+  if (typeof left !== "object" || typeof right !== "object" || !left || !right) return false;
+  if (Array.isArray(left)) {
+    return Array.isArray(right) && left.length === right.length &&
+      left.every((item, at) => isSameValue(item, right[at]));
+  }
+  return !Array.isArray(right) && isSameValue(Object.keys(left), Object.keys(right)) &&
+    isSameValue(Object.values(left), Object.values(right));
 }
 
 /** Returns the reason why an entry cannot follow those before it, or undefined. */

@@ -51,7 +51,8 @@ export class SstableWriter {
   readonly #cipher: FileCipher | undefined;
   readonly #options: TableOptions;
   readonly #isTemporary: boolean;
-  readonly #pending = new ByteWriter(writeSizeBytes + 65_536);
+  /** Grows on demand, because many tables are far smaller than one write. */
+  readonly #pending = new ByteWriter(writeSizeBytes / 32);
   readonly #block: BlockBuilder;
   readonly #index = new TableIndexBuilder();
   readonly #filter: BloomFilterBuilder;

@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import type { Disk, DiskFile, FileStatus } from "../../../storage/env/mod.ts";
 
 /** What another program has done to a file. */
@@ -207,6 +208,8 @@ export const guardedLock: GuardedFile = { kind: "lock", inspect: () => undefined
 
 function isEqual(left: Uint8Array, right: Uint8Array): boolean {
   if (left.length !== right.length) return false;
+  // A manifest is compared before each edit. The native call pays off only for such long contents.
+  if (left.length > witnessSizeBytes) return Buffer.compare(left, right) === 0;
   for (let at = 0; at < left.length; at++) if (left[at] !== right[at]) return false;
   return true;
 }

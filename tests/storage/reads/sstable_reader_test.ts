@@ -292,6 +292,13 @@ Deno.test("SstableReader.open() refuses a table that differs from its descriptio
       field,
     );
   }
+  const [first, ...rest] = meta.deaths;
+  const moved = { ...first, points: first.points.map((point) => point + 1) };
+  for (const deaths of [rest, [moved, ...rest]]) {
+    throws(() => SstableReader.open({ disk, path, meta: { ...meta, deaths }, cache }), {
+      code: "corruption",
+    });
+  }
   equal(disk.openFileCount, 0);
 });
 
