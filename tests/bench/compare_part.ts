@@ -1,6 +1,6 @@
 /**
  * The headline comparison with etcd and Redis. Every figure has the same conditions: one key, 256-byte values,
- * every write synced, and runs of 10 s in which the systems alternate.
+ * every write synced, and runs of 10 s (2 s with `--quick`) in which the systems alternate.
  *
  * @module
  */
@@ -16,7 +16,6 @@ type System = keyof typeof generators;
 const labels: Readonly<Record<System, string>> = { ankylo: "Ankylo", etcd: "etcd", redis: "Redis" };
 const operations = ["puts", "gets"] as const;
 const clientCounts = [1, 64];
-const seconds = 10;
 const warmUpSeconds = 4;
 
 /** Runs the part, and writes the plot to `docs/throughput.svg`. */
@@ -56,6 +55,7 @@ async function measure(
   samples: Samples,
 ): Promise<Set<string>> {
   const { directory } = settings;
+  const seconds = settings.isQuick ? 2 : 10;
   await using servers = new AsyncDisposableStack();
   const ports = new Map<System, number>();
   // Redis has no replication that waits for a majority's sync.

@@ -7,6 +7,7 @@
  */
 import { Api } from "../datasets/api.ts";
 import { comes, fillByBatches } from "./ankylo_node.ts";
+import { chosenCases } from "./cases.ts";
 import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import { loadedOf } from "./cluster_part.ts";
 import { runLoadProcess } from "./load_process.ts";
@@ -24,19 +25,21 @@ const catchUpMsMax = 600_000;
 
 /** Runs all of it. */
 export async function runFailoverPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const chosen = chosenCases(settings, ["kill", "catch-up", "paused follower"]);
+  const killCount = chosen.includes("kill") ? settings.failoverCount : 0;
   const names: readonly ClusterName[] = ["ankylo", "etcd"];
   const clusters: ClusterPeer[] = [];
   try {
     for (const name of names.filter(isInstalled)) {
       clusters.push(await startCluster(name, `${settings.directory}/failover-${name}`));
     }
-    for (let kill = 1; kill <= settings.failoverCount; kill++) {
+    for (let kill = 1; kill <= killCount; kill++) {
       for (const cluster of clusters) await failover(cluster, kill, { settings, samples });
     }
     for (const cluster of clusters) {
       if (!(cluster instanceof AnkyloCluster)) continue;
-      await catchUp(cluster, { settings, samples });
-      await standStill(cluster, { settings, samples });
+      if (chosen.includes("catch-up")) await catchUp(cluster, { settings, samples });
+      if (chosen.includes("paused follower")) await standStill(cluster, { settings, samples });
     }
   } finally {
     for (const cluster of clusters) await cluster.remove();

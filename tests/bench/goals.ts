@@ -163,14 +163,48 @@ export const goals: readonly Goal[] = [
       10,
     )
   ),
-  ...[64, 256].map((count) =>
-    atLeast(
+  ...["1 node", "3 nodes"].flatMap((nodes) => [
+    ...["p99", "p99.9"].map((rank) => {
+      const metric = `open loop, ${nodes}, puts: ${rank}`;
+      return {
+        ...atMost(`put ${rank}, open loop, ${nodes}`, metric, etcdGrpc, 0.5),
+        required: 1.5,
+      };
+    }),
+    atMost(
+      `failures, open loop, ${nodes}`,
+      `open loop, ${nodes}, failures in all runs`,
+      undefined,
+      0,
+    ),
+  ]),
+  ...([["put", 1.9, 2.3], ["unique put", 2, 3.7], ["transaction of 4 keys", 2, 4.4]] as const).map(
+    ([write, goal, required]) => {
+      const metric = `40 ms apart, ${write}, 24 clients: latency`;
+      return {
+        ...atMost(`round trips of a ${write}, six shards`, metric, undefined, goal),
+        required,
+      };
+    },
+  ),
+  {
+    ...atLeast(
+      "read-modify-writes/s of one key, six shards",
+      "read-modify-write, 1 shared: rate",
+      "etcd",
+      0.75,
+    ),
+    required: 0.55,
+  },
+  ...[64, 256].map((count) => ({
+    ...atLeast(
       `puts/s with 8 shards, ${count} connections`,
       `8 shards, puts, ${count} connections: rate`,
       oneShard,
-      0.8,
-    )
-  ),
+      1,
+    ),
+    required: 0.7,
+  })),
   ...["100", "1,000"].map((limit) =>
     atLeast(
       `scans of ${limit} keys/s over 8 shards`,

@@ -9,19 +9,22 @@ import { shardCountMax } from "../../sharding/cluster/state/shards_state.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
 import { Api } from "../datasets/api.ts";
 import { fillByBatches, until } from "./ankylo_node.ts";
+import { chosenCases } from "./cases.ts";
 import { cpuSeconds, residentMebibytes } from "./process_meter.ts";
 import { valueSizeBytes } from "./protocols.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { untilLeadersSettle } from "./settled_leaders.ts";
 
 const keyCount = 16 * shardCountMax;
 /** Nearly every key is a log entry of its own, so a large batch could miss its deadline. */
 const batchKeyCount = 512;
-/** Groups fall asleep, leaders spread, and the planner draws its samples. */
+/** Groups fall asleep, and the planner draws its samples. */
 const settleMs = 10_000;
 const measuredMs = 10_000;
 
 /** Reports the figures of the busiest node. */
 export async function runIdleShardsPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const chosen = chosenCases(settings, ["idle", "watch", "failover", "one node down"]);
   const add = (what: string, value: number, unit: string): void => {
     samples.add({ metric: `${shardCountMax} shards: ${what}`, system: "ankylo", value, unit });
     settings.onStep(`${what}: ${value.toFixed(1)} ${unit}`);
@@ -51,19 +54,23 @@ export async function runIdleShardsPart(settings: RunSettings, samples: Samples)
     for (let firstKey = 0; firstKey < keyCount; firstKey += batchKeyCount) {
       await fillByBatches(new Api({ url }), { firstKey, keyCount: batchKeyCount, valueSizeBytes });
     }
+    add("nodes that lead shards", await untilLeadersSettle(cluster), "");
     await sleep(settleMs);
-    await measure("idle");
-    const watch = await fetch(`${url}/v1/watch?prefix=k`);
-    if (!watch.ok) throw new Error(`Cannot watch: ${await watch.text()}`);
-    await Promise.all([
-      measure("with a watch and a metrics scrape"),
-      fetch(`${url}/metrics`).then((response) => response.arrayBuffer()),
-    ]);
-    await watch.body?.cancel();
+    if (chosen.includes("idle")) await measure("idle");
+    if (chosen.includes("watch")) {
+      const watch = await fetch(`${url}/v1/watch?prefix=k`);
+      if (!watch.ok) throw new Error(`Cannot watch: ${await watch.text()}`);
+      await Promise.all([
+        measure("with a watch and a metrics scrape"),
+        fetch(`${url}/metrics`).then((response) => response.arrayBuffer()),
+      ]);
+      await watch.body?.cancel();
+    }
     const killedMs = performance.now();
     await leader.kill();
     await whenAllLed(url);
     add("all led after kill -9", (performance.now() - killedMs) / 1_000, "s");
+    if (!chosen.includes("one node down")) return;
     await sleep(settleMs / 2);
     await measure("with one node down");
   } finally {

@@ -14,6 +14,7 @@ import { resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { gzipSync } from "node:zlib";
 import { AnkyloNode } from "./ankylo_node.ts";
+import { chosenCases } from "./cases.ts";
 import { cpuSeconds, residentMebibytes } from "./process_meter.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 import { figure } from "./statistics.ts";
@@ -78,8 +79,9 @@ const root = new URL("../../", import.meta.url).pathname;
 const batchSize = 1_000;
 
 export async function runImportPart(settings: RunSettings, samples: Samples): Promise<void> {
-  await measureRates(settings, samples);
-  await measureMemory(settings, samples);
+  const chosen = chosenCases(settings, ["rates", "memory"]);
+  if (chosen.includes("rates")) await measureRates(settings, samples);
+  if (chosen.includes("memory")) await measureMemory(settings, samples);
 }
 
 async function measureRates(settings: RunSettings, samples: Samples): Promise<void> {

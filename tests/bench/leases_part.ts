@@ -6,6 +6,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { connect, type Lease } from "../../client/mod.ts";
+import { chosenCases } from "./cases.ts";
 import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import { grantLeases, inParallel, runRenewals } from "./lease_load.ts";
 import { isInstalled } from "./peers.ts";
@@ -16,19 +17,24 @@ const leaseCount = 10_000;
 const ttlMs = 10_000;
 /** The rate at which clients renew that many. */
 const steadyPerSecond = 3 * leaseCount / ttlMs * 1_000;
+const paces: Readonly<Record<string, number>> = { steady: steadyPerSecond, saturated: Infinity };
 
 /** Runs all of it. */
 export async function runLeasesPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const chosen = chosenCases(settings, ["kill", ...Object.keys(paces)]);
   const clusters: ClusterPeer[] = [];
   const start = async (name: "ankylo" | "etcd") => {
     clusters.push(await startCluster(name, `${settings.directory}/leases-${name}`));
     return clusters[clusters.length - 1];
   };
   try {
-    await surviveKill(await start("ankylo") as AnkyloCluster, settings, samples);
-    await clusters.pop()?.remove();
+    if (chosen.includes("kill")) {
+      await surviveKill(await start("ankylo") as AnkyloCluster, settings, samples);
+      await clusters.pop()?.remove();
+    }
+    if (!chosen.some((name) => name in paces)) return;
     for (const name of (["ankylo", "etcd"] as const).filter(isInstalled)) await start(name);
-    await compareRenewals(clusters, settings, samples);
+    await compareRenewals(clusters, { ...settings, chosen }, samples);
   } finally {
     for (const cluster of clusters) await cluster.remove();
   }
@@ -72,7 +78,9 @@ async function surviveKill(
 /** Renews at the leader over 64 connections, and divides the CPU time of all nodes by the renewals. */
 async function compareRenewals(
   clusters: readonly ClusterPeer[],
-  { repetitionCount, loadMs, warmUpMs, onStep }: RunSettings,
+  { repetitionCount, loadMs, warmUpMs, onStep, chosen }: RunSettings & {
+    chosen: readonly string[];
+  },
   samples: Samples,
 ): Promise<void> {
   const loads = [];
@@ -88,7 +96,7 @@ async function compareRenewals(
   }
   for (let repetition = 1; repetition <= repetitionCount; repetition++) {
     for (
-      const [pace, perSecond] of [["steady", steadyPerSecond], ["saturated", Infinity]] as const
+      const [pace, perSecond] of Object.entries(paces).filter(([pace]) => chosen.includes(pace))
     ) {
       for (const { cluster, load } of loads) {
         const before = cluster.cpuSeconds();

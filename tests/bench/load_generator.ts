@@ -126,7 +126,8 @@ async function runConnection(
   }
 }
 
-async function writeAll(connection: Deno.Conn, bytes: Uint8Array): Promise<void> {
+/** Writes all bytes, which must not change meanwhile. */
+export async function writeAll(connection: Deno.Conn, bytes: Uint8Array): Promise<void> {
   let written = 0;
   while (written < bytes.length) written += await connection.write(bytes.subarray(written));
 }

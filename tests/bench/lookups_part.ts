@@ -12,6 +12,7 @@ import { freePorts } from "../support/free_ports.ts";
 import { Api, inPieces } from "../datasets/api.ts";
 import type { Place } from "../datasets/places.ts";
 import { AnkyloNode, until } from "./ankylo_node.ts";
+import { chosenCases } from "./cases.ts";
 import { addLoad, runMeteredLoad } from "./load_process.ts";
 import type { StoreName } from "./lookup_server.ts";
 import { isInstalled, type Peer, peerOf } from "./peers.ts";
@@ -38,6 +39,7 @@ const lat = "((value->'lat')::float8)";
 
 /** Fills all, compares their answers, and loads them in turns. */
 export async function runLookupsPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const chosen = chosenCases(settings, ["PostgreSQL", ...stores]);
   // Other parts do without them.
   const { places } = await import("../datasets/places.ts");
   const all = places(1).map(({ key, value }): Entry => ({
@@ -51,12 +53,13 @@ export async function runLookupsPart(settings: RunSettings, samples: Samples): P
     await until("the indexes", () => node.isBuilt());
     await node.fillWith(all.length, (number) => all[number]);
     await node.api.job("/v1/admin/analyze", { body: {} });
-    if (isInstalled("postgres")) {
+    if (!chosen.includes("PostgreSQL")) settings.onStep("PostgreSQL is left out");
+    else if (isInstalled("postgres")) {
       const postgres = await startPostgres();
       peers.set("PostgreSQL", postgres);
       fillPostgres(postgres, all);
     } else settings.onStep("PostgreSQL is left out: it is not installed");
-    for (const name of stores) {
+    for (const name of stores.filter((name) => chosen.includes(name))) {
       settings.onStep(`filling ${name}`);
       const peer = await startStore(name, `${settings.directory}/lookups-${peers.size}.sqlite`);
       peers.set(name, peer);

@@ -1,10 +1,13 @@
 /**
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
- * [--before FOLDER] [--size 10GB]`.
+ * [--cases PATTERN] [--before FOLDER] [--size 10GB]`.
  *
- * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
+ * The parts are compare, tail, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
  * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, rebuild, links,
  * network, contention, scale-out, scale-sim, idle-shards, switchover, import and cores, separated by commas.
+ *
+ * `--cases` is a regular expression that selects cases within the parts of `partsWithCases`. If it
+ * matches none, the error lists their names.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `.tmp/results/`. Peers that are not installed are left out.
@@ -54,6 +57,7 @@ import { runSplitPart } from "./split_part.ts";
 import { runSpacePart } from "./space_part.ts";
 import { runStallsPart } from "./stalls_part.ts";
 import { runSwitchoverPart } from "./switchover_part.ts";
+import { runTailPart } from "./tail_part.ts";
 import { runTreesPart } from "./trees_part.ts";
 import { runVacuumPart } from "./vacuum_part.ts";
 import { runWatchPart } from "./watch_part.ts";
@@ -62,6 +66,7 @@ import { runYcsbPart } from "./ycsb_part.ts";
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
     compare: runComparePart,
+    tail: runTailPart,
     ycsb: runYcsbPart,
     http: runHttpPart,
     client: runClientPart,
@@ -105,6 +110,20 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     cores: runCoresPart,
   };
 
+const partsWithCases: readonly string[] = [
+  "tail",
+  "lookups",
+  "shards",
+  "network",
+  "contention",
+  "scale-sim",
+  "failover",
+  "leases",
+  "overload",
+  "idle-shards",
+  "import",
+];
+
 const root = new URL("../../", import.meta.url);
 const results = new URL(".tmp/results/", root);
 const encoder = new TextEncoder();
@@ -120,6 +139,7 @@ function readArguments() {
       quick: { type: "boolean", default: false },
       only: { type: "string", default: Object.keys(parts).join(",") },
       repetitions: { type: "string", default: "3" },
+      cases: { type: "string" },
       before: { type: "string" },
       size: { type: "string" },
     },
@@ -129,6 +149,12 @@ function readArguments() {
   if (unknown !== undefined) {
     throw new Error(`Cannot run ${unknown}: the parts are ${Object.keys(parts).join(", ")}`);
   }
+  if (values.cases !== undefined && !chosen.every((name) => partsWithCases.includes(name))) {
+    throw new Error(`Cannot use --cases: --only must be among ${partsWithCases.join(", ")}`);
+  }
+  if (!/^[1-9]\d*$/.test(values.repetitions)) {
+    throw new Error(`Cannot use --repetitions ${values.repetitions}: expected a positive integer`);
+  }
   const dataSizeBytes = parseSize(values.size ?? (values.quick ? "100MB" : "1GB"));
   if (!dataSizeBytes) {
     throw new Error(`Cannot use --size ${values.size}: expected a size such as 10GB`);
@@ -137,18 +163,23 @@ function readArguments() {
     dataSizeBytes,
     isQuick: values.quick,
     chosen,
+    casePattern: values.cases === undefined ? undefined : new RegExp(values.cases),
     repetitionCount: Number(values.repetitions),
     sourceDirectory: values.before,
   };
 }
 
 function settingsOf(
-  { isQuick, repetitionCount, sourceDirectory, dataSizeBytes }: ReturnType<typeof readArguments>,
+  { isQuick, repetitionCount, casePattern, sourceDirectory, dataSizeBytes }: ReturnType<
+    typeof readArguments
+  >,
 ): RunSettings {
   const temporary = new URL(".tmp/", root).pathname;
   Deno.mkdirSync(temporary, { recursive: true });
   return {
+    isQuick,
     repetitionCount,
+    casePattern,
     sourceDirectory,
     dataSizeBytes,
     loadMs: isQuick ? 2_000 : 6_000,
@@ -188,14 +219,14 @@ async function infoOf(settings: RunSettings): Promise<RunInfo> {
     const version = await versionOf(program, argument);
     if (version !== undefined) peers[name] = version;
   }
-  const { directory: _, sourceDirectory: __, onStep: ___, ...figures } = settings;
+  const figures = Object.entries(settings).filter(([, value]) => typeof value === "number");
   return {
     date: new Date().toISOString(),
     cpu: os.cpus()[0]?.model ?? "unknown",
     cpuCount: os.cpus().length,
     deno: Deno.version.deno,
     peers,
-    settings: { ...figures },
+    settings: Object.fromEntries(figures),
   };
 }
 
@@ -216,7 +247,8 @@ if (import.meta.main) {
   const report = markdownReport(samples, info);
   Deno.mkdirSync(results, { recursive: true });
   const isWhole = chosen.length === Object.keys(parts).length;
-  const name = [isQuick ? "quick" : "full", ...isWhole ? [] : chosen].join("-");
+  const caseWords = given.casePattern?.source.match(/\w+/g)?.slice(0, 8) ?? [];
+  const name = [isQuick ? "quick" : "full", ...isWhole ? [] : chosen, ...caseWords].join("-");
   Deno.writeTextFileSync(new URL(`${name}.md`, results), report);
   Deno.writeTextFileSync(
     new URL(`${name}.json`, results),

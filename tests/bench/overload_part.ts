@@ -2,18 +2,20 @@
  * Goodput against the number of clients, for several shapes of load on three nodes, beside etcd.
  *
  * Each point has a new cluster and the same warm-up: a store that has taken more writes compacts more,
- * and would make later points look worse. Needs wrk. `ANKYLO_BENCH_SHAPE` selects shapes by a pattern.
+ * and would make later points look worse. Needs wrk. A case is a shape and a system, such as
+ * `256 KiB values: etcd`. The plot shows the chosen cases.
  *
  * @module
  */
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
-import { until } from "./ankylo_node.ts";
+import { chosenCases } from "./cases.ts";
 import { AnkyloCluster, startCluster } from "./cluster_peers.ts";
 import { linePlots } from "./line_plot.ts";
 import { type Shape, shapes } from "./overload_shapes.ts";
 import { isInstalled, programPath } from "./peers.ts";
 import { residentMebibytes } from "./process_meter.ts";
 import type { RunSettings, Samples } from "./samples.ts";
+import { untilLeadersSettle } from "./settled_leaders.ts";
 import { figure, median, medianRatio } from "./statistics.ts";
 import { runWrk, type WrkResult } from "./wrk_load.ts";
 
@@ -29,15 +31,18 @@ interface Point extends WrkResult {
 /** Runs the part, and writes the plot to `docs/overload.svg`. */
 export async function runOverloadPart(settings: RunSettings, samples: Samples): Promise<void> {
   if (programPath("wrk") === undefined) return settings.onStep("skipped: wrk is not installed");
-  const pattern = new RegExp(Deno.env.get("ANKYLO_BENCH_SHAPE") ?? "");
-  const chosen = shapes.filter(({ name }) => pattern.test(name));
+  const all = shapes.flatMap((shape) =>
+    systems.filter((system) => system === "ankylo" || shape.etcdScript && isInstalled(system))
+      .map((system) => ({ shape, system }))
+  );
+  const cases = chosenCases(settings, all, ({ shape, system }) => `${shape.name}: ${system}`);
+  const chosen = [...new Set(cases.map(({ shape }) => shape))];
   const rows: string[] = [];
   for (const shape of chosen) {
     const points: Point[] = [];
     for (let repetition = 0; repetition < settings.repetitionCount; repetition++) {
       for (const count of clientCounts) {
-        for (const system of systems) {
-          if (system === "etcd" && (!shape.etcdScript || !isInstalled("etcd"))) continue;
+        for (const { system } of cases.filter((one) => one.shape === shape)) {
           const point = await (system === "etcd" ? measureEtcd : measure)(shape, count, settings);
           const metric = metricOf(shape, count);
           settings.onStep(`${metric}, ${system}: ${JSON.stringify(point)}`);
@@ -46,7 +51,7 @@ export async function runOverloadPart(settings: RunSettings, samples: Samples): 
         }
       }
     }
-    rows.push(rowOf(shape, points, samples));
+    if (points.length > 0) rows.push(rowOf(shape, points, samples));
   }
   samples.sections.push([
     "## Overload\n",
@@ -110,7 +115,7 @@ async function measure(
       ? follower
       : leader;
     const run = await warmUp({ port, script: shape.script, fill: shape.fill?.script }, settings);
-    await untilBalanced(processes);
+    await untilLeadersSettle(processes);
     const electionsBefore = await countElections(leader);
     const result = await run(clientCount);
     const peaks = processes.running.map(({ pid }) => residentMebibytes(pid, "VmHWM"));
@@ -153,17 +158,9 @@ async function warmUp(
   return (clientCount) => runWrk({ ...load, clientCount, seconds });
 }
 
-/** Counts the elections so far. Transfers, by which a new cluster spreads its leaders, are none. */
+/** Counts the elections so far. Transfers, by which a new cluster places its leaders, do not count. */
 async function countElections(port: number): Promise<number> {
   const response = await fetch(`http://127.0.0.1:${port}/v1/events`);
   const { events }: { events: { kind: string }[] } = await response.json();
   return events.filter(({ kind }) => kind === "election").length;
-}
-
-/** Waits until the leaders of a new cluster are on different nodes. */
-async function untilBalanced(processes: ClusterProcesses): Promise<void> {
-  await until("balanced leaders", async () => {
-    const leaders = (await processes.picture(processes.nodes[0]))?.shardLeaders ?? [null];
-    return !leaders.includes(null) && new Set(leaders).size === Math.min(3, leaders.length);
-  });
 }

@@ -22,7 +22,7 @@ export interface GoalRow {
   readonly goal: Goal;
   /** Ours by theirs, or the figure itself; NaN where one of the two was not measured. */
   readonly reached: number;
-  readonly verdict: "reached" | "required" | "missed" | "not measured";
+  readonly verdict: "reached" | "required" | "missed" | "not measured" | `undecided: ${string}`;
   /** The same ratio by the seconds of CPU that the servers used; NaN where it means nothing. */
   readonly reachedPerCpuSecond: number;
 }
@@ -43,6 +43,10 @@ export function judge(samples: Samples): GoalRow[] {
         samples.values(perCpuSecond, ours),
         samples.values(perCpuSecond, goal.against),
       );
+    const reason = samples.undecided.get(goal.metric);
+    if (reason !== undefined) {
+      return { goal, reached: NaN, verdict: `undecided: ${reason}`, reachedPerCpuSecond: NaN };
+    }
     return { goal, reached, verdict: verdictOf(goal, reached), reachedPerCpuSecond };
   });
 }
@@ -69,9 +73,8 @@ export function markdownReport(samples: Samples, info: RunInfo): string {
     "",
     "## Goals",
     "",
-    "A goal is reached, or within what is required of a release (three quarters of a rate, one and a",
-    "half times a tail), or missed. Where the servers share the machine's cores with their load, the",
-    "ratio by CPU-second of the server is the steadier one.",
+    "A goal is reached, or within what is required of a release, or missed. Where the servers share the",
+    "machine's cores with their load, the ratio by CPU-second of the server is the steadier one.",
     "",
     ...goalTable(samples),
     "",
@@ -91,11 +94,12 @@ function goalTable(samples: Samples): string[] {
     const sign = goal.isMore ? "≥" : "≤";
     const times = goal.against === undefined ? "" : "x";
     return `| ${goal.name} | ${goal.against ?? ""} | ${sign} ${goal.goal}${times} ` +
+      `| ${sign} ${Number(goal.required.toPrecision(4))}${times} ` +
       `| ${withUnit(reached, times)} | ${verdict} | ${withUnit(reachedPerCpuSecond, "x")} |`;
   });
   return [
-    "| metric | against | goal | reached | | by CPU-second |",
-    "| --- | --- | --- | --- | --- | --- |",
+    "| metric | against | goal | required | reached | | by CPU-second |",
+    "| --- | --- | --- | --- | --- | --- | --- |",
     ...rows,
   ];
 }

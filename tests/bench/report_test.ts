@@ -44,6 +44,14 @@ Deno.test("judge() holds a load beside VACUUM against the same one without, run 
   equal(verdict(tail, { ankylo: [31], undisturbed: [10] }), "missed");
 });
 
+Deno.test("judge() holds read-modify-writes of one key against etcd, by the median ratio", () => {
+  const metric = "read-modify-write, 1 shared: rate";
+  const etcd = [100, 100, 100];
+  equal(verdict(metric, { ankylo: [75, 80, 10], etcd }), "reached");
+  equal(verdict(metric, { ankylo: [55, 80, 10], etcd }), "required");
+  equal(verdict(metric, { ankylo: [54, 80, 10], etcd }), "missed");
+});
+
 Deno.test("judge() takes a figure without a peer as it is", () => {
   equal(verdict("log replay", { ankylo: [3.9] }), "reached");
 });
@@ -66,8 +74,14 @@ Deno.test("markdownReport() has a row a goal and a row a metric", () => {
   samples.add({ metric: "full scan", system: "ankylo", value: 3, unit: "1/s" });
   samples.add({ metric: "full scan", system: "LevelDB", value: 1, unit: "1/s" });
   const text = markdownReport(samples, info);
-  match(text, /\| full scan in process \| LevelDB \| ≥ 2.5x \| 3.00x \| reached \| - \|/);
-  match(text, /\| full scan in process \| RocksDB \| ≥ 0.6x \| - \| not measured \| - \|/);
+  match(
+    text,
+    /\| full scan in process \| LevelDB \| ≥ 2.5x \| ≥ 1.875x \| 3.00x \| reached \| - \|/,
+  );
+  match(
+    text,
+    /\| full scan in process \| RocksDB \| ≥ 0.6x \| ≥ 0.45x \| - \| not measured \| - \|/,
+  );
   equal(text.includes("restart to first read"), false);
   match(text, /\| full scan \| 1\/s \| 3.00 \| 1.00 \|/);
 });

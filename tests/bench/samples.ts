@@ -58,6 +58,8 @@ export class Samples {
   readonly all: Sample[] = [];
   /** Paragraphs and tables of parts that show their figures in their own way, as Markdown. */
   readonly sections: string[] = [];
+  /** Metrics that allow no verdict, with the reason. */
+  readonly undecided = new Map<string, string>();
 
   /** Adds a figure. */
   add(sample: Sample): void {
@@ -90,7 +92,10 @@ export class Samples {
 
 /** Settings of a run. */
 export interface RunSettings {
+  readonly isQuick: boolean;
   readonly repetitionCount: number;
+  /** Selects cases within a part. All run if it is undefined. */
+  readonly casePattern?: RegExp;
   /** Duration of one load. */
   readonly loadMs: number;
   readonly warmUpMs: number;

@@ -8,6 +8,7 @@
  * @module
  */
 import { LargeCluster, type MessageCounts } from "../sim/cluster/large_cluster.ts";
+import { chosenCases } from "./cases.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 import { figure, median } from "./statistics.ts";
 
@@ -24,7 +25,8 @@ export async function runScaleSimPart(settings: RunSettings, samples: Samples): 
   if (!Number.isInteger(largest) || largest < 10 || largest > 100) {
     throw new Error("Cannot use ANKYLO_BENCH_NODES: expected an integer from 10 to 100");
   }
-  for (const nodeCount of new Set([10, Math.min(40, largest), largest])) {
+  const nodeCounts = [...new Set([10, Math.min(40, largest), largest])];
+  for (const nodeCount of chosenCases(settings, nodeCounts, (count) => `${count} nodes`)) {
     const shardCount = Math.round(nodeCount * shardsPerNode);
     const system = `simulated: ${nodeCount} nodes, ${shardCount} shards`;
     const add = (metric: string, value: number, unit = "1/s") =>

@@ -7,12 +7,14 @@
  *
  * @module
  */
+import { chosenCases } from "./cases.ts";
 import { loadedOf, measure, type Scenario } from "./cluster_part.ts";
-import { type ClusterPeer, startCluster } from "./cluster_peers.ts";
+import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import { fill } from "./load_process.ts";
 import { isInstalled } from "./peers.ts";
 import { type Operation, valueSizeBytes } from "./protocols.ts";
 import { oneShard, type RunSettings, type Samples } from "./samples.ts";
+import { untilLeadersSettle } from "./settled_leaders.ts";
 
 const shardCount = 8;
 
@@ -37,6 +39,11 @@ const loads: readonly { name: string; operation: Operation; connectionCount: num
 
 /** Runs all loads against both clusters, and the transactions against etcd if it is installed. */
 export async function runShardsPart(settings: RunSettings, samples: Samples): Promise<void> {
+  const chosen = chosenCases(
+    settings,
+    loads,
+    (load) => `${load.name}, ${load.connectionCount} connections`,
+  );
   const clusters: { readonly system: string; readonly cluster: ClusterPeer }[] = [];
   const start = async (system: string, count: number) => {
     const directory = `${settings.directory}/shards-${count}`;
@@ -48,16 +55,17 @@ export async function runShardsPart(settings: RunSettings, samples: Samples): Pr
   try {
     await start("ankylo", shardCount);
     await start(oneShard, 1);
-    if (isInstalled("etcd")) {
+    if (isInstalled("etcd") && chosen.some(({ operation }) => operation.kind === "transaction")) {
       const cluster = await startCluster("etcd", `${settings.directory}/shards-etcd`);
       clusters.push({ system: "etcd", cluster });
     }
     for (const { system, cluster } of clusters) {
+      if (cluster instanceof AnkyloCluster) await untilLeadersSettle(cluster.processes);
       settings.onStep(`filling ${system} with ${settings.loadedKeyCount} keys`);
       await fill(await loadedOf(cluster, true), settings.loadedKeyCount);
     }
     for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
-      for (const { name, operation, connectionCount } of loads) {
+      for (const { name, operation, connectionCount } of chosen) {
         const scenario: Scenario = {
           name: `${shardCount} shards, ${name}`,
           operationOf: (peer) =>

@@ -8,7 +8,7 @@ import { percentile } from "./statistics.ts";
 
 /** Operations on one node. Each resolves once it has committed. */
 export interface TransactionClient {
-  put(key: string): Promise<unknown>;
+  put(key: string, value?: unknown): Promise<unknown>;
   setAll(keys: readonly string[]): Promise<unknown>;
   /** Inserts `record` and adds 1 to each counter, in the system's cheapest way. */
   addAll(record: string, counters: readonly string[]): Promise<unknown>;
@@ -85,7 +85,7 @@ function ankyloClient(url: string): TransactionClient {
   const txn = (body: object) => send<Response>(`${url}/v1/txn`, body);
   const set = (key: string, value = 1) => ({ op: "set", key, value });
   return {
-    put: (key) => send(`${url}/v1/kv/${key}`, 1, "PUT"),
+    put: (key, value = 1) => send(`${url}/v1/kv/${key}`, value, "PUT"),
     setAll: (keys) => txn({ mutations: keys.map((key) => set(key)) }),
     addAll: (record, counters) =>
       txn({ mutations: [set(record), ...counters.map((key) => ({ op: "add", key, value: 1 }))] }),
@@ -112,8 +112,8 @@ function etcdClient(url: string): TransactionClient {
   type Entry = { value: string; mod_revision: string };
   type Response = { succeeded?: boolean; responses: { response_range: { kvs?: Entry[] } }[] };
   const txn = (body: object) => send<Response>(`${url}/v3/kv/txn`, body);
-  const set = (key: string, value = 1) => ({
-    request_put: { key: btoa(key), value: btoa(`${value}`) },
+  const set = (key: string, value: unknown = 1) => ({
+    request_put: { key: btoa(key), value: btoa(JSON.stringify(value)) },
   });
   const read = async (keys: readonly string[]) =>
     (await txn({ success: keys.map((key) => ({ request_range: { key: btoa(key) } })) })).responses
@@ -135,7 +135,7 @@ function etcdClient(url: string): TransactionClient {
       return succeeded === true;
     });
   return {
-    put: (key) => send(`${url}/v3/kv/put`, set(key).request_put),
+    put: (key, value) => send(`${url}/v3/kv/put`, set(key, value).request_put),
     setAll: (keys) => txn({ success: keys.map((key) => set(key)) }),
     // etcd has no addition.
     addAll: readModifyWrite,
