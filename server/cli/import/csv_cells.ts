@@ -17,9 +17,10 @@ import {
   plainNumber,
   totalLabel,
 } from "./csv_numbers.ts";
+import type { DateOrder } from "./local_dates.ts";
 import type { ColumnType } from "./options.ts";
 import type { SourceContext } from "./source.ts";
-import { hasSortPrefix, parseTimestamp, sortableText, sortPrefixNote } from "./timestamps.ts";
+import { declaredTimestamp } from "./timestamps.ts";
 
 export interface Column extends NullRules {
   readonly name: string;
@@ -34,6 +35,7 @@ export interface Column extends NullRules {
   readonly isWhole: boolean;
   /** Set if the column mixes units, so that none of its amounts may become a number. */
   readonly unitConflict?: string;
+  readonly dateOrder?: DateOrder;
 }
 
 /** @throws {TypeError} if the cell is ambiguous, or not of the declared type. */
@@ -41,8 +43,6 @@ export type ConvertCell = (cell: string, isQuoted: boolean) => string;
 
 type Notes = Pick<SourceContext, "note">;
 
-/** PostgreSQL, MySQL and Ankylo itself count microseconds. */
-const timestampDigitCount = 6;
 const needsEscape = /[^ !#-[\]-\ud7ff\ue000-\uffff]/;
 
 /** Returns a function from a cell to its JSON text. */
@@ -64,6 +64,7 @@ export function cellConverter(column: Column, context: Notes): ConvertCell {
   const percentNote = `percentages imported as fractions (12% as 0.12) in column "${name}"`;
   // Fully declared columns are not inspected in advance, so each cell is also checked here.
   const units = new ColumnUnit();
+  const timeRules = { dateOrder: column.dateOrder, note: context.note };
   const requireUnit = (cell: string, unit: string): void => {
     const conflict = (unit === "" ? undefined : column.unitConflict) ?? units.add(cell, unit);
     if (conflict !== undefined) throw new TypeError(`column "${name}" ${conflict} ${keep}`);
@@ -89,7 +90,7 @@ export function cellConverter(column: Column, context: Notes): ConvertCell {
     const json = type === "number"
       ? numberCell(text)
       : type === "timestamp"
-      ? JSON.stringify(timestampText(text, context))
+      ? JSON.stringify(declaredTimestamp(text, timeRules))
       : typedJson(text, column);
     if (json !== undefined) return json;
     if ((column.hasPlaceholders || (isDeclared && !isExact)) && placeholder.test(text)) {
@@ -101,7 +102,7 @@ export function cellConverter(column: Column, context: Notes): ConvertCell {
         `"${shorten(cell, 40)}" in column "${name}" is not of type ${type}; ` +
           `if it means NULL, use --null ${shellWord(shorten(cell, 100))}, or else ${
             type === "timestamp"
-              ? "write it as 2026-03-01T10:00:00Z"
+              ? "check --date-order, or write it as 2026-03-01T10:00:00Z"
               : "check --types and --decimal"
           }`,
       );
@@ -118,7 +119,7 @@ export function keyPartConverter(column: Column, context: Notes): ConvertCell {
   const wholeNote = `keys in which an ID such as 1.0 became 1 (keep it with ${asText})`;
   return (cell, isQuoted) => {
     if (!isQuoted && markers.includes(cell)) return "";
-    if (type === "timestamp") return timestampText(cell.trim()) ?? cell;
+    if (type === "timestamp") return declaredTimestamp(cell.trim(), column) ?? cell;
     if (type === "string" || /^\d+$/.test(cell)) return cell;
     const text = cell.trim();
     if (totalLabel.test(text)) {
@@ -143,19 +144,6 @@ export function typesFlag(name: string, type: ColumnType): string {
 export function ambiguity(cell: string, name: string): string {
   return `"${cell}" in column "${name}" could have a decimal or a thousands separator; ` +
     `use --decimal comma, --decimal point or ${typesFlag(name, "string")}`;
-}
-
-function timestampText(text: string, context?: Notes): string | undefined {
-  if (text === "infinity" || text === "-infinity") return text;
-  const timestamp = parseTimestamp(text);
-  if (timestamp === undefined) return undefined;
-  if (timestamp.zone === "") context?.note("timestamps without an offset, read as UTC");
-  if (/[1-9]/.test(timestamp.fraction.slice(timestampDigitCount))) {
-    context?.note("timestamps truncated to microseconds");
-  }
-  const sortable = sortableText(timestamp, timestampDigitCount);
-  if (hasSortPrefix(sortable)) context?.note(sortPrefixNote);
-  return sortable;
 }
 
 function amountNumber({ number, unit }: Amount, column: Column): string | undefined {

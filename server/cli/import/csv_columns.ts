@@ -104,6 +104,7 @@ export async function inferColumns(
       usualDecimal,
       isWhole,
       unitConflict,
+      dateOrder: options.dateOrder,
     };
   });
   const inferred = columns.filter(({ isDeclared }) => !isDeclared);
@@ -202,10 +203,11 @@ function decide(
     if (one.jsonCount > 0 && conventions.isExport) return { type: "string" };
     if (one.jsonCount === valueCount) return text("JSON is not inferred", typesFlag(name, "json"));
     if (one.letterCount === valueCount) return text("it has one value", typesFlag(name, "boolean"));
-    if (one.unsortedTime !== undefined) {
+    const { unsorted, orderAdvice } = one.times;
+    if (unsorted !== undefined) {
       return text(
-        `times are not inferred. As text, ${shown(one.unsortedTime)} does not sort by time`,
-        typesFlag(name, "timestamp"),
+        `times are not inferred. As text, ${shown(unsorted)} does not sort by time`,
+        typesFlag(name, "timestamp") + orderAdvice,
       );
     }
     if (one.numberCount + one.unitCount < valueCount / 2) return { type: "string" };

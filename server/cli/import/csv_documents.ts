@@ -10,7 +10,7 @@ import { isLiteral, textCellJson } from "./column_cells.ts";
 import { cellConverter, type Column, type ConvertCell, keyPartConverter } from "./csv_cells.ts";
 import { inferColumns } from "./csv_columns.ts";
 import { columnIndex, exportKeyColumns, type Layout } from "./csv_layout.ts";
-import { documentBuilder, isPath } from "./csv_nesting.ts";
+import { documentBuilder, isBlank, isPath } from "./csv_nesting.ts";
 import type { Row } from "./csv_rows.ts";
 import { type KeyTemplate, rowNumberField } from "./key_template.ts";
 import type { ColumnType } from "./options.ts";
@@ -46,14 +46,20 @@ export async function documentConverter(
     input: { ...input, options: { ...options, ...implied, fromExport: isExport } },
   });
   const names = columns.map(({ name }) => name);
-  const values = columns.map((column) =>
-    isExport ? exportedCell(column, { ...table, hasTypes }) : ordinaryCell(column, input)
-  );
+  const omitsEmpty = options.null !== false && options.null?.includes("") !== true;
+  const values = columns.map((column): ConvertCell => {
+    if (!isExport) return ordinaryCell(column, input);
+    const convert = exportedCell(column, { ...table, hasTypes });
+    return (cell, isQuoted) => {
+      if (!isQuoted && cell === "" && omitsEmpty) return "";
+      return !isQuoted && cell === "null" && hasTypes ? cell : convert(cell, isQuoted);
+    };
+  });
   if (isExport) {
     context.explain(
       "reading an export of columns: restoring nested fields and removing formula apostrophes " +
-        "(override with --no-from-export). Each row replaces the whole value of its key, " +
-        "and empty cells become null",
+        "(override with --no-from-export). Each row replaces the whole value of its key" +
+        (omitsEmpty ? ", and empty cells are left out (make them null with --null '')" : ""),
     );
   }
   const build = isExport || options.nested === true
@@ -163,8 +169,8 @@ function nestedBuilder(
     const row = values.map((convert, index) =>
       index === keyIndex ? "" : convert(cells[index] ?? "", quoted?.[index] === true)
     );
-    if (plainIndex < 0 || row[plainIndex] === "null") return build(row);
-    if (row.some((json, index) => fields[index] !== undefined && json !== "null")) {
+    if (plainIndex < 0 || isBlank(row[plainIndex])) return build(row);
+    if (row.some((json, index) => fields[index] !== undefined && !isBlank(json))) {
       throw new TypeError('the row has both fields and a "(value)"; clear one or the other');
     }
     context.note(plainNote);

@@ -14,7 +14,7 @@ import {
   plainNumber,
   totalLabel,
 } from "./csv_numbers.ts";
-import { parseTimestamp } from "./timestamps.ts";
+import { TimeEvidence } from "./time_evidence.ts";
 import { tryParseJson } from "../../../storage/env/mod.ts";
 
 export interface Example {
@@ -33,8 +33,6 @@ export interface NullRules {
 
 /** Further values of a text column would only refine the advice about it. */
 const adviceValueCount = 200;
-/** Without an offset, a shorter fraction is a prefix of the longer ones, and sorts before them. */
-const localTime = /^\d{4}-\d\d-\d\d(?:[T ][\d:.]+)?$/;
 
 export class ColumnEvidence {
   /** The cells that are neither empty nor null. */
@@ -76,9 +74,7 @@ export class ColumnEvidence {
   amount: Example & Amount | undefined;
   /** Describes the first two numbers with different units. */
   unitConflict: string | undefined;
-  /** The first timestamp that does not sort by time if it is compared as text with the first one. */
-  unsortedTime: Example | undefined;
-  #firstTime: { readonly cell: string; readonly zone: string } | undefined;
+  readonly times: TimeEvidence = new TimeEvidence();
   readonly #unit: ColumnUnit | undefined;
   readonly #rules: NullRules;
   /** A column that is declared as a number needs its separator, whatever else it contains. */
@@ -96,8 +92,11 @@ export class ColumnEvidence {
 
   add(cell: string, isQuoted: boolean, line: number): void {
     const { markers, isExact } = this.#rules;
-    if (this.#firstTime !== undefined) this.#compareTime(cell, line);
-    if (!isQuoted && markers.includes(cell)) this.hasMarker = true;
+    const isMarker = !isQuoted && markers.includes(cell);
+    if (!this.times.isDone && !isMarker && !(this.valueCount === 0 && placeholder.test(cell))) {
+      this.times.add(cell, line);
+    }
+    if (isMarker) this.hasMarker = true;
     else if (cell === "" && !isExact) this[isQuoted ? "hasQuotedEmpty" : "hasBareEmpty"] = true;
     else if (this.#isText && this.valueCount >= adviceValueCount && !this.#isNumber) return;
     else if (!(plainNumber.test(cell) ? this.#addPlain(cell, line) : this.#addOther(cell, line))) {
@@ -144,8 +143,6 @@ export class ColumnEvidence {
     }
     if (/^(?:true|false)$/i.test(cell)) return ++this.wordCount > 0;
     this.#isText = true;
-    const zone = this.valueCount === 1 ? parseTimestamp(cell)?.zone : undefined;
-    if (zone !== undefined) this.#firstTime = { cell: untrimmed, zone };
     if (this.#unit === undefined && parseAmount(cell)?.unit) this.unitCount++;
     else if (/^(?:\{\s*["}]|\[)/.test(cell) && tryParseJson(cell) !== undefined) this.jsonCount++;
     return false;
@@ -159,17 +156,6 @@ export class ColumnEvidence {
     this.valueCount++;
     this.numberCount++;
     return this.hasFraction = true;
-  }
-
-  /** Offsets such as +01 sort before the digits of a longer fraction, but Z sorts after them. */
-  #compareTime(cell: string, line: number): void {
-    const { cell: first = "", zone = "" } = this.#firstTime ?? {};
-    const isAlike = cell[4] === first[4] && cell[10] === first[10] && cell.endsWith(zone) &&
-      (cell.length === first.length || (zone !== "" && zone !== "Z"));
-    if (isAlike || (zone === "" && localTime.test(cell) && localTime.test(first))) return;
-    if (parseTimestamp(cell) === undefined) return;
-    this.unsortedTime = { cell, line };
-    this.#firstTime = undefined;
   }
 
   #addFormatted(cell: string, line: number): boolean {

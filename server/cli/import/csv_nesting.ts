@@ -12,13 +12,13 @@ type Tree = Map<string, number | Tree>;
 /** The names on the path of each column, or undefined for a column to leave out. */
 type Paths = readonly (readonly string[] | undefined)[];
 
-/** Returns the JSON of a document, given that of each column. */
+/** Returns the JSON of a document, given that of each column. An empty string stands for a missing field. */
 type Build = (values: readonly string[]) => string;
 
 interface NestingOptions {
   /** Whether fields named 0 to n form an array. */
   readonly hasPositions: boolean;
-  /** Whether a null gives way to a column inside or around it, as an export writes null for a missing field. */
+  /** Whether a missing or null field gives way to a column inside or around it, as it must in an export. */
   readonly dropsNulls: boolean;
   /** Called for a column inside another column, which stays a field with dots in its name. */
   onOverlap(name: string, outer: string): void;
@@ -63,16 +63,25 @@ export function documentBuilder(
   return (values) => {
     const dropped = new Set<number>();
     for (const { inner, outer } of overlaps) {
-      if (values[inner] !== "null" && values[outer] === "null") dropped.add(outer);
+      if (weightOf(values[inner]) > weightOf(values[outer])) dropped.add(outer);
     }
     for (const { inner, outer } of overlaps) {
-      if (values[inner] === "null" && !dropped.has(outer)) dropped.add(inner);
+      if (isBlank(values[inner]) && !dropped.has(outer)) dropped.add(inner);
     }
     const id = [...dropped].join();
     const build = builders.get(id) ?? builderWithout(dropped);
     if (builders.size < builderCountMax) builders.set(id, build);
     return build(values);
   };
+}
+
+/** Returns whether the JSON of a column is that of a missing or null field. */
+export function isBlank(json: string): boolean {
+  return json === "" || json === "null";
+}
+
+function weightOf(json: string): number {
+  return json === "" ? 0 : json === "null" ? 1 : 2;
 }
 
 function isInside(path: Paths[number], outer: Paths[number]): boolean {
@@ -91,25 +100,33 @@ function fixedBuilder(paths: Paths, hasPositions: boolean): Build {
     }
     tree.set(steps[steps.length - 1], index);
   });
-  const pieces = piecesOf(root, false, hasPositions);
-  return (values) => {
-    let json = "";
-    for (const piece of pieces) json += typeof piece === "number" ? values[piece] : piece;
-    return json;
-  };
+  const build = treeBuilder(root, false, hasPositions);
+  return (values) => build(values) || "{}";
 }
 
-/** Returns the JSON of a tree, with column indexes in place of values. Fields 0 to n form an array. */
-function piecesOf(tree: Tree, mayBeArray: boolean, hasPositions: boolean): (string | number)[] {
+/** Fields 0 to n form an array. An object or array is missing if all of its fields are. */
+function treeBuilder(tree: Tree, mayBeArray: boolean, hasPositions: boolean): Build {
   const positions = Array.from(tree.keys(), (_, index) => String(index));
   const isArray = mayBeArray && positions.every((position) => tree.has(position));
-  const items = (isArray ? positions : [...tree.keys()]).flatMap((name, index) => {
+  const fields = (isArray ? positions : [...tree.keys()]).map((name) => {
     const item = tree.get(name) as number | Tree;
-    const label = (index === 0 ? "" : ",") + (isArray ? "" : `${JSON.stringify(name)}:`);
-    return [
-      label,
-      ...typeof item === "number" ? [item] : piecesOf(item, hasPositions, hasPositions),
-    ];
+    return {
+      label: isArray ? "" : `${JSON.stringify(name)}:`,
+      item: typeof item === "number" ? item : treeBuilder(item, hasPositions, hasPositions),
+    };
   });
-  return isArray ? ["[", ...items, "]"] : ["{", ...items, "}"];
+  const [opening, closing] = isArray ? "[]" : "{}";
+  return (values) => {
+    let json = "";
+    // A missing element needs a placeholder only if a later one exists.
+    let gap = "";
+    for (const { label, item } of fields) {
+      const value = typeof item === "number" ? values[item] : item(values);
+      if (value !== "") {
+        json += (json === "" ? opening : ",") + gap + label + value;
+        gap = "";
+      } else if (isArray) gap += "null,";
+    }
+    return json === "" ? "" : json + closing;
+  };
 }

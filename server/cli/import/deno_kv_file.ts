@@ -12,6 +12,7 @@ import { setImmediate } from "node:timers/promises";
 import { storedValue } from "../../kv_connect/database.ts";
 import { usageError } from "../support/cli_error.ts";
 import type { ByteInput } from "./byte_input.ts";
+import { distantDateNote, hasDistantDate } from "./deno_kv_dates.ts";
 import { InputError } from "./input_error.ts";
 import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";
 
@@ -54,7 +55,7 @@ export async function openDenoKv(input: ByteInput, context: SourceContext): Prom
       format: "deno-kv",
       unit: "keys",
       total,
-      chunks: () => readPages(database, { start, sizeBytesMax: context.recordSizeBytesMax }),
+      chunks: () => readPages(database, { start, context }),
       close: () => resources.dispose(),
     };
   } catch (cause) {
@@ -112,7 +113,7 @@ async function openDatabase(input: ByteInput, stack: DisposableStack): Promise<D
 
 async function* readPages(
   database: DatabaseSync,
-  { start, sizeBytesMax }: { readonly start: Uint8Array; readonly sizeBytesMax: number },
+  { start, context }: { readonly start: Uint8Array; readonly context: SourceContext },
 ): AsyncGenerator<ImportChunk> {
   const page = database.prepare(`SELECT * FROM kv WHERE k > ? ORDER BY k LIMIT ${pageRowCount}`);
   for (let after = start, progress = 0;;) {
@@ -121,7 +122,7 @@ async function* readPages(
     after = rows[rows.length - 1].k;
     progress += rows.length;
     yield {
-      records: rows.map((row) => recordOf(row, sizeBytesMax)),
+      records: rows.map((row) => recordOf(row, context)),
       position: after.toHex(),
       progress,
     };
@@ -130,10 +131,13 @@ async function* readPages(
   }
 }
 
-function recordOf(row: Row, sizeBytesMax: number): ImportRecord {
+function recordOf(row: Row, context: SourceContext): ImportRecord {
   const { k: key, v: value, expiration_ms: expiryMs = -1 } = row;
-  if (value.length > sizeBytesMax) return { key, reason: "the value exceeds --max-record-size" };
+  if (value.length > context.recordSizeBytesMax) {
+    return { key, reason: "the value exceeds --max-record-size" };
+  }
   const contentType = storedValue(value, row.v_encoding)?.contentType;
   if (contentType === undefined) return { key, reason: `unknown value encoding ${row.v_encoding}` };
+  if (hasDistantDate(value)) context.note(distantDateNote);
   return { key, value, contentType, expiresAtMs: expiryMs < 0 ? undefined : expiryMs };
 }

@@ -6,6 +6,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { batchOperationCountMax, batchSizeBytesMax } from "../../wire/limits.ts";
 import type { CliIo } from "../cli_io.ts";
+import { dateOrders } from "./local_dates.ts";
 import {
   type ColumnType,
   columnTypes,
@@ -93,8 +94,16 @@ export function addImport(program: Command, io: CliIo): void {
     .option("--no-quotes", "CSV: treat quotes as ordinary characters")
     .option(
       "--types <list>",
-      `CSV: column types (${columnTypes.join(", ")}), such as zip=string; * is every other column`,
+      `CSV: column types (${
+        columnTypes.join(", ")
+      }), such as zip=string; * is every other column. JSON: FIELD=timestamp`,
       types,
+    )
+    .addOption(
+      new Option(
+        "--date-order <order>",
+        "timestamps such as 3/1/2024: day first (dmy) or month first (mdy)",
+      ).choices(dateOrders),
     )
     .addOption(
       new Option("--max-record-size <size>", "stop at a record larger than this")

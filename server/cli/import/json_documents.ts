@@ -19,6 +19,7 @@ import {
   plainRecord,
 } from "./json_layout.ts";
 import type { RecordText } from "./json_split.ts";
+import type { JsonTimes } from "./json_times.ts";
 import { type Fields, isObject, unwrapMongo } from "./json_wrappers.ts";
 import { keyRequired, layoutFlags, scalarPaths } from "./key_advice.ts";
 import { fieldAt, type KeyTemplate, memberNameField, rowNumberField } from "./key_template.ts";
@@ -37,7 +38,10 @@ const dynamoWrapper = /\{"[SN]":"[^"]*"\}/;
 /** Returns undefined for a record that is skipped with a note. */
 export function documentEntry(
   { text, line, name: memberName }: RecordText,
-  { template, options, context }: TextInput & { readonly template: KeyTemplate },
+  { template, options, context, times }: TextInput & {
+    readonly template: KeyTemplate;
+    readonly times: JsonTimes;
+  },
 ): ImportEntry | undefined {
   const record = parseUserJson(text);
   if (memberName === undefined && !isObject(record)) {
@@ -80,6 +84,7 @@ export function documentEntry(
         }`,
       );
     }
+    if (typeof found !== "object") return times.keyPart(name, found);
     const [inner] = isRawNumber(found) ? [] : scalarPaths(found, 2);
     if (inner === undefined) return found;
     throw new TypeError(
@@ -87,7 +92,8 @@ export function documentEntry(
     );
   });
   if (isWrapped) context.note(wrappedNote);
-  return { line, key: template.build(values), value, contentType: "application/json" };
+  const key = template.build(values);
+  return { line, key, value: times.convert(value, line), contentType: "application/json" };
 }
 
 /** @throws {InputError} if the file is one JSON value whose records need other options. */

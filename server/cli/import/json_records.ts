@@ -19,6 +19,7 @@ import {
 import { nextPageField } from "./json_pages.ts";
 import { JsonPathSplitter } from "./json_path_split.ts";
 import { JsonSplitter, LineSplitter, type RecordText, type Splitter } from "./json_split.ts";
+import { JsonTimes } from "./json_times.ts";
 import type { Fields } from "./json_wrappers.ts";
 import { fieldAt } from "./key_template.ts";
 import type { ImportChunk, ImportEntry, SourceContext } from "./source.ts";
@@ -29,7 +30,9 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
   const hasEntries = template === undefined && format.endsWith("json");
   if (format.endsWith("json")) checkLayout(input);
   let isSkipped = false;
-  const convert = converterOf(withMutedNotes(input, () => isSkipped));
+  const muted = withMutedNotes(input, () => isSkipped);
+  const times = new JsonTimes(muted);
+  const convert = converterOf(muted, times);
   let count = 0;
   let recordCount = 0;
   let firstText = "";
@@ -68,6 +71,7 @@ export async function* readJson(input: TextInput): AsyncGenerator<ImportChunk<In
     }
     yield { records, skipped, position: String(Math.max(count, skipCount)) };
   }
+  times.explain();
   const advice = template && options.records === undefined && envelopeAdvice(firstText, template);
   if (advice) context.log(advice);
 }
@@ -149,12 +153,15 @@ function checkEnvelope(
   return value;
 }
 
-function converterOf(input: TextInput): (record: RecordText) => InputRecord | undefined {
+function converterOf(
+  input: TextInput,
+  times: JsonTimes,
+): (record: RecordText) => InputRecord | undefined {
   const { format, template, context } = input;
   if (format === "etcd") return (record) => etcdEntry(record, context);
   if (format === "consul") return (record) => consulEntry(record, context);
   if (template === undefined) return exportedEntry;
-  const keyed = { ...input, template };
+  const keyed = { ...input, template, times };
   return (record) => documentEntry(record, keyed);
 }
 

@@ -5,6 +5,7 @@
  */
 import { usageError } from "../support/cli_error.ts";
 import type { ServerVerbOptions } from "../support/verb_options.ts";
+import type { DateOrder } from "./local_dates.ts";
 
 export const fileFormats = [
   "ndjson",
@@ -39,6 +40,7 @@ export interface ImportOptions extends ServerVerbOptions {
   readonly headerLine?: number;
   readonly columns?: string;
   readonly types?: ReadonlyMap<string, ColumnType>;
+  readonly dateOrder?: DateOrder;
   readonly amounts?: boolean;
   readonly nested?: boolean;
   /** Unset if the header decides whether the file is an export of columns. */
@@ -73,7 +75,7 @@ const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
   decimal: ["csv", "tsv"],
   headerLine: tables,
   columns: tables,
-  types: tables,
+  types: ["ndjson", "json", ...tables],
   amounts: tables,
   nested: tables,
   fromExport: ["csv", "tsv"],
@@ -89,6 +91,21 @@ const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
 export function refuseOtherOptions(options: ImportOptions, kind: FileFormat | "server"): void {
   if (options.valueType !== undefined && options.key !== undefined) {
     throw usageError("--value-type does not apply with --key, which stores JSON; use --types");
+  }
+  const types = [...options.types?.values() ?? []];
+  if (options.dateOrder !== undefined && !types.includes("timestamp")) {
+    throw usageError(
+      "--date-order applies only to timestamps; name them, as in --types at=timestamp",
+    );
+  }
+  if ((kind === "json" || kind === "ndjson") && options.types !== undefined) {
+    const isValid = options.key !== undefined && !options.types.has("*") &&
+      types.every((type) => type === "timestamp");
+    if (!isValid) {
+      throw usageError(
+        `--types does not apply to ${kind} input, except as FIELD=timestamp with --key`,
+      );
+    }
   }
   for (const [name, kinds] of Object.entries(scopes)) {
     if (!options[name as keyof ImportOptions] || kinds.includes(kind)) continue;

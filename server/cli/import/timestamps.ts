@@ -7,6 +7,7 @@
  *
  * @module
  */
+import { type DateOrder, isoText, parseLocalDate } from "./local_dates.ts";
 
 export interface Timestamp {
   /** Whole seconds since the Unix epoch. Those of a 64-bit date can exceed 2^53. */
@@ -22,6 +23,8 @@ export const sortPrefixNote: string =
 
 const pattern =
   /^([-+]?\d{4,9})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?( ?(?:Z|UTC|([-+])(\d\d)(?::?([0-5]\d)(?::([0-5]\d))?)?))?)?( BC)?$/i;
+/** PostgreSQL, MySQL and Ankylo itself count microseconds. */
+const declaredDigitCount = 6;
 /** The Gregorian calendar repeats after 400 years, which extends the range of `Date`. */
 const cycleSeconds = 146_097n * 86_400n;
 
@@ -43,6 +46,38 @@ export function parseTimestamp(text: string): Timestamp | undefined {
     fraction: match[7] ?? "",
     zone: match[8] ?? "",
   };
+}
+
+/**
+ * Converts a value that `--types` declares as a timestamp. Returns undefined if it is none.
+ *
+ * @throws {TypeError} if the order of day and month is unknown.
+ */
+export function declaredTimestamp(
+  text: string,
+  { dateOrder, note }: {
+    readonly dateOrder?: DateOrder;
+    readonly note?: (text: string) => void;
+  },
+): string | undefined {
+  if (text === "infinity" || text === "-infinity") return text;
+  const iso = parseTimestamp(text);
+  const local = iso === undefined ? parseLocalDate(text) : undefined;
+  if (local?.needsOrder && dateOrder === undefined) {
+    throw new TypeError(
+      `the date "${text}" needs --date-order dmy (day first) or --date-order mdy (month first)`,
+    );
+  }
+  const timestamp = local === undefined ? iso : parseTimestamp(isoText(local, dateOrder));
+  if (timestamp === undefined) return undefined;
+  if (local?.year.length === 2) note?.("two-digit years, read as 1969 to 2068");
+  if (timestamp.zone === "") note?.("timestamps without an offset, read as UTC");
+  if (/[1-9]/.test(timestamp.fraction.slice(declaredDigitCount))) {
+    note?.("timestamps truncated to microseconds");
+  }
+  const sortable = sortableText(timestamp, declaredDigitCount);
+  if (hasSortPrefix(sortable)) note?.(sortPrefixNote);
+  return sortable;
 }
 
 /** Converts milliseconds since the Unix epoch. Returns undefined beyond 64 bits. */

@@ -1,7 +1,7 @@
 /**
  * Writes fields of JSON documents as the columns of a CSV file.
  *
- * `wire/column_cells.js` defines the cells. Null and missing fields are both empty.
+ * `wire/column_cells.js` defines the cells. A missing field is empty, and by default so is null.
  *
  * @module
  */
@@ -15,16 +15,17 @@ import { counted } from "../support/output.ts";
 /** @param list Field paths, separated by commas. */
 export function columnFormat(
   list: string,
-  { delimiter, hasByteOrderMark }: {
+  { delimiter, hasByteOrderMark, keepsNulls }: {
     readonly delimiter: string;
     readonly hasByteOrderMark: boolean;
+    readonly keepsNulls: boolean;
   },
 ): ExportFormat {
   const fields = columnFields(list);
   const headers = fields.map(({ header }) => header);
   let guardedCount = 0;
   let otherCount = 0;
-  let missingCount = 0;
+  let nullCount = 0;
   let binaryKeyCount = 0;
   let jsonTextCount = 0;
   let surrogateCount = 0;
@@ -34,7 +35,12 @@ export function columnFormat(
     return `"${guarded.replaceAll('"', '""')}"`;
   };
   const cellOf = (value: unknown): string => {
-    if (value === undefined || value === null) return "";
+    if (value === undefined) return "";
+    if (value === null && keepsNulls) return "null";
+    if (value === null) {
+      nullCount++;
+      return "";
+    }
     if (typeof value === "string") {
       const text = guardJson(value);
       if (text !== value) jsonTextCount++;
@@ -55,11 +61,7 @@ export function columnFormat(
     entry(line) {
       const entry = parseExactJson(line) as EntryFields;
       if (typeof entry.value !== "object" || isRawNumber(entry.value)) otherCount++;
-      const cells = fields.map((field) => {
-        const value = field.read(entry.value);
-        if (value === undefined) missingCount++;
-        return cellOf(value);
-      });
+      const cells = fields.map((field) => cellOf(field.read(entry.value)));
       const key = shownKey(entry);
       if (key !== entry.key) binaryKeyCount++;
       return `${[textCell(key), ...cells].join(delimiter)}\r\n`;
@@ -76,10 +78,10 @@ export function columnFormat(
         } that an import would read as JSON`,
         surrogateCount > 0 &&
         `replaced unpaired surrogates with U+FFFD in ${counted(surrogateCount, "string")}`,
-        missingCount > 0 &&
+        nullCount > 0 &&
         `wrote ${
-          counted(missingCount, "empty cell")
-        } for missing fields, which an import reads as null`,
+          counted(nullCount, "empty cell")
+        } for null, which an import leaves out; to restore null, use --keep-nulls`,
         listing(
           "warning: queries and imports read these fields differently (put double quotes around a name with a dot)",
           ({ isInexact }) => isInexact,

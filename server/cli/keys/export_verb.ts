@@ -7,6 +7,7 @@
  */
 import { type Command, Option } from "commander";
 import { type CliIo, givenPath } from "../cli_io.ts";
+import { usageError } from "../support/cli_error.ts";
 import { columnFormat } from "./export_columns.ts";
 import { chooseFormat } from "./export_file_name.ts";
 import { type ExportFormat, exportFormats } from "./export_formats.ts";
@@ -36,6 +37,7 @@ interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
   readonly format?: string;
   readonly where?: string[];
   readonly columns?: string;
+  readonly keepNulls?: boolean;
 }
 
 const encoder = new TextEncoder();
@@ -64,6 +66,10 @@ export function addExport(program: Command, io: CliIo): void {
     .option(
       "--columns <fields>",
       "write the key and these fields as CSV columns, such as name,address.city",
+    )
+    .option(
+      "--keep-nulls",
+      "with --columns, write null instead of an empty cell, so that import restores it",
     )
     .option("-f, --file <path>", "write to a file instead of stdout; .gz compresses it");
   withServer(command, [
@@ -136,10 +142,12 @@ async function runExport(
   io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
 }
 
-function formatOf(name: string, { columns, file }: ExportOptions): ExportFormat {
+function formatOf(name: string, { columns, file, keepNulls }: ExportOptions): ExportFormat {
+  if (keepNulls && columns === undefined) throw usageError("--keep-nulls requires --columns");
   if (columns === undefined) return exportFormats[name];
   // A spreadsheet needs the mark to read UTF-8, but it would confuse the next program in a pipe.
   return columnFormat(columns, {
+    keepsNulls: keepNulls === true,
     delimiter: name === "tsv" ? "\t" : ",",
     hasByteOrderMark: file !== undefined,
   });

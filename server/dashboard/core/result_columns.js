@@ -58,7 +58,12 @@ export function totalOf(values) {
 /** Returns paths without the quotes of the query language, except where an import needs them. */
 export const csvHeaders = (paths) => paths.map(headerOf);
 
+/** Written as `null`, which an import can tell from the empty cell of a missing field. */
+const storedNull = Symbol("null");
+const withNull = (value) => value === null ? storedNull : value;
+
 function csvCell(value) {
+  if (value === storedNull) return "null";
   if (value === undefined || value === null) return "";
   if (isNumber(value) || typeof value === "boolean") return cellText(value);
   const text = guardFormulas(typeof value === "string" ? guardJson(value) : cellText(value));
@@ -77,7 +82,7 @@ export function entriesCsv(entries) {
     ["(key)", ...csvHeaders(paths), ...hasPlain ? ["(value)"] : []],
     ...entries.map((entry, at) => [
       showKey(nameOf(entry)),
-      ...paths.map((path) => rows[at].get(path)),
+      ...paths.map((path) => withNull(rows[at].get(path))),
       ...hasPlain ? [rows[at].size > 0 ? undefined : entry.value ?? entry.valueBase64] : [],
     ]),
   ]);

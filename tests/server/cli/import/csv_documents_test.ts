@@ -23,7 +23,7 @@ Deno.test("removing the guards of an exported cell restores any text", () => {
 });
 
 Deno.test("import restores a dashboard download, and an export that a spreadsheet saved", async () => {
-  const restored = ['a {"phone":"+43","address":{"zip":1010},"tags":[1],"note":null}'];
+  const restored = ['a {"phone":"+43","address":{"zip":1010},"tags":[1]}'];
   const dashboard =
     '\ufeff"(key)","phone","address.zip","tags","note"\r\n"a","\'+43",1010,"[1]",\r\n';
   match((await run(dashboard, "")).stderr, /--key 'copy\/\{\(key\)\}'/);
@@ -67,6 +67,7 @@ Deno.test("what the dashboard downloads as CSV imports as the same values", asyn
     [{ "@type": "x", "(key)": 1, "(value)": 2, "": 3, m: { 0: 1, 1: 2 } }],
     [{ t: "[1]" }, { t: "'=1" }, { t: "a;'-b" }, { t: [1] }, { t: "" }],
     [{ at: null }, { at: { x: 1, y: null } }, { at: "home" }],
+    [{ a: 1 }, { b: { c: null } }, { a: null, b: { d: 2 } }],
     [{ n: 1 }, 5, "text", [1], {}],
   ];
   for (const values of downloads) {
@@ -93,4 +94,16 @@ Deno.test("a preview counts the values that are declared as JSON, but are not", 
   const rows = ["{a:1}", "{}", "["].map((text, at) => `k${at},${btoa(text)},application/json\n`);
   const { stderr } = await run(`key,valueBase64,contentType\n${rows.join("")}`, "");
   match(stderr, /not valid JSON.*: 2$/m);
+});
+
+Deno.test("import leaves out the empty cells of an export, unless they are declared as null", async () => {
+  const csv =
+    'key,"a.b","a.c","t.0","t.1","t.2"\r\n"k",,null,,1,\r\n"l",,,,,\r\n"m","null","",,,\r\n';
+  deepEqual((await run(csv, "--key {key}")).entries, [
+    'k {"a":{"c":null},"t":[null,1]}',
+    "l {}",
+    'm {"a":{"b":"null","c":""}}',
+  ]);
+  const { entries } = await run(csv, "--key {key} --null ''");
+  equal(entries[1], 'l {"a":{"b":null,"c":null},"t":[null,null,null]}');
 });

@@ -42,13 +42,19 @@ Deno.test("import moves a file written by Deno KV to Deno.openKv(url)", () =>
         .set(["empty"], new Uint8Array())
         .set(["session"], "s", { expireIn: 30 * 86_400_000 })
         .enqueue("later", { delay: 60_000 });
-      for (let index = 0; index < 260; index++) write.set(["n", index], { index });
+      for (let index = 0; index < 260; index++) {
+        write.set(["n", index], {
+          index,
+          at: new Date([8.64e15, -7e13, 253402300799999][index] ?? 0),
+        });
+      }
       await write.commit();
       expected = await contents(local);
       // The database is still open, so its rows are in the write-ahead log.
       const { stdout, stderr } = await run(["import", path]);
       equal(stdout, "imported 265 entries\n", stderr);
       match(stderr, /queue messages.*: 1\n/);
+      match(stderr, /Date outside the years.*: 2\n/);
     }
     const verified = await run(["import", path, "--verify"]);
     equal(verified.exitCode, 1);

@@ -94,7 +94,13 @@ Deno.test("export --columns round-trips through import, and writes the format th
           key: key.slice(prefix.length - 2),
           value,
         }));
-    const columns = ["--columns", "v,zip,address.city,tags.0,tags.1"];
+    const columns = [
+      "--columns",
+      "v,zip,address.city,tags.0,tags.1,tags.2,no.such",
+      "--keep-nulls",
+    ];
+    match((await run(["export", "=/", "--columns", "v"])).stderr, /1 empty cell .*--keep-nulls/);
+    equal((await run(["export", "=/", "--keep-nulls"])).exitCode, 2);
     for (const name of ["a.csv", "a.TSV.gz"]) {
       await run(["export", "=/", ...columns, "--file", `${folder}/${name}`]);
       await run(["import", `${folder}/${name}`, "--key", `${name}{key}`]);
