@@ -16,6 +16,7 @@ import {
   jsonDepthMax,
   jsonOfV8,
   type NewValue,
+  type StoredEntry,
   type StoredValue,
   utf8Text,
   v8OfJson,
@@ -121,6 +122,32 @@ export function unportablePartOf(
   }
   const part = form === "json" ? unportablePart(bytes) : undefined;
   return part !== undefined && tryParseJson(utf8Text(bytes) ?? "") !== undefined ? part : undefined;
+}
+
+/** Returns the text of the warning `unportable_json`. @param part A result of {@linkcode unportablePartOf}. */
+export function unportableText(part: string): string {
+  return `a value has ${part}, which strict JSON parsers reject; add exact=true to receive such values as valueBase64`;
+}
+
+/**
+ * Returns the field `warning`, with a leading comma, for a line or event whose value needs it; otherwise nothing.
+ * A stream has sent its headers before it reads its values.
+ */
+export function warningJson(value: StoredValue | undefined, shape: EntryShape): string {
+  if (value === undefined || shape.isExact || shape.isKeysOnly) return "";
+  const part = unportablePartOf(value);
+  return part === undefined ? "" : `,"warning":"unportable_json: ${unportableText(part)}"`;
+}
+
+/** Returns the warning that {@linkcode warningJson} has put at the end of a line or event. */
+export function streamedWarningOf(json: string): string | undefined {
+  if (!json.endsWith('valueBase64"}')) return undefined;
+  return /,"warning":"(unportable_json: [\w ,;=]*)"\}$/.exec(json)?.[1];
+}
+
+/** Returns an entry as a line of NDJSON. */
+export function entryLine(entry: StoredEntry, shape: EntryShape): string {
+  return `{${keyJson(entry.key)},${storedJson(entry, shape)}${warningJson(entry, shape)}}\n`;
 }
 
 /** Returns the text or the JSON that stands for stored bytes; `undefined` if there is none. */

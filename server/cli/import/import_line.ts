@@ -21,6 +21,7 @@ import {
   jsonStringEnd,
   parseUserJson,
 } from "../../../storage/env/mod.ts";
+import { streamedWarningOf } from "../../wire/entries.ts";
 import { durationText, parseDurationMs, parseTime } from "../../wire/times.ts";
 import { RequestError } from "../../wire/errors.ts";
 import { v8OfJson, valueForm } from "../../node/mod.ts";
@@ -75,6 +76,7 @@ export interface ExportedEntry {
 export function readExportedEntry(line: string, nowMicros: number): ExportedEntry {
   const fields = parseObject(line);
   for (const name of Object.keys(fields)) {
+    if (name === "warning" && streamedWarningOf(line) !== undefined) continue;
     if (!entryFields.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
   }
   const { key, keyBase64 } = fields;

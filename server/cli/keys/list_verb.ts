@@ -10,6 +10,7 @@ import type { CliIo } from "../cli_io.ts";
 import { type EntryFields, shownKey, shownValue } from "../support/entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key_argument.ts";
 import { printJson, printTable } from "../support/output.ts";
+import { streamWarner } from "../support/stream_warnings.ts";
 import { type CountedRange, countRange, readRange } from "../support/range_reads.ts";
 import {
   atHelp,
@@ -186,7 +187,11 @@ export async function runList(
   if (options.all === true) {
     const lines = client.lines(path);
     if (options.output === "json") return await printPage(io, lines);
-    for await (const line of lines) await io.write(encoder.encode(line + "\n"));
+    const warn = streamWarner(io);
+    for await (const line of lines) {
+      warn(line);
+      await io.write(encoder.encode(line + "\n"));
+    }
     return;
   }
   const page = await readRange(io, client, path);
@@ -216,8 +221,10 @@ async function printFolders(io: CliIo, page: Record<string, unknown>): Promise<v
 /** Prints all entries as one page, in the form of a page of the API. */
 async function printPage(io: CliIo, lines: AsyncIterable<string>): Promise<void> {
   const head = '{"entries":[';
+  const warn = streamWarner(io);
   let count = 0;
   for await (const line of lines) {
+    warn(line);
     await io.write(encoder.encode((count++ === 0 ? head : ",\n") + line));
   }
   await io.write(`${count === 0 ? head : ""}],"cursor":null}\n`);

@@ -23,6 +23,7 @@ import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "../support/key
 import { type OutputForm, visible } from "../support/output.ts";
 import type { ServerCalls } from "../support/server_calls.ts";
 import { onSignals } from "../support/signals.ts";
+import { streamWarner } from "../support/stream_warnings.ts";
 import {
   moment,
   rangeClientOf,
@@ -142,6 +143,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     clock: new SystemClock(),
     onCut: (reason) => io.writeError(`reconnecting: ${reason}\n`),
   });
+  const warn = streamWarner(io);
   let left = options.count ?? Infinity;
   using _signals = onSignals(["SIGINT"], stop);
   /** The position after the last event that was handled. */
@@ -151,6 +153,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
       const events = withCursors(commit, { isInitial: isState(commit), after });
       const shown = events.slice(0, left);
       left -= shown.length;
+      for (const { data } of shown) warn(data);
       if (options.exec === undefined) {
         await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
         cursor = shown.at(-1)?.cursor ?? cursor;

@@ -8,7 +8,7 @@
  */
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { StoredValue } from "../../node/mod.ts";
-import { type EntryShape, unportablePartOf } from "../../wire/entries.ts";
+import { type EntryShape, unportablePartOf, unportableText } from "../../wire/entries.ts";
 
 /** Adds the warning `unportable_json` if a value of the response needs it. */
 export function warnOfUnportableJson(
@@ -19,8 +19,5 @@ export function warnOfUnportableJson(
   if (value === undefined || exchange.form !== "json" || shape.isExact || shape.isKeysOnly) return;
   const part = unportablePartOf(value);
   if (part === undefined) return;
-  exchange.warn(
-    "unportable_json",
-    `a value has ${part}, which strict JSON parsers reject; add exact=true to receive such values as valueBase64`,
-  );
+  exchange.warn("unportable_json", unportableText(part));
 }

@@ -24,7 +24,7 @@ import type { AppContext } from "../../http/context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../../wire/errors.ts";
 import type { Exchange } from "../../middleware/exchange.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
-import { entryJson } from "../../wire/entries.ts";
+import { entryLine } from "../../wire/entries.ts";
 import { mediaTypes } from "../../wire/forms.ts";
 import { timeoutMsDefault, timeoutMsMax } from "../../wire/limits.ts";
 
@@ -218,7 +218,7 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       }
       if (this.#isEnded) return;
       let lines = "";
-      for (const entry of entries) lines += entryJson(entry.key, entry, this.#request) + "\n";
+      for (const entry of entries) lines += entryLine(entry, this.#request);
       if (lines !== "") controller.enqueue(encoder.encode(lines));
       if (this.#pieces.isOver && this.#end()) controller.close();
     } catch (error) {

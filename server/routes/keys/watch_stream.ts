@@ -17,7 +17,7 @@ import { problemOf } from "../../wire/errors.ts";
 import { joinBytes } from "../../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../../middleware/stream_pacer.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../../middleware/timeouts.ts";
-import { keyJson, storedJson } from "../../wire/entries.ts";
+import { keyJson, storedJson, warningJson } from "../../wire/entries.ts";
 import { prefixDetails } from "../../wire/keys.ts";
 import { versionstampText } from "../../wire/times.ts";
 import type { RangePieces } from "./range_stream.ts";
@@ -273,7 +273,8 @@ function eventText(event: WatchEvent, shape: EventShape): string {
     ? `,"prev":${previous === undefined ? "null" : `{${storedJson(previous, shape)}}`}`
     : "";
   const origin = cluster === undefined ? "" : `,"cluster":${JSON.stringify(cluster)}`;
-  return `event: ${kind}\n${id}data: {${keyJson(key)},${stored}${origin}${before}}\n\n`;
+  const warning = warningJson(value, shape) || (before && warningJson(previous, shape));
+  return `event: ${kind}\n${id}data: {${keyJson(key)},${stored}${origin}${before}${warning}}\n\n`;
 }
 
 /** Returns the event that tells a client that it has everything up to a version. */
