@@ -19,6 +19,7 @@ import {
 } from "./memory_log.ts";
 import { MemoryLeases } from "./memory_leases.ts";
 import { MemoryQueues } from "./memory_queues.ts";
+import { MemoryWarnings } from "./memory_warnings.ts";
 import { meetsCheck, mutated, numberAfter } from "./mutations.ts";
 import { JsonCodec } from "./numbers.ts";
 import { sleep } from "./time.ts";
@@ -80,6 +81,8 @@ class MemoryStore {
     values: this.#values,
     commit: (make) => this.#commit(make),
   });
+  /** Those of the current request. */
+  #warnings = new MemoryWarnings();
   #lastMicros = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -87,6 +90,7 @@ class MemoryStore {
     const { pathname, searchParams } = new URL(url);
     const query = Object.fromEntries(searchParams);
     const name = headers.get("idempotency-key");
+    const warnings = this.#warnings = new MemoryWarnings();
     this.#expire();
     try {
       if (pathname === "/v1/watch") return this.#watch(query, signal);
@@ -104,11 +108,15 @@ class MemoryStore {
       if (pathname === "/v1/leases") this.#plan();
       if (name !== null) remember(this.#answers, name, answer);
       return new Response(this.#json.stringify(answer), {
-        headers: { "content-type": "application/json", "ankylo-session": this.#version },
+        headers: [
+          ["content-type", "application/json"],
+          ["ankylo-session", this.#version],
+          ...warnings.headers,
+        ],
       });
     } catch (error) {
       const problem = problemOf(error);
-      return Response.json(problem, { status: Number(problem.status) });
+      return Response.json(problem, { status: Number(problem.status), headers: warnings.headers });
     }
   }
 
@@ -208,8 +216,9 @@ class MemoryStore {
       ifMatch,
       ifNoneMatch,
     });
-    if (status === 200) return facts;
-    throw refusal(Number(status), String(code), String(detail), facts);
+    if (status !== 200) throw refusal(Number(status), String(code), String(detail), facts);
+    this.#warnings.ofRevert(earlier, { ttl, keepLease });
+    return facts;
   }
 
   /** Runs an operation of a batch. Its failure is its own. */
@@ -249,7 +258,7 @@ class MemoryStore {
   #transact({ checks = [], reads = [], mutations = [], label }: Record<string, Fields[]>): Fields {
     // A lost delivery is reported before failed checks.
     const { writes, enqueued } = this.queues.expand(mutations);
-    const failedChecks = checks.flatMap((check, at) => this.#holds(check) ? [] : [at]);
+    const failedChecks = checks.flatMap((check, at) => this.#holds(check, writes) ? [] : [at]);
     if (failedChecks.some((at) => "token" in checks[at] || "lease" in checks[at])) {
       const detail = "Cannot commit: the lock or lease is no longer held";
       throw refusal(409, "lock_lost", detail, { ok: false, failedChecks });
@@ -284,10 +293,12 @@ class MemoryStore {
   }
 
   #changed(operation: Fields, before: Stored | undefined, version: string): Change[1] {
-    return this.#leases.attach(operation, before, changed(operation, before, version));
+    const after = changed(operation, before, version);
+    this.#warnings.ofWrite(operation, before, typeof after === "string" ? undefined : after);
+    return this.#leases.attach(operation, before, after);
   }
 
-  #holds(check: Fields): boolean {
+  #holds(check: Fields, mutations: readonly Fields[]): boolean {
     const { key, versionstamp, where, unchangedSince, token, lease } = check;
     if (lease !== undefined) return this.#leases.isLive(String(lease));
     if (unchangedSince !== undefined) {
@@ -301,7 +312,10 @@ class MemoryStore {
           this.#log.labelOf(stored) === renewalLabelOf(String(token)));
     }
     if (where === undefined) return (stored?.versionstamp ?? null) === versionstamp;
-    return meetsCheck(stored, check);
+    this.#warnings.ofConditions(where as string[]);
+    const holds = meetsCheck(stored, check);
+    this.#warnings.ofCheck(check, { stored, mutations });
+    return holds;
   }
 
   /** Applies changes together, and returns their version. */
@@ -317,8 +331,10 @@ class MemoryStore {
       ).map(([key, after]) => [key, after, this.#values.get(key)]);
     } catch (error) {
       this.#lastMicros = lastMicros;
+      this.#warnings.endCommit(false);
       throw error;
     }
+    this.#warnings.endCommit(true);
     apply(this.#values, changes);
     this.#log.add({ version, changes, label });
     for (const tell of this.#watches) tell({ version, changes });

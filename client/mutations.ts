@@ -119,7 +119,13 @@ function calculated(given: unknown, { op, field, value }: Mutation): unknown {
   let document = given === undefined && path.length > 0 ? {} : given;
   path.forEach((_, at) => {
     if (find(document, path.slice(0, at + 1)) !== undefined) return;
-    if (!isObject(find(document, path.slice(0, at)))) throw invalid();
+    const parent = find(document, path.slice(0, at));
+    if (Array.isArray(parent)) {
+      const detail = `Cannot ${op} ${field}: the field is not inside an object; ` +
+        "in an array, name an existing element by its position, as in sizes.0.stock";
+      throw refusal(400, "invalid_request", detail);
+    }
+    if (!isObject(parent)) throw invalid();
     if (at + 1 < path.length) document = replaced(document, path.slice(0, at + 1), {});
   });
   const number = find(document, path);

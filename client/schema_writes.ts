@@ -36,7 +36,11 @@ export function jsonWith(
 }
 
 /** Warns, once for each schema and cause, that typed reads of a key differ from its stored value. */
-export function warnOfMismatch(connection: Connection, { key }: Operation, cause: string): void {
+export function warnOfMismatch(
+  connection: Connection,
+  { key }: Pick<Operation, "key">,
+  cause: string,
+): void {
   connection.warnings.reportOnce(schemaOf(key) ?? connection, cause, {
     code: "schema_output_not_stored",
     message: `Typed reads of ${JSON.stringify(nameOf(key))} will differ from the stored value, ` +

@@ -3,13 +3,16 @@
  *
  * @module
  */
-import { type Client, connect } from "../../client/mod.ts";
+import { type Client, connect, type Warning } from "../../client/mod.ts";
 import { withApp } from "../support/server/real_node.ts";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
 import { patient } from "./stand_ins.ts";
 
 /** Opens the node, calls `use`, and closes it. */
-export function withClient(use: (db: Client) => Promise<void>): Promise<void> {
+export function withClient(
+  use: (db: Client) => Promise<void>,
+  onWarning: (warning: Warning) => void = () => {},
+): Promise<void> {
   return withApp(new MemoryDisk(), async (app) => {
     const fetch: typeof globalThis.fetch = async (url, init) =>
       await app.fetch(new Request(url, init));
@@ -17,7 +20,7 @@ export function withClient(use: (db: Client) => Promise<void>): Promise<void> {
       ...patient,
       fetch,
       routing: false,
-      onWarning() {},
+      onWarning,
     });
     await use(db);
   }, 2);

@@ -174,3 +174,43 @@ Deno.test("a typed upsert validates the document that it creates", () =>
     await db.merge(user("1"), { ...given, role: "reader" }, { upsert: true });
     deepEqual(await db.get("user/1"), ada);
   }));
+
+Deno.test("arithmetic, append and revert warn if they leave a value that fails the schema", async () => {
+  const count = keys("count/", z.number().min(0))("1");
+  const item = keys("item/", z.object({ stock: z.number().min(0) }))("1");
+  const name = keys("name/", z.string().max(2))("1");
+  await using db = open();
+  const invalid = await db.set("name/1", "too long");
+  await db.set(name, "a");
+  await db.add(count, 1);
+  await db.add(item, 1, { field: "stock" });
+  await db.append(name, "b");
+  await rejects(db.add(item, -2, { field: "stock", where: [["stock", ">=", 2]] }));
+  deepEqual(db.codes(), []);
+  const writes = [
+    () => db.add(count, -2),
+    () => db.min(item, -1, { field: "stock" }),
+    () => db.append(name, "c"),
+    () => db.revert(name, invalid),
+    () => db.atomic().add(count, -1).commit(),
+    () => db.transaction((tx) => void tx.max(item, -1, { field: "stock" })),
+  ];
+  for (const [at, write] of writes.entries()) {
+    await write();
+    deepEqual(db.codes(), Array(at + 1).fill("schema_mismatch"));
+  }
+  equal(await db.get("count/1"), -2);
+});
+
+Deno.test("typed increments share their reads, and succeed if those are denied", async () => {
+  const item = keys("item/", z.object({ stock: z.number() }))("1");
+  const inner = memory();
+  let readCount = 0;
+  await using db = open((url, init) => {
+    if (!`${init?.body}`.startsWith('{"reads"')) return inner(url, init);
+    readCount++;
+    return Promise.resolve(Response.json({ code: "forbidden" }, { status: 403 }));
+  });
+  const sums = await Promise.all([1, 1, 1].map((n) => db.add(item, n, { field: "stock" })));
+  deepEqual([sums, readCount, db.codes()], [[1, 2, 3], 1, ["schema_not_checked"]]);
+});

@@ -148,7 +148,11 @@ export function refusalOf(
       return refusal("check_failed", message, { ok: false, failedChecks });
     }
     case "invalid": {
-      const message = `Cannot apply a mutation: ${result.reason}`;
+      // The reason is replicated, so it stays as older releases compute it.
+      const advice = result.reason.endsWith("the field is not inside an object")
+        ? "; in an array, name an existing element by its position, as in sizes.0.stock"
+        : "";
+      const message = `Cannot apply a mutation: ${result.reason}${advice}`;
       return refusal("invalid_request", message, keyDetails(result.key));
     }
     case "patch_failed":

@@ -1,0 +1,159 @@
+/**
+ * The warnings that a server gives for writes and checks, for `memory()`.
+ *
+ * @module
+ */
+import { isNumber, isObject, namesOf } from "./documents.ts";
+import { type Content, documentOf, type Mutation } from "./mutations.ts";
+import { find } from "./patches.ts";
+import { sqlAdviceFor } from "./sql_conditions.ts";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** As on a server. */
+const warningCountMax = 4;
+const conditionLengthMax = 512;
+const quotedLengthMax = 60;
+const documentType = /^[^;]*[/+]json\s*(;|$)/i;
+const fieldPattern = /^(!?)((?:"(?:[^"\\]|\\.)*"|[^=<>:!^"])*)(!=)?/;
+const position = /^(?:0|[1-9]\d*)$/;
+
+/** The warnings of one response. */
+export class MemoryWarnings {
+  readonly #lines = new Set<string>();
+  /** These become true only if their commit succeeds. */
+  #pending: (readonly [code: string, text: string])[] = [];
+
+  get headers(): [string, string][] {
+    return Array.from(this.#lines, (line) => ["ankylo-warning", line]);
+  }
+
+  /** Examines a mutation. Its warning waits for `endCommit`. */
+  ofWrite(mutation: Mutation, before: Content | undefined, after: Content | undefined): void {
+    const { op, value, upsert } = mutation;
+    const subject = `the value of ${excerpt(String(mutation.key))}`;
+    if (op === "merge" && !upsert && !(isObject(value) && before && isObject(documentOf(before)))) {
+      const cause = isObject(value) ? "the value was" : "the merge patch is";
+      this.#pending.push([
+        "merge_replaces_document",
+        `${cause} not an object, so the patch has replaced ${subject} entirely`,
+      ]);
+    }
+    if (!after || !documentType.test(after.contentType ?? "") || documentOf(after) !== undefined) {
+      return;
+    }
+    if (op === "append") {
+      this.#pending.push([
+        "append_breaks_json",
+        `append adds bytes, so ${subject} is not valid JSON now; to extend an array, use a JSON Patch`,
+      ]);
+    } else if (op === "set") {
+      this.#pending.push(["invalid_json", `${subject} is declared as JSON but is not valid JSON`]);
+    }
+  }
+
+  endCommit(isApplied: boolean): void {
+    for (const [code, text] of isApplied ? this.#pending : []) this.#add(code, text);
+    this.#pending = [];
+  }
+
+  /** Examines a revert that has committed. */
+  ofRevert(earlier: Content, { ttl, keepLease }: Fields): void {
+    if (earlier.lease !== undefined && keepLease === undefined) {
+      this.#add(
+        "lease_detached",
+        `the key is now detached from that version's lease, ${earlier.lease}`,
+      );
+    }
+    if (earlier.expiresAt !== null && ttl === undefined) {
+      this.#add(
+        "expiry_dropped",
+        `that version had a TTL until ${earlier.expiresAt}, but the key now has none`,
+      );
+    }
+  }
+
+  /** Examines a check with `where`, whose conditions are known to be valid. */
+  ofCheck(
+    check: Fields,
+    { stored, mutations }: {
+      readonly stored: Content | undefined;
+      readonly mutations: readonly Mutation[];
+    },
+  ): void {
+    const conditions = (check.where as readonly string[]).filter((one) => !/^!?\//.test(one));
+    if (stored === undefined || conditions.length === 0) return;
+    const document = documentOf(stored);
+    const fields = conditions.map((condition) => {
+      const [, not, field = "", unequal] = fieldPattern.exec(condition) ?? [];
+      return { path: namesOf(field), isNegated: !!(not || unequal) };
+    });
+    const isCounter = isNumber(document) && fields.every(({ path }) => `${path}` === "value");
+    if (!isObject(document) && !isCounter) {
+      const reason = isNumber(document)
+        ? "is a plain number, which has no fields; test it as value, as in value>=1"
+        : "is not a valid JSON object, so it has no fields";
+      const key = excerpt(String(check.key));
+      this.#add("not_a_document", `the condition failed because the value of ${key} ${reason}`);
+    }
+    if (mutations.length === 0) return;
+    const changed = mutations.flatMap(({ key, field }) =>
+      key === check.key && field !== undefined ? [namesOf(String(field))] : []
+    );
+    const paths = fields.flatMap(({ path, isNegated }) => isNegated ? [] : [path]);
+    for (const path of paths) {
+      const parent = unpairedParent(path, { paths, changed, document });
+      if (parent === undefined) continue;
+      this.#add(
+        "unpaired_conditions",
+        `each condition under ${excerpt(parent.join("."))} can be met by a different array ` +
+          "element. To test one element, put its position in every path, as in sizes.0.stock>=1",
+      );
+    }
+  }
+
+  /** Examines the text of conditions, which may be invalid. */
+  ofConditions(conditions: readonly string[]): void {
+    for (const condition of conditions.filter(({ length }) => length <= conditionLengthMax)) {
+      const advice = sqlAdviceFor(condition, excerpt);
+      if (advice !== undefined) this.#add("sql_condition", `in ${excerpt(condition)}, ${advice}`);
+    }
+  }
+
+  #add(code: string, text: string): void {
+    if (this.#lines.size === warningCountMax) return;
+    const escaped = text.replace(
+      /[^\x20-\x7e]|,(?= [a-z_]+: )/g,
+      (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`,
+    );
+    this.#lines.add(`${code}: ${escaped}`);
+  }
+}
+
+/** Returns the array that a path crosses without a position, if another condition or a change assumes one element. */
+function unpairedParent(
+  path: readonly string[],
+  { paths, changed, document }: {
+    readonly paths: readonly (readonly string[])[];
+    readonly changed: readonly (readonly string[])[];
+    readonly document: unknown;
+  },
+): readonly string[] | undefined {
+  const length = path.findIndex((name, at) =>
+    !position.test(name) && Array.isArray(find(document, path.slice(0, at)))
+  );
+  if (length <= 0) return undefined;
+  const parent = path.slice(0, length);
+  const isUnder = (other: readonly string[]) =>
+    other.length > length && parent.every((name, at) => name === other[at]);
+  const rest = (other: readonly string[], start: number) => JSON.stringify(other.slice(start));
+  const own = rest(path, length);
+  const isUnpaired = paths.filter(isUnder)
+    .some((other) => !position.test(other[length]) && rest(other, length) !== own) ||
+    changed.filter(isUnder).some((field) => rest(field, length + 1) === own);
+  return isUnpaired ? parent : undefined;
+}
+
+function excerpt(text: string): string {
+  return text.length > quotedLengthMax ? `${text.slice(0, quotedLengthMax)}...` : text;
+}

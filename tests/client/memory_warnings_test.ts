@@ -1,0 +1,48 @@
+import { deepEqual, rejects } from "node:assert/strict";
+import { memory } from "../../client/memory.ts";
+import { type Client, connect } from "../../client/mod.ts";
+import { withClient } from "./real_client.ts";
+import { patient } from "./stand_ins.ts";
+
+const shirt = { sizes: [{ name: "S", stock: 0 }, { name: "M", stock: 5 }] };
+
+/** Makes each mistake, and a similar call that is right. @param codes Receives the warnings of the client. */
+async function expectWarnings(db: Client, codes: string[]): Promise<void> {
+  const expect = async (stored: unknown, call: () => Promise<unknown>, code?: string) => {
+    await db.set("é", stored);
+    await call().catch((error) => error.code === "conflict" || Promise.reject(error));
+    deepEqual(codes.splice(0), code === undefined ? [] : [code], `${call}`);
+  };
+  const sell = (where: string[]) => db.add("é", -1, { field: "sizes.0.stock", where });
+  await expect({}, () => db.merge("é", { a: 1 }));
+  await expect({}, () => db.merge("é", [1]), "merge_replaces_document");
+  await expect([1], () => db.merge("é", { a: 1 }), "merge_replaces_document");
+  await expect({}, () => db.atomic().merge("é", [1]).merge("absent", {}).commit());
+  await expect("a", () => db.append("é", "b"));
+  await expect([1], () => db.append("é", "[2]"), "append_breaks_json");
+  const asJson = { contentType: "application/json" };
+  await expect(1, () => db.set("é", Uint8Array.of(0x7b), asJson), "invalid_json");
+  await expect(1, () => db.add("é", 1, { where: ["value>=1"] }));
+  await expect(1, () => db.add("é", 1, { where: ["n>=1"] }), "not_a_document");
+  await expect("{}", () => db.delete("é", { where: ["!n"] }), "not_a_document");
+  await expect({ a: "x" }, () => db.delete("é", { where: ["a='x'"] }), "sql_condition");
+  await expect(shirt, () => sell(["sizes.0.name=S", "sizes.0.stock>=1"]));
+  await expect(shirt, () => sell(["sizes.stock>=1"]), "unpaired_conditions");
+  await expect(shirt, () => sell(["sizes.name=S", "sizes.stock>=1"]), "unpaired_conditions");
+  await rejects(db.add("é", 1, { field: "sizes.stock" }), /by its position/);
+
+  const expiring = await db.set("é", 1, { ttl: "1h" });
+  await expect(2, () => db.revert("é", expiring, { ttl: "1h" }));
+  await expect(2, () => db.revert("é", expiring), "expiry_dropped");
+  await using lease = await db.lease("1m");
+  const leased = await db.set("é", 1, { lease });
+  await expect(2, () => db.revert("é", leased), "lease_detached");
+}
+
+Deno.test("memory() warns of the same mistakes as a node", async () => {
+  const codes: string[] = [];
+  const onWarning = ({ code }: { readonly code: string }) => void codes.push(code);
+  await withClient((db) => expectWarnings(db, codes), onWarning);
+  await using db = connect("http://test", { ...patient, fetch: memory(), onWarning });
+  await expectWarnings(db, codes);
+});
