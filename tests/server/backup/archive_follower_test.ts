@@ -12,7 +12,7 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { noHorizons, pieceName } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { createIndex } from "../../support/sharding/entry_building.ts";
+import { createIndex, putJson } from "../../support/sharding/entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
 import { buildUnique, putUser, setUsers, told } from "../../support/sharding/unique_users.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
@@ -501,6 +501,26 @@ Deno.test("ArchiveFollower brings no catalog to a member that runs an older vers
   match(String(view?.waiting), /runs an older version/);
   equal(view?.position, 0);
   for (const one of members) one.kill();
+});
+
+Deno.test("A promoted standby keeps the array paths of its indexes", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const [member] = await openBeside(cluster, { shardCount: 2 });
+  const { node, scheduler } = member;
+  await commit(cluster, createIndex("u/", "tags.0", true));
+  await commit(cluster, createIndex("u/", "sizes.name,sizes.code", true));
+  const sizes = [{ name: "S", code: 1 }, { name: "M", code: 2 }];
+  await commit(cluster, putJson("u/a", { tags: ["x", "y"], sizes }));
+  await cluster.run(3_000);
+  done(await scheduler.until(standbyOf(member).promote(member.soon)));
+  await ended(member);
+  const put = async (value: object) =>
+    told(await scheduler.until(node.database.run(putJson("u/b", value), member.soon)));
+  equal(await put({ tags: ["x"] }), "u/a");
+  equal(await put({ sizes: [{ name: "M", code: 2 }] }), "u/a");
+  equal(await put({ tags: ["y", "x"], sizes: [{ name: "S", code: 2 }] }), "committed");
+  deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
+  member.kill();
 });
 
 Deno.test("ArchiveFollower ends a restore once the builds of unique indexes have ended, well or not", async () => {
