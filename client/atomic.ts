@@ -10,6 +10,7 @@ import { ackOf, enqueueOf } from "./queue.ts";
 import { addedJobsOf, type Enqueued } from "./queue_calls.ts";
 import { Delivery } from "./queue_delivery.ts";
 import { conditionsOf } from "./range.ts";
+import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import { CommitEncoder } from "./schema_patches.ts";
 import type { Atomic, Checked, Conditional, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
@@ -44,6 +45,8 @@ export class CommitRequest {
   #acks: Map<Delivery, number> | undefined;
   #firstWritten: Key | undefined;
   #encoder: CommitEncoder | undefined;
+  /** The keys that their schemas check after the commit, by name. */
+  #unchecked: Map<string, Key> | undefined;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -60,6 +63,9 @@ export class CommitRequest {
     mutation.catch(() => {});
     this.#mutations.push(mutation);
     this.#firstWritten ??= operation.key;
+    if (needsLaterCheck(operation)) {
+      (this.#unchecked ??= new Map()).set(nameOf(operation.key), operation.key);
+    }
     return mutation;
   }
 
@@ -91,7 +97,7 @@ export class CommitRequest {
     const parts = await Promise.all(this.#mutations.map(mutationJson));
     const checks = [...this.checks, ...moreChecks];
     const rest = JSON.stringify({ checks, reads, label: options.label });
-    return await this.#connection.send<Committed>({
+    const committed = await this.#connection.send<Committed>({
       path: "/v1/txn",
       body: `{"mutations":[${parts}],${rest.slice(1)}`,
       // The leader of the first key coordinates the transaction.
@@ -100,6 +106,11 @@ export class CommitRequest {
       options,
       failed,
     }).catch((error) => Promise.reject(asConflict(error)));
+    if (this.#unchecked) {
+      const keys = [...this.#unchecked.values()];
+      await Promise.all(keys.map((key) => checkStored(this.#connection, key)));
+    }
+    return committed;
   }
 }
 

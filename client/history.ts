@@ -6,6 +6,8 @@
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { ask } from "./range.ts";
+import { checkStored } from "./schema_checks.ts";
+import { schemaOf } from "./schemas.ts";
 import type { Call, Duration, Entry, Getting, Key, Moment, Reading, Revision } from "./types.ts";
 import { conditionHeaders, entryOf, momentOf, nameOf, pathOf, type Shown } from "./wire.ts";
 
@@ -90,6 +92,7 @@ export async function revert(
     isWrite: true,
     options,
   });
+  if (schemaOf(key)) await checkStored(connection, key);
   return versionstamp;
 }
 

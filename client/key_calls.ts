@@ -9,6 +9,7 @@ import type { Connection } from "./connection.ts";
 import { AnkyloError, asConflict, errorOf } from "./errors.ts";
 import { entryAt } from "./history.ts";
 import { exactJson, mutated } from "./mutations.ts";
+import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import type { Call, Client, Conditional, Entry, Getting, Key } from "./types.ts";
 import { checkOptions } from "./warnings.ts";
 import { entryOf, nameOf, type Operation, pathOf, type Shown } from "./wire.ts";
@@ -59,6 +60,18 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
       return connection.during(() =>
         commit(connection, operation, { ...options, ifVersion, returning })
       );
+    }
+    if (needsLaterCheck(operation)) {
+      return connection.during(async () => {
+        const done = await queue.add(operation, options);
+        // Without a field, the result is the whole value.
+        await checkStored(
+          connection,
+          operation.key,
+          operation.field === undefined ? done : undefined,
+        );
+        return done;
+      });
     }
     if (ifVersion === undefined) return queue.add(operation, options);
     const isAbsent = ifVersion === null && op === "set";

@@ -10,7 +10,7 @@ import type { SilenceWatch } from "./liveness.ts";
 import { skipInvalid } from "./schemas.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Change, Entry, Mirror, Range, Value, Watching } from "./types.ts";
-import { checkOptions, checkRange } from "./warnings.ts";
+import { checkOptions, checkRange, warningsOf } from "./warnings.ts";
 import { watchPositionOf, watchStartOf, withCursors } from "./watch_cursor.ts";
 import { entryOf, momentOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
@@ -118,6 +118,9 @@ async function* follow(
             .filter((
               { key, prefix },
             ) => key ?? prefix);
+          for (const { warning } of changes) {
+            if (warning) connection.warnings.report(...warningsOf(warning));
+          }
           version = id;
           // News that there was none is nothing that reads could fall behind.
           if (changes.length > 0) connection.saw(id);

@@ -19,6 +19,8 @@ export interface Shown extends ShownProblem {
   readonly lease?: string;
   readonly deleted?: boolean;
   readonly touched?: boolean;
+  /** Of a watch event, which has no headers. */
+  readonly warning?: string;
 }
 
 /** A change of a key, as JSON writes it; `given` is the value or patch to send. */

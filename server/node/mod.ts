@@ -225,7 +225,12 @@ export type {
 export { decimalPlaceCountMax, ExactSum, exactText } from "../../sharding/shard/query/exact_sum.ts";
 export { combinationCountMax } from "../../sharding/shard/indexes/unique_values.ts";
 export { groupCountMax, isSumState } from "../../sharding/shard/query/totals.ts";
-export { jsonDepthMax, jsonOfV8, v8OfJson } from "../../sharding/shard/documents/v8_values.ts";
+export {
+  fieldsOfV8,
+  jsonDepthMax,
+  jsonOfV8,
+  v8OfJson,
+} from "../../sharding/shard/documents/v8_values.ts";
 export { type FieldStatistics, fieldTypes } from "../../sharding/shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "../../sharding/shard/model/retention_rules.ts";
 export { type CallEffect, retry } from "../../sharding/shard/rpc/retry.ts";
