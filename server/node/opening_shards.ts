@@ -295,7 +295,11 @@ function workOpener(
     identify: (touched) => router.identify(touched),
     placed: router.placed.reads,
   });
-  const readIndexes = new ReadIndexBatcher({ channel: given.channel, clock });
+  const readIndexes = new ReadIndexBatcher({
+    channel: given.channel,
+    clock,
+    oracle: stores.oracle,
+  });
   return (shard, opened) => {
     const { groupId, replica } = shard;
     const about = replica.isShared ? `${groupTitle(groupId, identity)}: ` : "";

@@ -130,6 +130,8 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     oracle,
     batching: oracle && {
       add: (target, deadlineMs) => config.readIndexes.add(group, target, deadlineMs),
+      canAddSnapshot: () => config.readIndexes.canAddSnapshot(group),
+      addSnapshot: (deadlineMs) => config.readIndexes.addSnapshot(group, deadlineMs),
       closeNow: (version) => void leader.reads.readIndexNow(version),
     },
     successor: () => config.successor()?.gate,

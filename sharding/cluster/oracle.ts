@@ -210,6 +210,23 @@ export class Oracle implements VersionGiver {
     return this.#counts;
   }
 
+  /** The node that gives the versions, if it is known and is another one. */
+  get remoteId(): number | undefined {
+    const group = this.#meta?.group;
+    return group?.isLeader === false ? group.leaderId : undefined;
+  }
+
+  /** Returns this node's endorsement of the oracle, for a request that is about to leave. */
+  endorse(): Endorsement | undefined {
+    return this.#meta?.group.endorse();
+  }
+
+  /** Gives one version for a request of another node. @throws {ConsensusError} @throws {ShardError} */
+  giveOne(endorsement: Endorsement | undefined, deadlineMs: number): Promise<number> {
+    if (this.#meta === undefined) return Promise.reject(noLeader());
+    return this.#give(this.#meta, { count: 1, above: 0, endorsement }, deadlineMs);
+  }
+
   stop(): void {
     this.#task.stop();
   }

@@ -8,7 +8,8 @@
  * | `eventual`                | the newest that all shards have closed here, if all still keep it        |
  *
  * Reads that come in the same turn share a version. A list inside one shard gets it from the oracle too: that of an
- * idle shard may be too old for a watch to begin at.
+ * idle shard may be too old for a watch to begin at. So does a read-only transaction of one key, because callers read
+ * other shards at its version. If the oracle's node leads all shards of a read, one call draws and closes the version.
  *
  * Invariants:
  *
@@ -37,10 +38,10 @@ import type { ReplicaView } from "../shard/replica/replica_view.ts";
 export interface MergedGateConfig {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
-  readonly gates: readonly Pick<
-    ReadGate,
-    "version" | "versionNow" | "reach" | "eventualVersionMin"
-  >[];
+  readonly gates: readonly (
+    & Pick<ReadGate, "version" | "versionNow" | "reach" | "eventualVersionMin">
+    & Partial<Pick<ReadGate, "canSnapshot" | "snapshot">>
+  )[];
   /** All shards on this node. */
   readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons" | "abandoned">;
   /** Returns the oldest version that all still keep, if their horizons are only known from a while ago. */
@@ -127,15 +128,11 @@ export class MergedGate {
     const { gates, replica, clock } = this.#config;
     const { deadlineMs, freshness } = options;
     const shards = this.#shardsOf(options);
-    const isWide = shards.size === gates.length &&
-      (gates.length >= queuedShardCountMin || buggify("closing_queued"));
-    const gathering = isWide
-      ? this.#queued ??= this.#queue(deadlineMs)
-      : this.#gathering ??= this.#gather(deadlineMs);
-    gathering.deadlineMs = Math.max(gathering.deadlineMs, deadlineMs);
+    const isOneCall = shards.size < queuedShardCountMin &&
+      shards.values().every((shard) => gates[shard].canSnapshot === true);
     const startMs = clock.monotonicMs();
     const version = await untilDeadline(
-      isWide ? gathering.version : this.#closed(gathering, shards),
+      isOneCall ? this.#snapshot(shards, deadlineMs) : this.#drawAndClose(shards, deadlineMs),
       {
         clock,
         // Work with about the same deadline reports its own failure first, which names the cause.
@@ -155,6 +152,32 @@ export class MergedGate {
     if (version >= sessionVersion) return version;
     await this.reach(sessionVersion, options);
     return sessionVersion;
+  }
+
+  /** Returns a new version that some shards have closed, by one call to the oracle's node if that succeeds. */
+  async #snapshot(shards: ReadonlySet<number>, deadlineMs: number): Promise<number> {
+    const { gates } = this.#config;
+    const options = { deadlineMs };
+    const versions = await Promise.all(
+      Array.from(shards, (shard) => gates[shard].snapshot?.(options)),
+    );
+    const [version] = versions;
+    if (version !== undefined && versions.every((other) => other === version)) {
+      return version;
+    }
+    return await this.#drawAndClose(shards, deadlineMs);
+  }
+
+  /** Returns a new version that some shards have closed, by a request to the oracle and then to their leaders. */
+  #drawAndClose(shards: ReadonlySet<number>, deadlineMs: number): Promise<number> {
+    const { gates } = this.#config;
+    const isWide = shards.size === gates.length &&
+      (gates.length >= queuedShardCountMin || buggify("closing_queued"));
+    const gathering = isWide
+      ? this.#queued ??= this.#queue(deadlineMs)
+      : this.#gathering ??= this.#gather(deadlineMs);
+    gathering.deadlineMs = Math.max(gathering.deadlineMs, deadlineMs);
+    return isWide ? gathering.version : this.#closed(gathering, shards);
   }
 
   /** Returns the version of a gathering once some shards have closed it. */

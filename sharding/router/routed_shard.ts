@@ -16,7 +16,10 @@ export interface RoutedShard extends TransactionShard, ServingShard {
   readonly groupId: number;
   readonly replica: Replica;
   readonly leader: Leader;
-  readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach" | "eventualVersionMin">;
+  readonly gate: Pick<
+    ReadGate,
+    "version" | "versionNow" | "reach" | "eventualVersionMin" | "canSnapshot" | "snapshot"
+  >;
   readonly group: TransactionShard["group"] & {
     readonly membership: Membership;
     readonly isChanging: boolean;

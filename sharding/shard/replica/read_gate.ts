@@ -43,7 +43,12 @@ import type { GroupCalls } from "../rpc/group_calls.ts";
 import { noKeys } from "../commands/footprint.ts";
 import type { IndexQuestion, LeaderReads } from "./leader_reads.ts";
 import type { Locks } from "../commands/locks.ts";
-import type { BatchResponse, ReadBatch, ReadTarget } from "./read_index_batcher.ts";
+import type {
+  BatchResponse,
+  ReadBatch,
+  ReadTarget,
+  SnapshotRequest,
+} from "./read_index_batcher.ts";
 import type { ReplayCheck } from "./replay_check.ts";
 import type { Replica } from "./replica.ts";
 
@@ -74,6 +79,10 @@ export interface ReadGateConfig {
   readonly batching?: {
     /** See `ReadIndexBatcher.add`. */
     add(target: ReadTarget, deadlineMs: number): ReadBatch | undefined;
+    /** See `ReadIndexBatcher.canAddSnapshot`. */
+    canAddSnapshot?(): boolean;
+    /** See `ReadIndexBatcher.addSnapshot`. */
+    addSnapshot?(deadlineMs: number): SnapshotRequest | undefined;
     /** Closes a version on the leader, unless that would wait. */
     closeNow(version: number): void;
   };
@@ -182,13 +191,42 @@ export class ReadGate {
     const batch = batching.add(version, options.deadlineMs);
     if (batch === undefined) return this.#reachAlone(version, options);
     const place = batch.count - 1;
+    return batch.response.then((response) => this.#reachBy(response, { version, place }, options));
+  }
+
+  /** True if the oracle's node leads this shard and is another one, so that `snapshot` saves a round trip. */
+  get canSnapshot(): boolean {
+    const { batching, successor } = this.#config;
+    return batching?.canAddSnapshot?.() === true && successor?.() === undefined;
+  }
+
+  /**
+   * Returns a new version of the oracle once it is closed here; undefined if the caller must draw one and reach it.
+   *
+   * @throws {ShardError}
+   */
+  async snapshot(options: GateOptions): Promise<number | undefined> {
+    const request = this.#config.batching?.addSnapshot?.(options.deadlineMs);
+    if (request === undefined) return undefined;
+    const response = await request.response;
+    const { version } = response;
+    if (version === undefined) return undefined;
+    await this.#reachBy(response, { version, place: request.place }, options);
+    return version;
+  }
+
+  /** Reaches a version by the mark of a batch, or else by a request of its own. */
+  #reachBy(
+    response: BatchResponse,
+    { version, place }: { readonly version: number; readonly place: number },
+    options: GateOptions,
+  ): Promise<void> | undefined {
+    const { replica, successor } = this.#config;
     const finish = (): Promise<void> | undefined =>
       successor?.()?.reach(version, options) ??
         (version <= replica.closedVersion ? undefined : this.#reachAlone(version, options));
-    return batch.response.then((response) => {
-      const isTaken = this.#take(response, place, options);
-      return isTaken instanceof Promise ? isTaken.then(finish) : finish();
-    });
+    const isTaken = this.#take(response, place, options);
+    return isTaken instanceof Promise ? isTaken.then(finish) : finish();
   }
 
   /** @param key The only key that is read. The locks on others are then not waited for. */

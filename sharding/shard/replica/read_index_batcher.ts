@@ -4,17 +4,33 @@
  * ```
  * read_indexes   for each read: varint group id | u8 flags: 1 version, 2 endorsed | key or u64 version | endorsement
  * response       for each read: u8 0 unanswered; or u8 1 | u64 mark | varint index
+ *
+ * snapshot       u8 1 if endorsed | endorsement of the oracle | for each shard: varint group id
+ * response       u64 new version | for each shard: as above
  * ```
+ *
+ * A `snapshot` call goes to the oracle's node if that also leads the shards of a read. It draws a version and closes it
+ * in one round trip instead of two.
  *
  * This is only a fast path. A read that would delay the others or that fails is left unanswered, and its gate
  * repeats it as a `read_index` call, with the usual retries and errors.
  *
- * Invariant: a batch is sent after the last of its reads has arrived.
+ * Invariants:
+ *
+ *  1. A batch is sent after the last of its reads has arrived.
+ *  2. The version of a `snapshot` call is closed only under a leader lease that holds after it was drawn. An
+ *     endorsement in the request would predate the version: a leader elected in between could commit below it.
  *
  * @module
  */
-import { type NodeId, type PeerChannel, peerSupports } from "../../../consensus/mod.ts";
+import {
+  type Endorsement,
+  type NodeId,
+  type PeerChannel,
+  peerSupports,
+} from "../../../consensus/mod.ts";
 import { ByteReader, ByteWriter, type Clock, InvariantError } from "../../../storage/env/mod.ts";
+import { toCallError } from "../model/failures.ts";
 import { readEndorsement, writeEndorsement } from "../rpc/endorsement_codec.ts";
 import type { ClosedMark, IndexQuestion, LeaderReads } from "./leader_reads.ts";
 import type { DataGroup } from "./leadership.ts";
@@ -43,6 +59,35 @@ interface OpenBatch extends ReadBatch {
   readonly out: ByteWriter;
 }
 
+/** The response to a `snapshot` call. */
+export interface SnapshotResponse extends BatchResponse {
+  /** Drawn after the call has left; undefined if the call has failed. */
+  readonly version: number | undefined;
+}
+
+/** A shard's place in a `snapshot` call. */
+export interface SnapshotRequest {
+  readonly place: number;
+  /** Never rejects. */
+  readonly response: Promise<SnapshotResponse>;
+}
+
+interface OpenSnapshot {
+  readonly nodeId: NodeId;
+  deadlineMs: number;
+  readonly groupIds: number[];
+  readonly response: Promise<SnapshotResponse>;
+}
+
+/** The oracle, as `snapshot` calls use it. */
+export interface SnapshotOracle {
+  /** The node that gives the versions, if it is known and is another one. */
+  readonly remoteId: NodeId | undefined;
+  endorse(): Endorsement | undefined;
+  giveOne(endorsement: Endorsement | undefined, deadlineMs: number): Promise<number>;
+  heard(version: number): void;
+}
+
 /** A shard for which this node answers while it leads. */
 export interface BatchedShard {
   readonly group: Pick<
@@ -56,10 +101,13 @@ export interface BatchedShard {
 export interface ReadIndexBatcherConfig {
   readonly channel: Pick<PeerChannel, "call" | "handle" | "protocolOf">;
   readonly clock: Clock;
+  readonly oracle: SnapshotOracle;
 }
 
 /** On the wire: never rename. */
 const callKind = "read_indexes";
+/** On the wire: never rename. */
+const snapshotKind = "snapshot_indexes";
 /** The leader may be paused. Its reads must be free to go to its successor. */
 const callMsMax = 400;
 /** Time for which one read may delay the others of its batch. */
@@ -75,10 +123,15 @@ export class ReadIndexBatcher {
   /** Closing a version waits for writes in flight, so reads of keys have their own batches. */
   readonly #batches = openBatches();
   readonly #shortBatches = openBatches();
+  #snapshot: OpenSnapshot | undefined;
 
   constructor(config: ReadIndexBatcherConfig) {
     this.#config = config;
     config.channel.handle(callKind, (_source, body, options) => this.#answer(body, options));
+    config.channel.handle(
+      snapshotKind,
+      (_source, body, options) => this.#answerSnapshot(body, options),
+    );
   }
 
   /** Answers for a shard until the returned function is called. */
@@ -114,6 +167,63 @@ export class ReadIndexBatcher {
     return batch;
   }
 
+  /** Returns whether the oracle's node leads a shard and supports `snapshot` calls. */
+  canAddSnapshot({ leaderId }: Pick<DataGroup, "leaderId">): boolean {
+    const { channel, oracle } = this.#config;
+    return leaderId !== undefined && leaderId === oracle.remoteId &&
+      peerSupports(channel, leaderId, "snapshotCalls");
+  }
+
+  /** Adds a shard to the `snapshot` call of this turn; undefined if the read must draw and close separately. */
+  addSnapshot(
+    { groupId, leaderId }: Pick<DataGroup, "groupId" | "leaderId">,
+    deadlineMs: number,
+  ): SnapshotRequest | undefined {
+    const isShort = deadlineMs - this.#config.clock.monotonicMs() < shortTimeoutMs;
+    if (isShort || leaderId === undefined || !this.canAddSnapshot({ leaderId })) return undefined;
+    if (this.#snapshot?.nodeId !== leaderId) this.#snapshot = this.#openSnapshot(leaderId);
+    const snapshot = this.#snapshot;
+    const { groupIds, response } = snapshot;
+    snapshot.deadlineMs = Math.min(snapshot.deadlineMs, deadlineMs);
+    const place = groupIds.indexOf(groupId);
+    return { place: place < 0 ? groupIds.push(groupId) - 1 : place, response };
+  }
+
+  #openSnapshot(nodeId: NodeId): OpenSnapshot {
+    const { clock, oracle } = this.#config;
+    const { promise: response, resolve } = Promise.withResolvers<SnapshotResponse>();
+    const snapshot: OpenSnapshot = { nodeId, deadlineMs: Infinity, groupIds: [], response };
+    clock.defer(() => {
+      if (this.#snapshot === snapshot) this.#snapshot = undefined;
+      const sentAtMs = clock.monotonicMs();
+      const out = new ByteWriter(64);
+      const endorsement = oracle.endorse();
+      out.u8(endorsement === undefined ? 0 : 1);
+      if (endorsement !== undefined) writeEndorsement(out, endorsement);
+      for (const groupId of snapshot.groupIds) out.varint(groupId);
+      this.#call(snapshotKind, { ...snapshot, body: out.view() })
+        .then((body) => {
+          const reader = new ByteReader(body);
+          const version = reader.u64();
+          oracle.heard(version);
+          resolve({ sentAtMs, version, marks: decodeMarks(reader) });
+        })
+        .catch(() => resolve({ sentAtMs, version: undefined, marks: [] }));
+    });
+    return snapshot;
+  }
+
+  /** Sends a batch. It takes at most half the time of its reads, which need the rest if it fails. */
+  #call(
+    kind: string,
+    request: { readonly nodeId: NodeId; readonly body: Uint8Array; readonly deadlineMs: number },
+  ): Promise<Uint8Array> {
+    const { channel, clock } = this.#config;
+    const nowMs = clock.monotonicMs();
+    const deadlineMs = Math.min(nowMs + callMsMax, (nowMs + request.deadlineMs) / 2);
+    return channel.call(request.nodeId, kind, request.body, { deadlineMs, isUrgent: true });
+  }
+
   #open(batches: Map<NodeId, OpenBatch>, nodeId: NodeId): OpenBatch | undefined {
     const { channel, clock } = this.#config;
     if (!peerSupports(channel, nodeId, "batchedReads")) return undefined;
@@ -123,10 +233,8 @@ export class ReadIndexBatcher {
     const sentAtMs = clock.monotonicMs();
     clock.defer(() => {
       if (batches.get(nodeId) === batch) batches.delete(nodeId);
-      const nowMs = clock.monotonicMs();
-      const deadlineMs = Math.min(nowMs + callMsMax, (nowMs + batch.deadlineMs) / 2);
-      channel.call(nodeId, callKind, batch.out.view(), { deadlineMs, isUrgent: true })
-        .then((body) => resolve({ sentAtMs, marks: decodeMarks(body) }))
+      this.#call(callKind, { nodeId, body: batch.out.view(), deadlineMs: batch.deadlineMs })
+        .then((body) => resolve({ sentAtMs, marks: decodeMarks(new ByteReader(body)) }))
         .catch(() => resolve({ sentAtMs, marks: [] }));
     });
     return batch;
@@ -151,14 +259,47 @@ export class ReadIndexBatcher {
       const asked = shard.leader.readIndex({ ...questionOf(target), endorsement }, options);
       pending.push(asked.then((late) => marks[place] = late, rethrowBug));
     }
-    if (pending.length > 0) {
-      // While all wait, as for a distant quorum, none delays another.
-      if (pending.length === marks.length) await Promise.race(pending);
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const timer = this.#config.clock.setTimer(waitMsMax, resolve);
-      await Promise.race([Promise.all(pending), promise]).finally(() => timer.cancel());
+    if (pending.length > 0) await this.#waitBriefly(pending, marks.length);
+    return encodeMarks(new ByteWriter(16 * marks.length), marks);
+  }
+
+  async #answerSnapshot(
+    body: Uint8Array,
+    options: { readonly deadlineMs: number },
+  ): Promise<Uint8Array> {
+    const reader = new ByteReader(body);
+    const endorsement = reader.u8() === 1 ? readEndorsement(reader) : undefined;
+    const groupIds: number[] = [];
+    while (reader.remaining > 0) groupIds.push(reader.varint());
+    const version = await this.#config.oracle.giveOne(endorsement, options.deadlineMs)
+      .catch((error) => Promise.reject(toCallError(error)));
+    const marks: (ClosedMark | undefined)[] = [];
+    const pending: Promise<unknown>[] = [];
+    for (const groupId of groupIds) {
+      const shard = this.#shards.get(groupId);
+      shard?.group.expedite?.();
+      const mark = shard?.leader.readIndexNow(version);
+      const place = marks.push(mark) - 1;
+      // Without a leader lease, the caller's next request confirms the leader at no extra cost.
+      if (mark !== undefined || shard?.group.isLeader !== true || !shard.group.holdsLease()) {
+        continue;
+      }
+      const asked = shard.leader.readIndex({ version }, options);
+      pending.push(asked.then((late) => marks[place] = late, rethrowBug));
     }
-    return encodeMarks(marks);
+    if (pending.length > 0) await this.#waitBriefly(pending, marks.length);
+    const out = new ByteWriter(8 + 16 * marks.length);
+    out.u64(version);
+    return encodeMarks(out, marks);
+  }
+
+  /** Waits for the pending reads of a batch, but not so long that they delay its other reads. */
+  async #waitBriefly(pending: readonly Promise<unknown>[], readCount: number): Promise<void> {
+    // While all wait, as for a distant quorum, none delays another.
+    if (pending.length === readCount) await Promise.race(pending);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#config.clock.setTimer(waitMsMax, resolve);
+    await Promise.race([Promise.all(pending), promise]).finally(() => timer.cancel());
   }
 }
 
@@ -174,8 +315,7 @@ function rethrowBug(error: unknown): void {
   if (error instanceof InvariantError) throw error;
 }
 
-function encodeMarks(marks: BatchResponse["marks"]): Uint8Array {
-  const out = new ByteWriter(16 * marks.length);
+function encodeMarks(out: ByteWriter, marks: BatchResponse["marks"]): Uint8Array {
   for (const closed of marks) {
     out.u8(closed === undefined ? 0 : 1);
     if (closed === undefined) continue;
@@ -185,9 +325,9 @@ function encodeMarks(marks: BatchResponse["marks"]): Uint8Array {
   return out.view();
 }
 
-function decodeMarks(body: Uint8Array): BatchResponse["marks"] {
+function decodeMarks(reader: ByteReader): BatchResponse["marks"] {
   const marks: (ClosedMark | undefined)[] = [];
-  for (const reader = new ByteReader(body); reader.remaining > 0;) {
+  while (reader.remaining > 0) {
     marks.push(reader.u8() === 0 ? undefined : { mark: reader.u64(), index: reader.varint() });
   }
   return marks;

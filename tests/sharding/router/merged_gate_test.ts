@@ -136,3 +136,20 @@ Deno.test("MergedGate takes another version if VACUUM has passed the first befor
   replica.watermark = 43;
   equal(await gate.version(soon), 43);
 });
+
+Deno.test("MergedGate takes the version of one call only if all shards of the read have closed it", async () => {
+  const { gate, gates, asked } = open();
+  const answer = (versions: readonly (number | undefined)[]): void =>
+    gates.forEach((one, shard) =>
+      Object.assign(one, { canSnapshot: true, snapshot: () => Promise.resolve(versions[shard]) })
+    );
+  answer([35, 35, 35]);
+  deepEqual([await gate.version(soon), asked], [35, []]);
+  answer([35, undefined, 35]);
+  deepEqual([await gate.version(soon), asked], [41, ["41 in 0", "41 in 1", "41 in 2"]]);
+  answer([35, 36, 35]);
+  equal(await gate.version(soon), 42);
+  answer([35, 35, 35]);
+  Object.assign(gates[2], { canSnapshot: false });
+  equal(await gate.version(soon), 43);
+});
