@@ -36,7 +36,7 @@ import {
 } from "./enqueue.ts";
 import { type Holder, type Job, readHolder } from "./jobs.ts";
 import { requireLocal } from "./ownership.ts";
-import { removalOf } from "./moves.ts";
+import { firstInShard, removalOf } from "./moves.ts";
 import {
   anchorOf,
   attemptOf,
@@ -73,13 +73,18 @@ export type QueueResult =
 interface Insertions {
   readonly checks: readonly Check[];
   readonly mutations: readonly Mutation[];
-  /** The time of the enqueues, and for each given ID 0 if it is taken, or else the shift of its serial plus 1. */
+  /**
+   * The time of the enqueues, and for each given ID 0 if it is taken, or else the shift of its serial plus 1. If
+   * no ID is given, every job may have such a shift.
+   */
   readonly numbers: readonly number[];
   /** By job: the item of another job that has its ID. */
   readonly holderIds: readonly (string | undefined)[];
 }
 
 const readCountAtOnce = 256;
+/** More jobs than this spread over the shards: that costs little per job, and their shifts would all be remembered. */
+const colocatedCountMax = 16;
 
 /** Runs a transaction that enqueues or acknowledges. */
 export async function runWithJobs(
@@ -147,9 +152,10 @@ function checksOf(key: string, job: Job | undefined): Check[] {
 
 async function planInsertions(
   store: QueueStore,
-  { jobs, acks, hasIds, explainOutage }: QueueTransaction,
+  given: QueueTransaction,
   serials: readonly number[],
 ): Promise<Insertions> {
+  const { jobs, acks, hasIds, explainOutage } = given;
   const [checks, mutations, holderIds]: [Check[], Mutation[], (string | undefined)[]] = [
     [],
     [],
@@ -160,14 +166,15 @@ async function planInsertions(
     nextDue(store, jobs.map(({ prefix }) => prefix), explainOutage),
     readHolders(store, jobs),
   ]);
-  const numbers = [now];
+  const shifts = colocatingShifts(store, given, { now, serials });
+  const numbers = [now, ...shifts.map((shift) => shift + 1)];
   const acknowledged = new Set(acks);
   /** The item that has each ID after the jobs so far, by the key of its record. */
   const taken = new Map<string, string>();
   for (const [at, job] of jobs.entries()) {
     const { prefix, jobId } = job;
     const due = now + job.delayMicros;
-    const shift = serialShiftOf(store, job, { due, serial: serials[at] });
+    const shift = shifts.at(at) ?? serialShiftOf(store, job, { due, serial: serials[at] });
     const id = newItemName(due, serials[at] + shift);
     if (jobId !== undefined) {
       const key = recordKey(prefix, jobId);
@@ -188,6 +195,31 @@ async function planInsertions(
     mutations.push(...insertionOf(job, id, hasIds(prefix)));
   }
   return { checks, mutations, numbers, holderIds };
+}
+
+/**
+ * Returns what to add to the serials of the jobs, so that their items lie in the shard of the first key that the caller
+ * writes. A transaction within one shard then needs no two-phase commit. Empty if the jobs stay where they are.
+ */
+function colocatingShifts(
+  store: QueueStore,
+  { transaction, acks, jobs, hasIds }: QueueTransaction,
+  { now, serials }: { readonly now: number; readonly serials: readonly number[] },
+): number[] {
+  const neighbor = transaction.mutations.at(0)?.key ?? acks.at(0);
+  if (neighbor === undefined || store.shardMap.count === 1 || jobs.length > colocatedCountMax) {
+    return [];
+  }
+  // A given ID selects its own shard. An older member would answer a retry without the shifts.
+  if (jobs.some(({ prefix, jobId }) => jobId !== undefined || !hasIds(prefix))) return [];
+  // Shifts accumulate, so the serials keep the order of the jobs.
+  let shift = 0;
+  return jobs.map(({ prefix, delayMicros }, at) => {
+    const first = serials[at] + shift;
+    const keyOf = (choice: number): string =>
+      prefix + newItemName(now + delayMicros, first + choice);
+    return shift += firstInShard(store, neighbor, keyOf);
+  });
 }
 
 /** Returns what holds each given ID, by the key of its record. */
@@ -215,8 +247,10 @@ function enqueuedOf(
   serials: readonly number[],
 ): Enqueued[] {
   const rest = codes.values();
+  const hasGivenIds = jobs.some(({ jobId }) => jobId !== undefined);
   return jobs.map(({ prefix, jobId, delayMicros }, at) => {
-    const code = jobId === undefined ? 1 : rest.next().value ?? 0;
+    const givenCode = jobId === undefined ? 1 : rest.next().value ?? 0;
+    const code = hasGivenIds ? givenCode : codes.at(at) ?? 1;
     const id = newItemName(now + delayMicros, serials[at] + Math.max(0, code - 1));
     if (code === 0) return { id: holderIds[at] ?? id, jobId, isAdded: false };
     return { id, jobId: jobId ?? (hasIds(prefix) ? id : undefined), isAdded: true };

@@ -1,4 +1,5 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { ShardMap } from "../../../../server/node/mod.ts";
 import { unplacedCluster } from "../../../sharding/router/placed_cluster.ts";
 import { fetchOf } from "../../../support/server/cluster_client.ts";
 import { type Harness, harness, problem } from "../../../support/server/harness.ts";
@@ -64,6 +65,35 @@ Deno.test("a retry through another node enqueues nothing again, and learns the s
   deepEqual(await valuesOf(b), [1, 2, 3, 4, 5, 6]);
   // Two keys, and an item and a record for each running job.
   equal((await json(a, "GET /v1/kv?count_only")).count, 14);
+});
+
+Deno.test("the jobs of a transaction lie in the shard of its first key, in order and under their IDs", async () => {
+  const h = harness();
+  const shardMap = new ShardMap(4, { kind: "tag" });
+  Object.assign(h.server.context.cluster, { shardMap });
+  const ids: string[] = [];
+  let strayCount = 0;
+  for (let at = 0; at < 10; at++) {
+    const key = `order/${at}`;
+    const jobs = [0, 1, 2].map((place) => enqueue(3 * at + place));
+    const request = { body: { mutations: [{ op: "set", key, value: 1 }, ...jobs] }, key };
+    const first = await json(h, "POST /v1/txn", request);
+    ids.push(...first.ids);
+    const { shardMap: map } = h.server.context.cluster;
+    strayCount += ids.slice(-3).filter((id) =>
+      map.shardOf(`jobs/${id}`) !== map.shardOf(key)
+    ).length;
+    // A retry reports the same IDs after a split.
+    Object.assign(h.server.context.cluster, { shardMap: new ShardMap(7, { kind: "tag" }) });
+    deepEqual(await json(h, "POST /v1/txn", request), first);
+    Object.assign(h.server.context.cluster, { shardMap });
+    h.clock.advance(1);
+  }
+  // One job in 10,000 finds no name in that shard.
+  ok(strayCount <= 2, `${strayCount}`);
+  const { items } = await json(h, "GET /v1/queue/jobs?peek=99");
+  deepEqual(items.map(({ id }: { id: string }) => id), ids);
+  deepEqual(await valuesOf(h), [...Array(30).keys()]);
 });
 
 Deno.test("a batch returns the IDs of its items, and refuses bad ones alone", async () => {
