@@ -232,7 +232,10 @@ function smallReads(
   declaredBytes: number,
 ): Pick<ReadableStreamDefaultReader<Uint8Array>, "read" | "cancel"> {
   // Each read has a fixed cost, so larger bodies take larger ones.
-  const readBytes = declaredBytes > 2 * smallSizeBytes ? 32_768 : 8_192;
+  const isMedium = declaredBytes > smallSizeBytes && declaredBytes <= 2 * smallSizeBytes;
+  const readBytes = isMedium ? 16_384 : declaredBytes > smallSizeBytes ? 32_768 : 8_192;
+  // A body in one block needs no copy to join it.
+  const blockBytesMax = isMedium ? declaredBytes : smallSizeBytes;
   try {
     const reader = body.getReader({ mode: "byob" });
     let leftBytes = declaredBytes || Infinity;
@@ -240,7 +243,7 @@ function smallReads(
       async read() {
         // The byte beyond the declared length is for reading the end of the body.
         const blockBytes = leftBytes >= 0
-          ? Math.min(leftBytes || 1, smallSizeBytes)
+          ? Math.min(leftBytes || 1, blockBytesMax)
           : smallSizeBytes;
         const value = await readBlock(reader, blockBytes, readBytes);
         leftBytes -= value.length;
