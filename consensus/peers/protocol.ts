@@ -116,6 +116,8 @@ export const protocolSince = {
   expiringReadLocks: 16,
   /** A former leader's vote tells its successor which versions it has used (`group/succession.ts`). */
   handoverNotes: 16,
+  /** One call draws a version and closes it in the shards that the oracle's node leads (`read_index_batcher.ts`). */
+  snapshotCalls: 16,
   /** Jobs have IDs, records and markers (`server/wire/job_keys.ts`). */
   jobs: 16,
   /** A transaction can check that a lock or a lease is still held (`sharding/shard/commands/holder_check.ts`). */

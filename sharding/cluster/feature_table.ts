@@ -85,6 +85,7 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
   abandonedInAnswers: betweenPeers,
   cleanStop: betweenPeers,
   handoverNotes: betweenPeers,
+  snapshotCalls: betweenPeers,
 
   archives: { policy: "reachable", uses: [] },
   extendedMutations: { policy: "reachable", uses: [] },
