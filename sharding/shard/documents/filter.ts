@@ -73,6 +73,16 @@ export class Filter {
     return this.#ofValue.length > 0;
   }
 
+  /** False if `mayTakeJson` accepts everything. */
+  get canRejectJson(): boolean {
+    return this.#needed.length > 0;
+  }
+
+  /** The fields of the value that have conditions. */
+  get valueFields(): FieldPath[] {
+    return this.#ofValue.map(({ field }) => field);
+  }
+
   /** Tells whether the conditions on the key hold. */
   takesKey(key: string): boolean {
     return allHold(this.#ofKey, key, undefined);
@@ -81,6 +91,15 @@ export class Filter {
   /** Tells whether the conditions on the value hold. */
   takesValue(document: Document | undefined): boolean {
     return allHold(this.#ofValue, "", document);
+  }
+
+  /** As `takesValue`, for a source that has already read the `valueFields` of a document. */
+  takesFields(source: { valuesOf(field: FieldPath, key: string): FieldValue[] }): boolean {
+    for (const { field, tests } of this.#ofValue) {
+      const values = source.valuesOf(field, "");
+      for (const { test, isNegated } of tests) if (values.some(test) === isNegated) return false;
+    }
+    return true;
   }
 
   /** As `takesValue`, for a large document. */

@@ -134,7 +134,8 @@ function isName(bytes: Uint8Array, start: number, end: number, name: string): bo
 
 // Each function below returns the position after a part of JSON, or a negative number if it is not valid.
 
-function checkedEnd(bytes: Uint8Array, start: number, depthLeft: number): number {
+/** Validates the value at a position, in which nothing may be inside more than `depthLeft` arrays and objects. */
+export function checkedEnd(bytes: Uint8Array, start: number, depthLeft: number): number {
   if (depthLeft < 0) return tooDeep;
   const first = bytes[start];
   if (first === Mark.quote) return stringEnd(bytes, start);

@@ -7,11 +7,14 @@
  *
  * @module
  */
+import { isPlainNumber } from "../../../storage/env/mod.ts";
 import type { ExactNumber, LongNumber, SumState } from "../api/totals_state.ts";
 import { formatDecimal } from "../model/decimal.ts";
 
 /** Most digits of a term on either side of the decimal point. */
 export const decimalPlaceCountMax = 1_024;
+/** No two decimals of up to this many digits round to the same double. */
+export const shortDigitCountMax = 15;
 
 const numberPattern = /^(-?)(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
 const zero: LongNumber = { sign: 0, digits: "", point: 0 };
@@ -20,6 +23,15 @@ const plainLengthMax = 100;
 /** Digits of a quotient before it is rounded to a double. */
 const quotientLength = 64;
 const powersOfTen: bigint[] = [1n];
+/** The powers of ten from 10^0 to 10^15. */
+const scales = Array.from({ length: shortDigitCountMax + 1 }, (_, power) => Number(`1e${power}`));
+/** Matches a number that a double may not reproduce: over 15 digits, or an exponent of three. */
+const longTextPattern = /^-?(?:[\d.]{16}|[\d.]+[eE][+-]?\d{3})/;
+
+/** Returns the exact value of a JSON number, as a double if possible; undefined if it has too many places. */
+export function operandOfText(text: string): ExactNumber | undefined {
+  return longTextPattern.test(text) && !isPlainNumber(text) ? parseLongNumber(text) : Number(text);
+}
 
 /** Parses a JSON number of any length in linear time. Returns undefined if it has too many places. */
 export function parseLongNumber(text: string): LongNumber | undefined {
@@ -49,11 +61,15 @@ export function exactText(number: ExactNumber): string {
 /** A running sum. */
 export class ExactSum {
   #count = 0;
-  /** The sum is `units` × 10^`exponent`, and the exponent is never positive. */
+  /** Without `pending`, the sum is `units` × 10^`exponent`, and the exponent is never positive. */
   #units = 0n;
   #exponent = 0;
   /** The most digits that a term has had before the decimal point. */
   #point = 0;
+  /** Short terms are added without a bigint: this safe integer, in units of 10^-`pendingPlaces`. */
+  #pending = 0;
+  /** At most -`exponent`, so a pending term never changes the exponent. */
+  #pendingPlaces = 0;
 
   static of([count, units, exponent, point]: SumState): ExactSum {
     const sum = new ExactSum();
@@ -63,6 +79,7 @@ export class ExactSum {
   }
 
   get state(): SumState {
+    this.#carry();
     return [this.#count, String(this.#units), this.#exponent, this.#point];
   }
 
@@ -73,26 +90,35 @@ export class ExactSum {
 
   add(number: ExactNumber): void {
     this.#count++;
+    if (typeof number === "number" && this.#addShort(number)) return;
     if (typeof number === "number" && Number.isSafeInteger(number)) {
       return this.#add(BigInt(number), 0, number === 0 ? 0 : String(Math.abs(number)).length);
     }
     const { sign, digits, point } = long(number);
     this.#add(sign < 0 ? -BigInt(digits) : BigInt(digits), point - digits.length, point);
+    const places = digits.length - point;
+    if (places > this.#pendingPlaces && Math.max(places, digits.length) <= shortDigitCountMax) {
+      this.#carry();
+      this.#pendingPlaces = places;
+    }
   }
 
   merge(other: ExactSum): void {
+    other.#carry();
     this.#count += other.#count;
     this.#add(other.#units, other.#exponent, other.#point);
   }
 
   /** Returns the sum as JSON text; undefined if it has no terms. */
   text(): string | undefined {
+    this.#carry();
     return this.#count === 0 ? undefined : decimalText(this.#units, this.#exponent);
   }
 
   /** Returns the mean as JSON text: the nearest double or, beyond 2^53, the nearest integer. */
   meanText(): string | undefined {
     if (this.#count === 0) return undefined;
+    this.#carry();
     const divisor = BigInt(this.#count);
     const quotient = this.#units * powerOfTen(quotientLength) / divisor;
     const exponent = this.#exponent - quotientLength;
@@ -100,6 +126,24 @@ export class ExactSum {
     if (Math.abs(rounded) <= Number.MAX_SAFE_INTEGER) return String(rounded);
     const unit = powerOfTen(-exponent);
     return decimalText((quotient + (quotient < 0n ? -unit : unit) / 2n) / unit, 0);
+  }
+
+  /** Adds a term if it is a whole number of pending units, with at most 15 digits. */
+  #addShort(number: number): boolean {
+    const scale = scales[this.#pendingPlaces];
+    const units = Math.round(number * scale);
+    // A decimal this short that rounds to the double is the one that the double stands for.
+    if (Math.abs(units) >= scales[shortDigitCountMax] || units / scale !== number) return false;
+    const magnitude = Math.abs(number);
+    while (this.#point < shortDigitCountMax && magnitude >= scales[this.#point]) this.#point++;
+    this.#pending += units;
+    if (Math.abs(this.#pending) > 2 ** 52) this.#carry();
+    return true;
+  }
+
+  #carry(): void {
+    if (this.#pending !== 0) this.#add(BigInt(this.#pending), -this.#pendingPlaces, 0);
+    this.#pending = 0;
   }
 
   #add(units: bigint, exponent: number, point: number): void {

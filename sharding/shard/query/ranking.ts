@@ -70,7 +70,8 @@ export function* rankInSteps(
   return { key, values };
 }
 
-function firstOf(values: readonly FieldValue[], isFalling: boolean): FieldValue {
+/** Returns the value by which a field is ranked. */
+export function firstOf(values: readonly FieldValue[], isFalling: boolean): FieldValue {
   let first: FieldValue = null;
   for (const value of values) if (compareIn(isFalling, value, first) < 0) first = value;
   return first;

@@ -61,6 +61,7 @@ import {
 } from "../documents/fields.ts";
 import { Filter } from "../documents/filter.ts";
 import { type FetchedEntry, FetchingCursor } from "./fetching_cursor.ts";
+import { FieldScanner } from "./field_scanner.ts";
 import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "../documents/language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath, staysIn } from "./path.ts";
@@ -69,6 +70,7 @@ import { groupReader, groupsByValue, isCovered, provesConditions } from "./cover
 import { needsLegacyIndex, needsNamesOnly, planOf } from "./planner.ts";
 import {
   compareRanks,
+  firstOf,
   type Frontier,
   type Ordering,
   type Rank,
@@ -78,9 +80,9 @@ import {
   rankOf,
 } from "./ranking.ts";
 import { selector } from "./selection.ts";
-import { combinationCount, groupCountMax, TotalsTable } from "./totals.ts";
-import type { TotalsState } from "../api/totals_state.ts";
-import { totalsInputOf } from "./totals_input.ts";
+import { combinationCount, groupCountMax, type TotalsInput, TotalsTable } from "./totals.ts";
+import type { TotalsFailure, TotalsState } from "../api/totals_state.ts";
+import { scannedInputOf, totalsInputOf } from "./totals_input.ts";
 import type { Plan, PlanWishes } from "../api/query_plan.ts";
 
 /**
@@ -359,6 +361,9 @@ class Examiner {
   readonly #viewedSizeBytesMax: number;
   readonly #groups = new Map<FieldValue, number>();
   readonly #totals: TotalsTable | undefined;
+  /** Created for the first document, because many steps read none. */
+  #scanner: FieldScanner | undefined;
+  #hasLastScanMatched = false;
   #risingSpans: readonly TreeRange[] | undefined;
   #examinedCount = 0;
   #matchedCount = 0;
@@ -570,10 +575,14 @@ class Examiner {
       if (valueEnd - valueStart > smallSizeBytesMax) return this.#examineLarge(key, value);
       const start = valueBodyStart(source, valueStart, valueEnd);
       const form = documentForm(valueContentType(source, valueStart, valueEnd));
-      if (form === "json" && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) {
-        return false;
-      }
-      document = filteredDocument(query, documentOf(source.subarray(start, valueEnd), form));
+      const isScanned = query.rules === "exact" && (form === "json" || form === "+json");
+      // A search rejects a value faster than a scan does, but is wasted on a match, which often follows another.
+      const isSearched = form === "json" && filter.canRejectJson && !this.#hasLastScanMatched;
+      if (isSearched && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) return false;
+      const body = source.subarray(start, valueEnd);
+      const match = isScanned ? this.#examineBytes(key, value, body) : undefined;
+      if (match !== undefined) return match;
+      document = filteredDocument(query, documentOf(body, form));
       if (!filter.takesValue(document)) return false;
     }
     if (this.#totals !== undefined) {
@@ -582,6 +591,49 @@ class Examiner {
       return steps.next().done === true || steps;
     }
     return this.#take(rankOf(query.order, key, sortedDocument(query, document)), value, document);
+  }
+
+  /** As `#examine`, in one pass over the bytes of JSON. Returns undefined, and counts nothing, if it must be parsed. */
+  #examineBytes(
+    key: string,
+    value: LocatedValue,
+    body: Uint8Array,
+  ): boolean | Steps<boolean> | undefined {
+    const scanner = this.#scanner ??= this.#newScanner();
+    const isAccepted = scanner.scan(body);
+    this.#hasLastScanMatched = isAccepted && this.#filter.takesFields(scanner);
+    if (!this.#hasLastScanMatched) return isAccepted ? false : undefined;
+    const table = this.#totals;
+    if (table === undefined) return this.#takeScanned(key, value, body, scanner);
+    const input = scannedInputOf(table.totals, key, scanner);
+    if (input === undefined) return undefined;
+    if (combinationCount(input.groupValues) > 1) {
+      const steps = this.#addInput(table, input);
+      return steps.next().done === true || steps;
+    }
+    const { sizeBytes } = table;
+    table.addToOneGroup(input);
+    return this.#countAdded(table, sizeBytes);
+  }
+
+  #newScanner(): FieldScanner {
+    const { order, group, totals } = this.#step.query;
+    return new FieldScanner([
+      ...this.#filter.valueFields,
+      ...[...order, ...totals?.measures ?? []].map(({ field }) => field),
+      ...totals?.groupBy ?? [],
+      ...group === undefined ? [] : [group],
+    ]);
+  }
+
+  #takeScanned(key: string, value: LocatedValue, body: Uint8Array, scanner: FieldScanner): boolean {
+    const { order, group, select } = this.#step.query;
+    const values = order.map(({ field, isFalling }) =>
+      firstOf(scanner.valuesOf(field, key), isFalling)
+    );
+    const distinct = group === undefined ? undefined : new Set(scanner.valuesOf(group, key));
+    const json = select === undefined ? "" : utf8Text(body) ?? "{}";
+    return this.#take({ key, values }, value, { json, object: {}, distinct });
   }
 
   #validate({ source, valueStart, valueEnd }: LocatedValue): false {
@@ -631,8 +683,11 @@ class Examiner {
 
   /** Adds a match to the totals. */
   *#addTo(table: TotalsTable, key: string, document: Document | undefined): Steps<true> {
+    return yield* this.#addInput(table, yield* totalsInputOf(table.totals, key, document));
+  }
+
+  *#addInput(table: TotalsTable, input: TotalsInput | TotalsFailure): Steps<true> {
     const { sizeBytes } = table;
-    const input = yield* totalsInputOf(table.totals, key, document);
     if ("limit" in input) table.failure = input;
     else {
       yield* table.add(input);
@@ -640,6 +695,11 @@ class Examiner {
       const valueCount = input.groupValues.reduce((count, { length }) => count + length, 1);
       this.#examinedCount += Math.max(0, combinationCount(input.groupValues) - valueCount);
     }
+    return this.#countAdded(table, sizeBytes);
+  }
+
+  /** Counts a match that was added to the totals. @param sizeBytes The size of the table before that. */
+  #countAdded(table: TotalsTable, sizeBytes: number): true {
     this.#matchedCount++;
     this.#sizeBytes += Math.max(0, table.sizeBytes - sizeBytes);
     this.#isFull ||= table.failure !== undefined;

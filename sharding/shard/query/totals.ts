@@ -48,13 +48,15 @@ export class TotalsTable {
   readonly #codes = new Map<FieldValue, string>();
   readonly #groups = new Map<string, Group>();
   readonly #meter = new StepMeter();
+  /** Set if there are no group fields. */
+  readonly #onlyGroup: Group | undefined;
   #sizeBytes = 0;
   failure: TotalsFailure | undefined;
 
   constructor(totals: Totals) {
     this.totals = totals;
     // As in SQL, totals without groups have one row even if nothing matches.
-    if (totals.groupBy.length === 0) this.#groupOf([]);
+    if (totals.groupBy.length === 0) this.#onlyGroup = this.#groupOf([]);
   }
 
   get groupCount(): number {
@@ -112,6 +114,24 @@ export class TotalsTable {
     }
   }
 
+  /** As `add`, without pauses, for a match that has one value in each group field and few operands. */
+  addToOneGroup({ groupValues, operands }: TotalsInput): void {
+    const group = this.#onlyGroup ??
+      this.#groupOf(groupValues.map((values) => values[0]));
+    const { measures } = group;
+    group.count++;
+    for (let place = 0; place < measures.length; place++) {
+      this.#sizeBytes -= lengthOf(measures[place]);
+      for (const operand of operands[place]) {
+        const own = measures[place];
+        if (!(own instanceof ExactSum)) measures[place] = this.#extreme(place, own, operand);
+        else if (typeof operand !== "string") own.add(operand);
+      }
+      this.#sizeBytes += lengthOf(measures[place]);
+    }
+    this.#checkSize();
+  }
+
   /** Adds the state of another table for the same totals. */
   merge({ rows, failure }: TotalsState): void {
     this.failure ??= failure;
@@ -155,6 +175,10 @@ export class TotalsTable {
       else measures[place] = this.#extreme(place, own, other as Operand);
       this.#sizeBytes += lengthOf(measures[place]);
     }
+    this.#checkSize();
+  }
+
+  #checkSize(): void {
     if (this.#groups.size > groupCountMax || this.#sizeBytes > tableSizeBytesMax) {
       this.failure ??= { limit: "groups" };
     }

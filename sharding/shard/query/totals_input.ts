@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { StepMeter, type Steps, ValidJsonReader } from "../../../storage/env/mod.ts";
+import { finishSteps, StepMeter, type Steps, ValidJsonReader } from "../../../storage/env/mod.ts";
 import {
   bytesOfText,
   type Document,
@@ -15,6 +15,7 @@ import {
 import type { Totals } from "../documents/language.ts";
 import { parseLongNumber } from "./exact_sum.ts";
 import type { Operand, TotalsFailure } from "../api/totals_state.ts";
+import type { FieldScanner } from "./field_scanner.ts";
 import type { TotalsInput } from "./totals.ts";
 
 /** Matches all JSON with a number that a double may not reproduce: over 15 digits, or an exponent of three. */
@@ -59,6 +60,29 @@ export function* totalsInputOf(
     }
     operands.push(taken);
     if (!isShort) yield;
+  }
+  return { groupValues, operands };
+}
+
+/** As `totalsInputOf`, for the document that a scanner has accepted. Returns undefined instead of a failure. */
+export function scannedInputOf(
+  { groupBy, measures }: Totals,
+  key: string,
+  scanner: FieldScanner,
+): TotalsInput | undefined {
+  const operands = new Array<Operand[]>(measures.length);
+  for (let place = 0; place < measures.length; place++) {
+    const { field, kind } = measures[place];
+    const taken = scanner.operandsOf(field, kind === "min" || kind === "max");
+    if (taken === undefined) return undefined;
+    operands[place] = taken;
+  }
+  const groupValues = new Array<FieldValue[]>(groupBy.length);
+  for (let place = 0; place < groupBy.length; place++) {
+    const values = scanner.valuesOf(groupBy[place], key);
+    groupValues[place] = values.length === 1
+      ? values
+      : finishSteps(distinct(values, new StepMeter()));
   }
   return { groupValues, operands };
 }
