@@ -20,7 +20,7 @@ import {
 } from "../documents/fields.ts";
 import type { ValuePath } from "../documents/positions.ts";
 import { jsonDepthMax } from "../documents/v8_values.ts";
-import { checkedEnd, Mark, memberOf, plainEnd, spaceEnd, stringOf } from "../patches/json_scan.ts";
+import { checkedEnd, memberOf, stringOf } from "../patches/json_scan.ts";
 import { operandOfText, shortDigitCountMax } from "./exact_sum.ts";
 
 /** A set of paths is a bit mask, which must remain a small integer. */
@@ -28,6 +28,16 @@ const pathCountMax = 30;
 /** Bounds the work on one document, during which the caller does not pause. */
 const itemCountMax = 1_024;
 const declined = -1;
+// The inner loops use only local constants and functions, which the compiler folds, unlike imported ones.
+const space = 0x20;
+const quote = 0x22;
+const comma = 0x2c;
+const colon = 0x3a;
+const arrayStart = 0x5b;
+const backslash = 0x5c;
+const arrayEnd = 0x5d;
+const objectStart = 0x7b;
+const objectEnd = 0x7d;
 const minus = 0x2d;
 const decimalPoint = 0x2e;
 const digitZero = 0x30;
@@ -35,6 +45,10 @@ const digitNine = 0x39;
 const letterF = 0x66;
 const letterN = 0x6e;
 const letterT = 0x74;
+const isPlain = Uint8Array.from(
+  { length: 256 },
+  (_, byte) => Number(byte >= space && byte < 0x80 && byte !== quote && byte !== backslash),
+);
 
 /** Reads some fields from one document after another. */
 export class FieldScanner {
@@ -46,6 +60,8 @@ export class FieldScanner {
   readonly #endMasks: number[] = [0];
   /** For each segment index, the paths that have a position there. */
   readonly #positionMasks: number[] = [0];
+  /** For each segment index, a bit for each length of a name there, modulo 32. Most other names fail this test. */
+  readonly #lengthMasks: number[] = [];
   /** Three numbers for each value found: the mask of its paths, its start and its end. */
   readonly #items: number[] = [];
   #itemsEnd = 0;
@@ -58,6 +74,7 @@ export class FieldScanner {
       for (const [at, segment] of path.entries()) {
         this.#endMasks[at + 1] ??= 0;
         this.#positionMasks[at + 1] ??= 0;
+        this.#lengthMasks[at] |= 1 << this.#names[index][at].length;
         if (typeof segment === "number") this.#positionMasks[at] |= 1 << index;
       }
       this.#endMasks[path.length] |= 1 << index;
@@ -67,7 +84,7 @@ export class FieldScanner {
   /** Scans a document, and keeps a reference to its bytes. Returns false if it must be parsed instead. */
   scan(bytes: Uint8Array): boolean {
     const start = spaceEnd(bytes, 0);
-    if (bytes[start] !== Mark.objectStart || this.#paths.length > pathCountMax) return false;
+    if (bytes[start] !== objectStart || this.#paths.length > pathCountMax) return false;
     this.#bytes = bytes;
     this.#itemsEnd = 0;
     const end = this.#objectEnd(start, (1 << this.#paths.length) - 1, 0, 0);
@@ -97,7 +114,7 @@ export class FieldScanner {
       if ((items[at] & bit) === 0) continue;
       const start = items[at + 1];
       const end = items[at + 2];
-      if (bytes[start] === Mark.quote) {
+      if (bytes[start] === quote) {
         if (takesText) operands = appended(operands, textAt(bytes, start, end));
       } else if (bytes[start] <= digitNine) {
         const number = shortNumberAt(bytes, start, end) ??
@@ -126,14 +143,14 @@ export class FieldScanner {
     isNested: boolean,
   ): number {
     const bytes = this.#bytes;
-    if (mask === 0) return checkedEnd(bytes, start, jsonDepthMax);
+    if (mask === 0) return skippedEnd(bytes, start);
     if (depth > jsonDepthMax) return declined;
     const first = bytes[start];
-    if (first === Mark.arrayStart) return this.#arrayEnd(start, mask, nameCount, depth, isNested);
+    if (first === arrayStart) return this.#arrayEnd(start, mask, nameCount, depth, isNested);
     const ended = mask & this.#endMasks[nameCount];
-    const end = first === Mark.objectStart && ended !== mask
+    const end = first === objectStart && ended !== mask
       ? this.#objectEnd(start, mask ^ ended, nameCount, depth)
-      : checkedEnd(bytes, start, jsonDepthMax);
+      : skippedEnd(bytes, start);
     if (end < 0 || ended === 0 || first === letterN) return end;
     if (this.#itemsEnd === 3 * itemCountMax) return declined;
     this.#items[this.#itemsEnd++] = ended;
@@ -144,28 +161,31 @@ export class FieldScanner {
 
   #objectEnd(start: number, mask: number, nameCount: number, depth: number): number {
     const bytes = this.#bytes;
+    const lengthMask = this.#lengthMasks[nameCount];
     let seen = 0;
     let at = spaceEnd(bytes, start + 1);
-    if (bytes[at] === Mark.objectEnd) return at + 1;
+    if (bytes[at] === objectEnd) return at + 1;
     for (;; at = spaceEnd(bytes, at + 1)) {
-      if (bytes[at] !== Mark.quote) return declined;
+      if (bytes[at] !== quote) return declined;
       let nameEnd = plainEnd(bytes, at + 1);
-      if (bytes[nameEnd] !== Mark.quote) {
+      if (bytes[nameEnd] !== quote) {
         nameEnd = checkedEnd(bytes, at, 0) - 1;
         if (nameEnd < 0 || hasEscape(bytes, at, nameEnd)) return declined;
       }
-      const named = this.#namedPaths(at + 1, nameEnd, mask, nameCount);
+      const named = (lengthMask >> (nameEnd - at - 1) & 1) === 0
+        ? 0
+        : this.#namedPaths(at + 1, nameEnd, mask, nameCount);
       if ((named & seen) !== 0) return declined;
       seen |= named;
       at = spaceEnd(bytes, nameEnd + 1);
-      if (bytes[at] !== Mark.colon) return declined;
+      if (bytes[at] !== colon) return declined;
       at = spaceEnd(bytes, at + 1);
       at = named === 0
-        ? checkedEnd(bytes, at, jsonDepthMax)
+        ? skippedEnd(bytes, at)
         : this.#valueEnd(at, named, nameCount + 1, depth + 1, false);
       if (at < 0) return declined;
       at = spaceEnd(bytes, at);
-      if (bytes[at] !== Mark.comma) return bytes[at] === Mark.objectEnd ? at + 1 : declined;
+      if (bytes[at] !== comma) return bytes[at] === objectEnd ? at + 1 : declined;
     }
   }
 
@@ -179,7 +199,7 @@ export class FieldScanner {
     const bytes = this.#bytes;
     const positioned = isNested ? 0 : mask & this.#positionMasks[nameCount];
     let at = spaceEnd(bytes, start + 1);
-    if (bytes[at] === Mark.arrayEnd) return at + 1;
+    if (bytes[at] === arrayEnd) return at + 1;
     for (let position = 0;; position++, at = spaceEnd(bytes, at + 1)) {
       let selected = 0;
       for (let index = 0; positioned >> index !== 0; index++) {
@@ -192,7 +212,7 @@ export class FieldScanner {
         if (this.#valueEnd(at, selected, nameCount + 1, depth + 1, false) < 0) return declined;
       }
       at = spaceEnd(bytes, end);
-      if (bytes[at] !== Mark.comma) return bytes[at] === Mark.arrayEnd ? at + 1 : declined;
+      if (bytes[at] !== comma) return bytes[at] === arrayEnd ? at + 1 : declined;
     }
   }
 
@@ -212,6 +232,47 @@ export class FieldScanner {
   }
 }
 
+function spaceEnd(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (at < bytes.length && bytes[at] <= space && isSpace(bytes[at])) at++;
+  return at;
+}
+
+function isSpace(byte: number): boolean {
+  return byte === space || byte === 0x0a || byte === 0x0d || byte === 0x09;
+}
+
+/** Returns the end of the ASCII that a string can hold without escapes. */
+function plainEnd(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (isPlain[bytes[at]] === 1) at++;
+  return at;
+}
+
+/** Validates a value and returns its end, with shortcuts for plain strings and decimals. */
+function skippedEnd(bytes: Uint8Array, start: number): number {
+  const first = bytes[start];
+  if (first === quote) {
+    const end = plainEnd(bytes, start + 1);
+    if (bytes[end] === quote) return end + 1;
+  } else if (first > digitZero && first <= digitNine) {
+    let end = digitsEnd(bytes, start + 1);
+    if (bytes[end] === decimalPoint && isDigit(bytes[end + 1])) end = digitsEnd(bytes, end + 2);
+    if (bytes[end] === comma || bytes[end] === objectEnd) return end;
+  }
+  return checkedEnd(bytes, start, jsonDepthMax);
+}
+
+function digitsEnd(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (isDigit(bytes[at])) at++;
+  return at;
+}
+
+function isDigit(byte: number): boolean {
+  return byte >= digitZero && byte <= digitNine;
+}
+
 /** Most fields have one value, and a push to an empty array would allocate space for 17. */
 function appended<Item>(items: Item[] | undefined, item: Item): Item[] {
   if (items === undefined) return [item];
@@ -222,8 +283,8 @@ function appended<Item>(items: Item[] | undefined, item: Item): Item[] {
 /** Returns the field value of valid JSON that is neither null nor an array. */
 function valueAt(bytes: Uint8Array, start: number, end: number): FieldValue {
   const first = bytes[start];
-  if (first === Mark.quote) return textAt(bytes, start, end);
-  if (first === Mark.objectStart) return null;
+  if (first === quote) return textAt(bytes, start, end);
+  if (first === objectStart) return null;
   if (first === letterT || first === letterF) return first === letterT;
   const number = shortNumberAt(bytes, start, end);
   if (number !== undefined) return number;
@@ -239,7 +300,7 @@ function textAt(bytes: Uint8Array, start: number, end: number): string {
 }
 
 function hasEscape(bytes: Uint8Array, start: number, end: number): boolean {
-  for (let at = start; at < end; at++) if (bytes[at] === Mark.backslash) return true;
+  for (let at = start; at < end; at++) if (bytes[at] === backslash) return true;
   return false;
 }
 

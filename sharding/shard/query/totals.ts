@@ -122,7 +122,8 @@ export class TotalsTable {
     group.count++;
     for (let place = 0; place < measures.length; place++) {
       this.#sizeBytes -= lengthOf(measures[place]);
-      for (const operand of operands[place]) {
+      for (let at = 0; at < operands[place].length; at++) {
+        const operand = operands[place][at];
         const own = measures[place];
         if (!(own instanceof ExactSum)) measures[place] = this.#extreme(place, own, operand);
         else if (typeof operand !== "string") own.add(operand);
