@@ -49,7 +49,7 @@ const queries: Readonly<Record<string, TotalsQuery>> = {
 };
 const warmUpCount = 2;
 /** Linux reports CPU time in units of 10 ms, so one sample covers several runs. */
-const runsPerSample = 5;
+const runsPerSample = 4;
 
 /** Fills both systems, compares their results, and measures each query. */
 export async function runTotalsPart(settings: RunSettings, samples: Samples): Promise<void> {
@@ -74,10 +74,12 @@ export async function runTotalsPart(settings: RunSettings, samples: Samples): Pr
     );
     systems.set("PostgreSQL", postgresSystem(postgres));
   } else settings.onStep("PostgreSQL is left out: it is not installed");
-  for (const [name, query] of Object.entries(queries)) {
+  for (const query of Object.values(queries)) {
     const results = [];
     for (const { run } of systems.values()) results.push(await run(query, warmUpCount));
     for (const result of results.slice(1)) deepEqual(results[0], result);
+  }
+  for (const [name, query] of Object.entries(queries)) {
     for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
       for (const [system, { pid, run }] of systems) {
         const before = cpuSeconds(pid);

@@ -86,7 +86,21 @@ export const queryBugs: readonly PlantedBug[] = [
     file: "sharding/shard/query/totals_input.ts",
     find: "const texts = spelled && gatherItems(field, spelled, same);",
     replace: "const texts = spelled && items;",
-    tests: ["tests/server/routes/keys/totals_test.ts"],
+    tests: ["tests/sharding/shard/query/field_scanner_test.ts"],
+  },
+  {
+    name: "a scan of a document takes both values of a repeated name",
+    file: "sharding/shard/query/field_scanner.ts",
+    find: "if ((named & seen) !== 0) return declined;",
+    replace: "",
+    tests: ["tests/sharding/shard/query/field_scanner_test.ts"],
+  },
+  {
+    name: "totals: a sum of short numbers leaves the safe integers",
+    file: "sharding/shard/query/exact_sum.ts",
+    find: "if (Math.abs(this.#pending) > 2 ** 52) this.#carry();",
+    replace: "",
+    tests: ["tests/sharding/shard/query/field_scanner_test.ts"],
   },
   {
     name: "totals: an index that meets the conditions skips the values",

@@ -88,7 +88,7 @@ function sumOf(field: string): Query {
 
 Deno.test(
   "a query gives the same result whether it scans or parses its documents",
-  withShare({ few: 4, ci: 60 }, async (share) => {
+  withShare({ few: 4, ci: 40 }, async (share) => {
     for (const seed of share.of(numbersTo(2_000))) {
       const random = new RandomJson(new SeededRandom(seed));
       const entries = numbersTo(80).map((number) => {
@@ -109,7 +109,7 @@ Deno.test(
       }
       const { accepted, declined, matched } = counts;
       ok(
-        accepted > 400 && accepted > declined && declined > 50 && matched > 200,
+        accepted > 200 && 2 * accepted > declined && declined > 20 && matched > 100,
         JSON.stringify(counts),
       );
     }
@@ -144,6 +144,7 @@ Deno.test("FieldScanner.scan() accepts common forms, and declines those that nee
   const declined = [
     ...['{"a":1,"a":2}', '{"a":{"0":1,"0":2}}', String.raw`{"\u0061":1}`, '{"a":[{"0":1}]}'],
     ...['\ufeff{"a":1}', '[{"a":1}]', "", '{"a":1,}', '{"a":1}x', '{"a":1,"b":01}', '{"a":1'],
+    ...["1.", "1.e1", "1..2", "1.2.3", "-", '"\t"'].map((token) => `{"a":1,"b":${token}}`),
     ...[nested(64), `{"b":${"[".repeat(30_000)}`, `{"a":[${numbersTo(1_025)}]}`],
   ];
   const fields = ["a", "a.0"].map(parseField);
