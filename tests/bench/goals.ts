@@ -105,6 +105,10 @@ export const goals: readonly Goal[] = [
       atLeast(name, metric, "BullMQ", 1),
     ];
   }),
+  ...["sum", "grouped total", "filtered total"].map((what) => ({
+    ...atMost(`CPU time of a ${what}`, `${what} over all places: CPU`, "PostgreSQL", 1.5),
+    required: 3,
+  })),
   atMost("analyze of ten times the keys", "analyze", tenthOfKeys, 1.5),
   ...["text", "numbers"].flatMap((what) =>
     Object.entries({ PostgreSQL: 0.7, "Deno KV": 3 }).map(([peer, goal]) =>

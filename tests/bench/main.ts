@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--cases PATTERN] [--before FOLDER] [--size 10GB]`.
  *
- * The parts are compare, tail, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, analyze, lookups,
+ * The parts are compare, tail, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, totals, analyze, lookups,
  * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, rebuild, links,
  * network, contention, scale-out, scale-sim, idle-shards, switchover, import and cores, separated by commas.
  *
@@ -58,6 +58,7 @@ import { runSpacePart } from "./space_part.ts";
 import { runStallsPart } from "./stalls_part.ts";
 import { runSwitchoverPart } from "./switchover_part.ts";
 import { runTailPart } from "./tail_part.ts";
+import { runTotalsPart } from "./totals_part.ts";
 import { runTreesPart } from "./trees_part.ts";
 import { runVacuumPart } from "./vacuum_part.ts";
 import { runWatchPart } from "./watch_part.ts";
@@ -79,6 +80,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     watch: runWatchPart,
     queues: runQueuesPart,
     queries: runQueriesPart,
+    totals: runTotalsPart,
     analyze: runAnalyzePart,
     lookups: runLookupsPart,
     indexed: runIndexedPutsPart,
