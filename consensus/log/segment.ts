@@ -17,6 +17,7 @@
 import {
   ByteReader,
   ByteWriter,
+  type Clock,
   type Disk,
   DiskError,
   type DiskFile,
@@ -28,6 +29,7 @@ import {
   removeQuietly,
   stampSizeBytesMax,
   sumByKeyId,
+  SyncPacer,
 } from "../../storage/env/mod.ts";
 import {
   attempt,
@@ -83,6 +85,12 @@ export const segmentTemporarySuffix = ".tmp";
 
 const zeros = new Uint8Array(1_048_576);
 
+/** The least that is zero-filled between two syncs once appends are about to need the segment. */
+const urgentPieceSizeBytes = 4 * 1_048_576;
+
+/** The next segment is begun when the current one is half full, and is urgent from this fraction on. */
+const urgentFillFraction = 5 / 8;
+
 /**
  * The number of the newest segment, kept outside the folder of the log. A log that has lost its newest
  * segments, or all of them, looks whole by itself.
@@ -106,18 +114,30 @@ export function segmentNumberOf(name: string): number | undefined {
   return Number.isSafeInteger(number) ? number : undefined;
 }
 
+/** Options of {@linkcode createSegment}. */
+export interface NewSegmentOptions {
+  readonly directory: string;
+  readonly number: number;
+  readonly sizeBytes: number;
+  /** Sizes the pieces in which the zeros are synced. Without it, each write is synced. */
+  readonly syncPacer?: SyncPacer;
+  /** Called before each write; true leaves nothing behind. */
+  isCancelled?(): boolean;
+  /** Called before each write; true makes the pieces larger. */
+  isUrgent?(): boolean;
+}
+
 /**
  * Makes a segment, durable with its name before it is returned.
  *
- * @param options.isCancelled Asked between two pieces; true leaves nothing behind.
  * @throws {DiskError} if it cannot be written: there is no segment then.
  * @throws {StorageError} `sync_failed`: the process must end.
  */
 export async function createSegment(
   disk: Disk,
-  options: { directory: string; number: number; sizeBytes: number; isCancelled?: () => boolean },
+  options: NewSegmentOptions,
 ): Promise<Segment> {
-  const { directory, number, sizeBytes } = options;
+  const { directory, number, sizeBytes, syncPacer } = options;
   const path = `${directory}/${segmentName(number)}`;
   const temporary = path + segmentTemporarySuffix;
   const freeBytes = disk.freeSpaceBytes(directory);
@@ -141,12 +161,20 @@ export async function createSegment(
       stamp.set(cipher.stamp);
       writer.append(stamp, logMarkNone);
     }
-    for (let at = layout.start; at < layout.end; at += zeros.length) {
+    // The disk may turn out to be full only at a sync.
+    const sync = () => syncOrFail(file.path, () => file.sync(), { isNew: true });
+    for (let at = layout.start, syncedEnd = at; at < layout.end;) {
       if (options.isCancelled?.()) throw new DiskError("io", `Cannot create ${path}: cancelled`);
-      await file.write(zeros.subarray(0, Math.min(zeros.length, layout.end - at)), at);
-      // Piece by piece: the log's own sync waits behind whatever the disk has to write just then.
-      // The disk may turn out to be full only now.
-      await syncOrFail(file.path, () => file.sync(), { isNew: true });
+      const pieceSizeBytes = Math.max(
+        syncPacer?.pieceSizeBytes ?? zeros.length,
+        options.isUrgent?.() ? urgentPieceSizeBytes : 0,
+      );
+      const bytes = zeros.subarray(0, Math.min(pieceSizeBytes, layout.end - at));
+      await file.write(bytes, at);
+      at += bytes.length;
+      if (at < layout.end && at - syncedEnd < pieceSizeBytes) continue;
+      await (syncPacer?.sync(sync) ?? sync());
+      syncedEnd = at;
     }
   } catch (error) {
     file.close();
@@ -229,6 +257,7 @@ export class SegmentList {
   readonly #directory: string;
   readonly #segmentSizeBytes: number;
   readonly #newest: NewestSegment | undefined;
+  readonly #syncPacer: SyncPacer | undefined;
   readonly #segments: Segment[];
   /** The newest segment that is not under the first key of the disk; 0 if there is none. */
   readonly lastOfOtherKey: number;
@@ -238,6 +267,8 @@ export class SegmentList {
   #currentAt = 0;
   #writer: FrameWriter;
   #preparing: Promise<void> | undefined;
+  /** An append is waiting for the next segment. */
+  #isAwaited = false;
   /** A segment whose number is not kept yet. */
   #made: Segment | undefined;
   #isClosing = false;
@@ -246,13 +277,20 @@ export class SegmentList {
 
   /** @param segments Oldest first, at least one; owned by the list from now on. */
   constructor(
-    config: { disk: Disk; directory: string; segmentSizeBytes: number; newest?: NewestSegment },
+    config: {
+      disk: Disk;
+      clock?: Clock;
+      directory: string;
+      segmentSizeBytes: number;
+      newest?: NewestSegment;
+    },
     segments: Segment[],
   ) {
     this.#disk = config.disk;
     this.#directory = config.directory;
     this.#segmentSizeBytes = config.segmentSizeBytes;
     this.#newest = config.newest;
+    this.#syncPacer = config.clock && new SyncPacer(config.clock);
     this.#segments = segments;
     const firstId = config.disk.keys?.firstId;
     this.lastOfOtherKey = segments.findLast(({ cipher }) => cipher?.keyId !== firstId)?.number ?? 0;
@@ -339,7 +377,10 @@ export class SegmentList {
    * @throws {StorageError} `sync_failed`.
    */
   async advance(): Promise<void> {
-    if (this.#currentAt === this.#segments.length - 1) await this.prepare();
+    if (this.#currentAt === this.#segments.length - 1) {
+      this.#isAwaited = true;
+      await this.prepare();
+    }
     this.#currentAt++;
     this.#writer = this.#writerAt(this.current.start);
   }
@@ -348,6 +389,7 @@ export class SegmentList {
   prepare(): Promise<void> {
     this.#preparing ??= this.#make().finally(() => {
       this.#preparing = undefined;
+      this.#isAwaited = false;
     });
     return this.#preparing;
   }
@@ -358,14 +400,22 @@ export class SegmentList {
       directory: this.#directory,
       number: this.oldest.number + this.#segments.length,
       sizeBytes: this.#segmentSizeBytes,
+      syncPacer: this.#syncPacer,
       isCancelled: () => this.#isClosing,
+      isUrgent: () =>
+        this.#isAwaited || this.#writer.position > urgentFillFraction * this.current.sizeBytes,
     });
     await this.#newest?.keep(this.#made.number);
     this.#segments.push(this.#made);
     this.#made = undefined;
   }
 
-  /** Removes the oldest segment, durably. @throws {StorageError} `sync_failed`. */
+  /**
+   * Removes the oldest segment, durably. Removing the name of an open file is quick. Its blocks are freed afterwards,
+   * off the thread, when no crash can bring it back.
+   *
+   * @throws {DiskError} if the name cannot be removed: the segment stays. @throws {StorageError} `sync_failed`.
+   */
   async removeOldest(): Promise<void> {
     invariant(this.#currentAt > 0, `The segment that is written stays: ${this.current.number}`);
     const oldest = this.oldest;
@@ -373,8 +423,14 @@ export class SegmentList {
     this.#segments.shift();
     this.#currentAt--;
     await this.loader.whenIdle();
-    oldest.file.close();
-    await syncOrFail(this.#directory, () => this.#disk.syncDirectory(this.#directory));
+    try {
+      await syncOrFail(this.#directory, () => this.#disk.syncDirectory(this.#directory));
+    } catch (error) {
+      oldest.file.close();
+      throw error;
+    }
+    if (oldest.file.closeRemoved === undefined) oldest.file.close();
+    else await oldest.file.closeRemoved();
   }
 
   /** Gives up a segment in the making, and closes the files. */

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { type Clock, type Disk, DiskError, withFile } from "../env/mod.ts";
+import { type Clock, type Disk, DiskError, SyncPacer, withFile } from "../env/mod.ts";
 import {
   ArchiveError,
   type ListOptions,
@@ -24,14 +24,17 @@ const partPattern = /^(.+)-\w+-\d+\.part$/;
 const readBytesPerTurn = 1 << 20;
 const listedCountPerTurn = 64;
 
+/** A larger object is removed off the thread. */
+const removedAtOnceBytesMax = 1 << 20;
+
 /** Options of a {@linkcode FolderStore}. */
 export interface FolderStoreOptions {
   /** Different for each process that writes into the same folder. */
   readonly writer?: string;
   /** Tells whether a file, or a folder with a "/" at its end, belongs to the store. Others are never opened. */
   readonly isOwn?: (name: string) => boolean;
-  /** Lets requests in between long reads and many deletes. */
-  readonly clock?: Pick<Clock, "yield">;
+  /** Lets requests in between long reads and many deletes, and has large objects synced in pieces. */
+  readonly clock?: Pick<Clock, "yield" | "monotonicMs">;
 }
 
 /** Keeps objects in a folder. */
@@ -64,7 +67,7 @@ export class FolderStore implements ObjectStore {
       const part = `${path}-${writer}-${this.#partCount++}${partSuffix}`;
       this.#parts.add(part);
       try {
-        await writeFile(disk, part, bytes);
+        await writeFile(disk, { path: part, bytes, clock: this.#options.clock });
         disk.rename(part, path);
       } catch (error) {
         // Another process may have removed the folder, as it was empty.
@@ -113,7 +116,14 @@ export class FolderStore implements ObjectStore {
 
   delete(name: string): Promise<void> {
     return this.#attempt(`delete ${name}`, async () => {
-      unlessGone(() => this.#disk.remove(this.#pathOf(name)));
+      const path = this.#pathOf(name);
+      const isLarge = (unlessGone(() =>
+        this.#disk.stat?.(path)
+      )?.sizeBytes ?? 0) > removedAtOnceBytesMax;
+      if (isLarge && this.#disk.removeAsync !== undefined) {
+        await this.#disk.removeAsync(path)
+          .catch(throwUnlessGone);
+      } else unlessGone(() => this.#disk.remove(path));
       this.#dropFolders(name);
       await this.#options.clock?.yield();
     });
@@ -236,13 +246,22 @@ function parentOf(path: string): string {
   return slash === 0 && path.length > 1 ? "/" : path.slice(0, Math.max(slash, 0));
 }
 
-/** The most that is written at once: the copy into the system's memory holds up requests. */
+/** The most that is written at once. */
 const writeSizeBytes = 262_144;
 
-async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
+/** Writes and syncs a file. With a clock it syncs in pieces, because the folder may share its disk with a log. */
+async function writeFile(
+  disk: Disk,
+  { path, bytes, clock }: { path: string; bytes: Uint8Array; clock?: Pick<Clock, "monotonicMs"> },
+): Promise<void> {
+  const pacer = clock && new SyncPacer(clock);
   const file = disk.open(path, "create");
   try {
-    for (let start = 0; start < bytes.length; start += writeSizeBytes) {
+    for (let start = 0, syncedBytes = 0; start < bytes.length; start += writeSizeBytes) {
+      if (pacer !== undefined && start - syncedBytes >= pacer.pieceSizeBytes) {
+        await pacer.sync(() => file.sync());
+        syncedBytes = start;
+      }
       await file.write(bytes.subarray(start, start + writeSizeBytes), start);
     }
     await file.sync();
@@ -256,7 +275,11 @@ function unlessGone<Result>(run: () => Result): Result | undefined {
   try {
     return run();
   } catch (error) {
-    if (error instanceof DiskError && error.code === "not_found") return undefined;
-    throw error;
+    return throwUnlessGone(error);
   }
+}
+
+function throwUnlessGone(error: unknown): undefined {
+  if (error instanceof DiskError && error.code === "not_found") return undefined;
+  throw error;
 }

@@ -53,6 +53,10 @@ export class WorkerCompactionExecutor extends CompactionQueue {
     this.#send("lift");
   }
 
+  protected override hurryStarted(): void {
+    this.#send("hurry");
+  }
+
   protected override stop(reason: StorageError): void {
     clearTimeout(this.#timer);
     this.#unsent.length = 0;

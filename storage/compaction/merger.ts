@@ -30,6 +30,9 @@ export interface MergeFigures {
   tableCount: number;
 }
 
+/** Tables in level 0, beyond those that start a compaction, at which compactions are falling behind. */
+const backlogTableCount = 2;
+
 export const noFigures: Readonly<MergeFigures> = {
   readBytes: 0,
   writtenBytes: 0,
@@ -123,9 +126,17 @@ export class Merger {
     return this.#expiries.step(table, { reason, stateOf: () => this.state });
   }
 
-  /** Lifts the limit of the running merge. */
+  /** Lifts the limit of the running merge. If a stall is near, it also stops syncing in pieces. */
   makeHaste(): void {
-    if (this.#job !== undefined) this.#tree.executor.lift(this.#job);
+    if (this.#job === undefined) return;
+    this.#tree.executor.lift(this.#job);
+    if (this.#isStallNear) this.#tree.executor.hurry?.(this.#job);
+  }
+
+  get #isStallNear(): boolean {
+    const { files, options: { level0FileCountCompact, level0FileCountSlow } } = this.#tree;
+    return files.current.levels[0].length >=
+      Math.min(level0FileCountCompact + backlogTableCount, level0FileCountSlow);
   }
 
   /** Puts tables in the place of a plan's inputs. */
@@ -149,6 +160,7 @@ export class Merger {
       directory,
       options,
       tableNumbers: { first, count },
+      isStallNear: this.#isStallNear,
       keys: disk.keys?.list(),
     };
   }

@@ -2,7 +2,7 @@
  * The entry of the compaction thread: takes a job, merges over the host's disk, answers.
  *
  * `executor_worker.ts` is the other end and sends one job at a time. While a job runs it sends at most
- * `lift`, which the thread hears between two steps.
+ * `lift` and `hurry`, which the thread hears between two steps.
  *
  * @module
  */
@@ -15,8 +15,8 @@ import {
   IoPacer,
 } from "../merge/compaction.ts";
 
-/** A job, or the order to go on without limit. An order that comes too late is harmless. */
-export type CompactionMessage = CompactionJob | "lift";
+/** A job, or a call of the executor's `lift` or `hurry`. A call that comes too late is harmless. */
+export type CompactionMessage = CompactionJob | "lift" | "hurry";
 
 /** The answer to a job. */
 export type CompactionReply =
@@ -40,6 +40,10 @@ let pacer: IoPacer | undefined;
 
 scope.onmessage = ({ data }) => {
   if (data === "lift") return pacer?.lift();
+  if (data === "hurry") {
+    if (pacer !== undefined) pacer.isStallNear = true;
+    return;
+  }
   pacer = new IoPacer(clock, data.ioBytesPerSecond);
   const disk = new DenoDisk(
     undefined,

@@ -50,7 +50,7 @@ export interface DiskFile {
   read(target: Uint8Array, position: number): Promise<number>;
   /** Writes all of `source` at `position`. A failed write may have written any part. */
   writeSync(source: Uint8Array, position: number): void;
-  /** As `writeSync`, off the calling thread. `source` must not change until it resolves. */
+  /** As `writeSync`, but a large write leaves the calling thread. `source` must not change until it resolves. */
   write(source: Uint8Array, position: number): Promise<void>;
   /**
    * Makes all earlier writes durable (`fdatasync`). Never repeated after a failure.
@@ -65,6 +65,11 @@ export interface DiskFile {
   linkCount?(): number;
   /** Closes the file without a sync. */
   close(): void;
+  /**
+   * As `close`, for a writable file that has been removed: frees its space in steps, off the calling thread. The
+   * removal must be durable, or a crash may bring the file back truncated. Other hard links keep their content.
+   */
+  closeRemoved?(): Promise<void>;
 }
 
 /** An exclusive lock, held by one process. */
@@ -79,6 +84,15 @@ export type OpenMode = "read" | "modify" | "create";
 export interface OpenOptions {
   /** The file is only read, and no other thread renames or removes it. It then needs no permanent descriptor. */
   readonly isImmutable?: boolean;
+}
+
+/** Options of {@linkcode Disk.removeAsync}. */
+export interface RemoveOptions {
+  /**
+   * Frees the space in steps, which delays other syncs less. Nothing may have the file open, and a crash may bring
+   * it back truncated. Other hard links keep their content.
+   */
+  readonly isGradual?: boolean;
 }
 
 /** A file or folder in a folder. */
@@ -119,7 +133,7 @@ export interface Disk {
   /** Removes a file. @throws {DiskError} `not_found`, `io`. */
   remove(path: string): void;
   /** As `remove`, off the calling thread. Only disks on which freeing a large file takes time have it. */
-  removeAsync?(path: string): Promise<void>;
+  removeAsync?(path: string, options?: RemoveOptions): Promise<void>;
   /** Removes a folder with its content. Harmless if it does not exist. */
   removeDirectory(directory: string): void;
   /**

@@ -9,6 +9,9 @@
  * It uses `node:fs`, which reads and writes at a position in one call. The leak sanitizer of tests
  * does not see those files, so the disk counts them and tests check the count.
  *
+ * Deno runs `fs.write` and `fs.close` on the calling thread, despite their callbacks. `fs.fdatasync`, `fs.ftruncate`,
+ * `fs.promises.unlink` and `Deno.FsFile.write` run on other threads.
+ *
  * @module
  */
 import * as fs from "node:fs";
@@ -24,10 +27,12 @@ import type {
   FileStatus,
   OpenMode,
   OpenOptions,
+  RemoveOptions,
 } from "./disk.ts";
 import { DiskError } from "./disk.ts";
 import { filePool, type PooledFile } from "./file_pool_deno.ts";
 import type { KeyRing } from "./key_ring.ts";
+import { shrinkRemoved, shrinkStepBytes } from "./shrink_deno.ts";
 
 const flagsOf: Record<OpenMode, string> = { read: "r", modify: "r+", create: "w+" };
 
@@ -46,6 +51,9 @@ const codeOf: Readonly<Record<string, DiskErrorCode | undefined>> = {
 
 /** Time between two attempts to open a folder without a free descriptor. */
 const shortageMs = 20;
+
+/** A smaller write takes less time than handing it to another thread. */
+const offThreadWriteSizeBytesMin = 131_072;
 
 /** The {@linkcode Disk} of the host. */
 export class DenoDisk implements Disk {
@@ -70,7 +78,8 @@ export class DenoDisk implements Disk {
   open(path: string, mode: OpenMode, { isImmutable = false }: OpenOptions = {}): DiskFile {
     const descriptor = attempt(`open ${path}`, () => this.#open(path, flagsOf[mode]));
     this.#openFileCount++;
-    const file = { path, descriptor, isUsed: false, reopen: this.#reopen };
+    const isWritable = mode !== "read";
+    const file = { path, descriptor, isWritable, isUsed: false, reopen: this.#reopen };
     filePool.add(file, { isImmutable });
     return new DenoDiskFile(path, file, () => this.#openFileCount--);
   }
@@ -126,12 +135,17 @@ export class DenoDisk implements Disk {
     attempt(`remove ${path}`, () => fs.unlinkSync(path));
   }
 
-  async removeAsync(path: string): Promise<void> {
+  async removeAsync(path: string, { isGradual = false }: RemoveOptions = {}): Promise<void> {
     filePool.detach(path);
+    // A file that is open without a name may be this one, perhaps through another hard link.
+    const descriptor = isGradual && !filePool.hasRemovedReaders ? openIfLarge(path) : undefined;
     try {
       await fs.promises.unlink(path);
+      if (descriptor !== undefined && !filePool.hasRemovedReaders) await shrinkRemoved(descriptor);
     } catch (error) {
       throw toDiskError(`remove ${path}`, error);
+    } finally {
+      if (descriptor !== undefined) attempt(`close ${path}`, () => fs.closeSync(descriptor));
     }
   }
 
@@ -221,10 +235,14 @@ class DenoDiskFile implements DiskFile {
   readonly path: string;
   readonly #file: PooledFile;
   readonly #onClose: () => void;
+  /** A second handle for writes off the thread, while none uses it. */
+  #idleWriter: Deno.FsFile | undefined;
+  #mayOpenWriter: boolean;
   #isClosed = false;
   #pendingCount = 0;
 
   constructor(path: string, file: PooledFile, onClose: () => void) {
+    this.#mayOpenWriter = file.isWritable === true;
     this.path = path;
     this.#file = file;
     this.#onClose = onClose;
@@ -282,18 +300,24 @@ class DenoDiskFile implements DiskFile {
 
   async write(source: Uint8Array, position: number): Promise<void> {
     this.#checkOpen();
+    const writer = source.length < offThreadWriteSizeBytesMin ? undefined : this.#takeWriter();
+    if (writer === undefined) return this.writeSync(source, position);
+    this.#pendingCount++;
     let written = 0;
-    while (written < source.length) {
-      const rest = source.length - written;
-      const count = await this.#waitFor<number>(
-        `write ${this.path}`,
-        (done) => fs.write(this.#descriptor, source, written, rest, position + written, done),
-      );
-      if (count === 0) {
-        throw new DiskError("io", `Cannot write ${this.path}: no bytes were written`);
+    try {
+      writer.seekSync(position, Deno.SeekMode.Start);
+      while (written < source.length) {
+        const count = await writer.write(source.subarray(written));
+        if (count === 0) break;
+        written += count;
       }
-      written += count;
+    } catch {
+      // The write below meets the failure again, and `node:fs` reports it with a reliable code.
+    } finally {
+      this.#pendingCount--;
+      this.#idleWriter = writer;
     }
+    if (written < source.length) this.writeSync(source.subarray(written), position + written);
   }
 
   async sync(): Promise<void> {
@@ -320,7 +344,27 @@ class DenoDiskFile implements DiskFile {
     invariant(this.#pendingCount === 0, `Nothing is in flight when ${this.path} is closed`);
     this.#isClosed = true;
     this.#onClose();
+    this.#idleWriter?.close();
     attempt(`close ${this.path}`, () => filePool.close(this.#file));
+  }
+
+  async closeRemoved(): Promise<void> {
+    this.#checkOpen();
+    invariant(this.#pendingCount === 0, `Nothing is in flight when ${this.path} is closed`);
+    const { descriptor } = this.#file;
+    if (descriptor !== undefined) await shrinkRemoved(descriptor);
+    this.close();
+  }
+
+  /** Returns the second handle, or undefined if it is in use or cannot be opened. */
+  #takeWriter(): Deno.FsFile | undefined {
+    let writer = this.#idleWriter;
+    this.#idleWriter = undefined;
+    if (this.#mayOpenWriter) {
+      this.#mayOpenWriter = false;
+      writer = openSameFile(this.#file);
+    }
+    return writer;
   }
 
   async #waitFor<T>(
@@ -341,6 +385,35 @@ class DenoDiskFile implements DiskFile {
 
   #checkOpen(): void {
     invariant(!this.#isClosed, () => `${this.path} is open`);
+  }
+}
+
+/** Opens a file again for writing. Returns undefined unless its name certainly still leads to it. */
+function openSameFile({ path, descriptor }: PooledFile): Deno.FsFile | undefined {
+  if (path === undefined || descriptor === undefined) return undefined;
+  let handle: Deno.FsFile | undefined;
+  try {
+    handle = Deno.openSync(path, { read: true, write: true });
+    const found = handle.statSync();
+    const { dev, ino } = fs.fstatSync(descriptor);
+    if (ino > 0 && Number.isSafeInteger(ino) && found.ino === ino && found.dev === dev) {
+      return handle;
+    }
+  } catch {
+    // The caller writes through its first descriptor.
+  }
+  handle?.close();
+  return undefined;
+}
+
+/** Opens a regular file that is worth shrinking. Returns undefined for any other, or on failure. */
+function openIfLarge(path: string): number | undefined {
+  try {
+    const { isFile, size, nlink } = Deno.lstatSync(path);
+    const isWorthwhile = isFile && size > shrinkStepBytes && nlink === 1;
+    return isWorthwhile ? fs.openSync(path, flagsOf.modify) : undefined;
+  } catch {
+    return undefined;
   }
 }
 

@@ -8,7 +8,15 @@
  * @module
  */
 import type { Clock } from "./clock.ts";
-import type { Disk, DiskEntry, DiskFile, DiskLock, OpenMode, OpenOptions } from "./disk.ts";
+import type {
+  Disk,
+  DiskEntry,
+  DiskFile,
+  DiskLock,
+  OpenMode,
+  OpenOptions,
+  RemoveOptions,
+} from "./disk.ts";
 import { DiskError } from "./disk.ts";
 import { DurationHistogram, type DurationStatistics } from "./duration_histogram.ts";
 
@@ -74,10 +82,10 @@ export class MeteredDisk implements Disk {
     this.#changeName(() => this.#disk.remove(path));
   }
 
-  async removeAsync(path: string): Promise<void> {
+  async removeAsync(path: string, options?: RemoveOptions): Promise<void> {
     if (this.#disk.removeAsync === undefined) return this.remove(path);
     try {
-      await this.#disk.removeAsync(path);
+      await this.#disk.removeAsync(path, options);
     } catch (error) {
       throw this.#meter.failed(error);
     }
@@ -119,6 +127,7 @@ class MeteredFile implements DiskFile {
   readonly path: string;
   readonly peek: DiskFile["peek"];
   readonly linkCount: DiskFile["linkCount"];
+  readonly closeRemoved: DiskFile["closeRemoved"];
   readonly #file: DiskFile;
   readonly #meter: DiskMeter;
 
@@ -126,6 +135,7 @@ class MeteredFile implements DiskFile {
     this.path = file.path;
     this.peek = file.peek?.bind(file);
     this.linkCount = file.linkCount?.bind(file);
+    this.closeRemoved = file.closeRemoved?.bind(file);
     this.#file = file;
     this.#meter = meter;
   }

@@ -32,6 +32,7 @@ export interface PooledFile {
   /** Its current name; undefined once it has none. */
   path: string | undefined;
   descriptor: number | undefined;
+  readonly isWritable?: boolean;
   /** Set by each use, and cleared when eviction passes over the file. */
   isUsed: boolean;
   /** Opens a descriptor for reading. */
@@ -62,6 +63,12 @@ export class FilePool {
   /** The descriptors of immutable files and of asynchronous reads. */
   get descriptorCount(): number {
     return this.#evictable.size + this.#idleCount + this.#readCount;
+  }
+
+  /** True while a file that was opened for reading outlives its name. */
+  get hasRemovedReaders(): boolean {
+    for (const file of this.#files) if (file.path === undefined && !file.isWritable) return true;
+    return false;
   }
 
   /** Sets the limits of one of a node's data threads. */

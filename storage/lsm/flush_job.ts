@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { invariant, Slices } from "../env/mod.ts";
+import { invariant, Slices, SyncPacer } from "../env/mod.ts";
 import { isCorruption, StorageError, withWanted } from "../model/errors.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
@@ -20,6 +20,10 @@ const pauseMsMax = 4;
 /** The job looks at the clock after so many entries, or so many bytes of keys and values. */
 const entriesPerLook = 128;
 const bytesPerLook = 65_536;
+
+/** Writers are slowed at 1/2 of the next memtable and 5/4 of the memory budget. A flush hurries before that. */
+const urgentFillFraction = 3 / 8;
+const urgentBudgetFraction = 9 / 8;
 
 /**
  * Carries out one flush, if one is due.
@@ -66,6 +70,7 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
   try {
     writer = new SstableWriter({ disk, path, tableNumber, options: options.table });
     const slices = new Slices(clock, flushSlices);
+    const syncPacer = new SyncPacer(clock);
     let count = 0;
     let entriesSinceLook = 0;
     let bytesSinceLook = 0;
@@ -79,8 +84,9 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
       if (entriesSinceLook < entriesPerLook && bytesSinceLook < bytesPerLook) continue;
       entriesSinceLook = 0;
       bytesSinceLook = 0;
-      if (!slices.isOver) continue;
-      await pause();
+      if (writer.isSyncDue(syncPacer) && !isStallNear(tree)) await writer.syncPiece(syncPacer);
+      else if (slices.isOver) await pause();
+      else continue;
       if (lifecycle.refusal !== undefined) {
         throw new StorageError("closed", `Cannot finish ${path}: the engine is closing`);
       }
@@ -93,6 +99,12 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
     files.removeTables(tableNumber, 1);
     throw withWanted(error, "flush a memtable", memtable.sizeBytes);
   }
+}
+
+/** Tells whether writers will soon wait for this flush. It then stops syncing in pieces. */
+function isStallNear({ memtables, memory }: Tree): boolean {
+  return memtables.frozen.length > 1 || memtables.fillFraction >= urgentFillFraction ||
+    memory.usedBytes >= urgentBudgetFraction * memory.capacityBytes;
 }
 
 /**

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { type Clock, type Disk, type DiskFile, type Logger } from "../env/mod.ts";
+import { type Clock, type Disk, type DiskFile, type Logger, SyncPacer } from "../env/mod.ts";
 import {
   asStorageError,
   isCorruption,
@@ -39,7 +39,9 @@ export class IncomingPart {
   readonly path: string;
   readonly #tree: { readonly disk: Disk; readonly clock: Clock; readonly logger: Logger };
   #file: DiskFile | undefined;
+  readonly #syncPacer: SyncPacer;
   #receivedBytes = 0;
+  #syncedBytes = 0;
   #isChecked = false;
 
   constructor(
@@ -47,6 +49,7 @@ export class IncomingPart {
     { meta, path }: { meta: TableMeta; path: string },
   ) {
     this.#tree = tree;
+    this.#syncPacer = new SyncPacer(tree.clock);
     this.meta = meta;
     this.path = path;
   }
@@ -60,7 +63,8 @@ export class IncomingPart {
   }
 
   /**
-   * Adds bytes; the last ones make the part durable.
+   * Adds bytes, and syncs them in pieces; the last ones make the part durable. If a sync finds the disk full, the
+   * part starts again from nothing.
    *
    * @param isWanted Called once they are written; they do not count if it returns false.
    * @throws {StorageError} `disk_full`, `io`: nothing was added; `corruption` for too many bytes;
@@ -84,6 +88,10 @@ export class IncomingPart {
       throw asStorageError(error);
     }
     if (receivedBytes === sizeBytes) await this.#finish(this.#file);
+    else if (receivedBytes - this.#syncedBytes >= this.#syncPacer.pieceSizeBytes) {
+      await this.#sync(this.#file);
+      this.#syncedBytes = receivedBytes;
+    }
     if (!isWanted()) {
       throw new StorageError("closed", `Cannot add to ${this.path}: the transfer was aborted`);
     }
@@ -111,19 +119,24 @@ export class IncomingPart {
   remove(): void {
     this.close();
     this.#receivedBytes = 0;
+    this.#syncedBytes = 0;
     this.#isChecked = false;
     removeFile(this.#tree, { path: this.path, what: "incoming" });
   }
 
   async #finish(file: DiskFile): Promise<void> {
+    await this.#sync(file);
+    this.close();
+  }
+
+  async #sync(file: DiskFile): Promise<void> {
     try {
-      await syncNewFile(file);
+      await this.#syncPacer.sync(() => syncNewFile(file));
     } catch (error) {
       // The bytes may be gone from memory as well.
-      if (!isSyncFailure(error)) this.remove();
+      if (isSyncFailure(error)) this.close();
+      else this.remove();
       throw error;
-    } finally {
-      this.close();
     }
   }
 

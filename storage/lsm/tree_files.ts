@@ -359,7 +359,8 @@ export class TreeFiles {
         const { disk, clock } = this.#config;
         if (disk.removeAsync === undefined) this.#remove(number);
         else {
-          await disk.removeAsync(this.pathOf(number)).then(
+          // No manifest names the table, so the next open removes whatever a crash leaves of it.
+          await disk.removeAsync(this.pathOf(number), { isGradual: true }).then(
             () => this.#unremoved.delete(number),
             (error) => this.#notRemoved(number, error),
           );

@@ -16,7 +16,7 @@
  * @module
  */
 import { versionMax } from "../model/cursor.ts";
-import { type Clock, type Disk, invariant, type NamedKey } from "../env/mod.ts";
+import { type Clock, type Disk, invariant, type NamedKey, SyncPacer } from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import { expirySpace, type Horizons } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -55,6 +55,8 @@ export interface CompactionJob {
   readonly options: TreeOptions;
   /** Limit on bytes read and written a second, together; 0 for none: the merge is urgent then. */
   readonly ioBytesPerSecond: number;
+  /** Writers will soon wait for compactions, so each output is synced once instead of in pieces. */
+  readonly isStallNear?: boolean;
   /** Blocks and keys that the result is to lack; undefined for none. */
   readonly leftOut?: LeftOut;
   /** The keys of the disk, for an executor that has a disk of its own. */
@@ -86,6 +88,10 @@ export interface CompactionOutcome {
 
 /** Holds one merge to its limit of bytes a second, and lets others run between its steps. */
 export class IoPacer {
+  /** Sizes the pieces in which outputs are synced. */
+  readonly syncs: SyncPacer;
+  /** As in {@linkcode CompactionJob}, for a merge that has already started. */
+  isStallNear = false;
   readonly #clock: Clock;
   readonly #bytesPerSecond: number;
   #isLifted: boolean;
@@ -97,6 +103,7 @@ export class IoPacer {
 
   /** @param bytesPerSecond Read and written together; 0 for no limit. */
   constructor(clock: Clock, bytesPerSecond: number) {
+    this.syncs = new SyncPacer(clock);
     this.#clock = clock;
     this.#bytesPerSecond = bytesPerSecond;
     this.#isLifted = bytesPerSecond === 0;
@@ -159,6 +166,9 @@ export async function compact(
     for (;;) {
       const state = compaction.step();
       if (state !== "more") await compaction.finishTable();
+      else if (job.isStallNear !== true && !pacer.isStallNear) {
+        await compaction.syncPiece(pacer.syncs);
+      }
       if (state === "done") await compaction.awaitSync();
       // The last step is paid for too: many small merges are as much work as a large one.
       await pacer.pause(compaction.takeIoBytes());
@@ -246,6 +256,14 @@ class Compaction {
       merge.next();
     }
     return "more";
+  }
+
+  /** Syncs the open output, if a piece is due. */
+  async syncPiece(pacer: SyncPacer): Promise<void> {
+    if (this.#writer?.isSyncDue(pacer) !== true) return;
+    // First, so that a full disk in the previous output cannot hide a failed sync of this one.
+    await this.awaitSync();
+    await this.#writer.syncPiece(pacer);
   }
 
   /** Ends the open output, if there is one. The merge continues while it is synced. */

@@ -19,6 +19,8 @@ export interface CompactionExecutor {
   run(job: CompactionJob): Promise<CompactionOutcome>;
   /** Takes the limit away from a job that was given to `run`. Harmless once it is over. */
   lift(job: CompactionJob): void;
+  /** Sets `isStallNear` for a job that was given to `run`, and for all ahead of it. Harmless once it is over. */
+  hurry?(job: CompactionJob): void;
   /** Makes the running merge and all that wait reject with `closed`. */
   close(): void;
 }
@@ -31,6 +33,8 @@ export abstract class CompactionQueue implements CompactionExecutor {
   #isClosed = false;
   #urgentCount = 0;
   readonly #lifted = new WeakSet<CompactionJob>();
+  /** The running and waiting jobs, and whether a stall is near in their trees. */
+  readonly #stallsNear = new Map<CompactionJob, boolean>();
 
   run(job: CompactionJob): Promise<CompactionOutcome> {
     const isUrgent = job.ioBytesPerSecond === 0;
@@ -38,14 +42,18 @@ export abstract class CompactionQueue implements CompactionExecutor {
       this.#urgentCount++;
       this.#liftRunning();
     }
+    this.#stallsNear.set(job, false);
+    if (job.isStallNear === true) this.hurry(job);
     const outcome = this.#previous.then(async () => {
       if (isUrgent) this.#urgentCount--;
       if (this.#isClosed) throw closed();
+      const paced = this.#stallsNear.values().some(Boolean) ? { ...job, isStallNear: true } : job;
       const isLifted = this.#urgentCount > 0 || this.#lifted.has(job);
       this.#isRunning = true;
       try {
-        return await this.start(isLifted ? { ...job, ioBytesPerSecond: 0 } : job);
+        return await this.start(isLifted ? { ...paced, ioBytesPerSecond: 0 } : paced);
       } finally {
+        this.#stallsNear.delete(job);
         this.#isRunning = false;
       }
     });
@@ -57,6 +65,12 @@ export abstract class CompactionQueue implements CompactionExecutor {
     this.#lifted.add(job);
     // It may still wait behind another one.
     this.#liftRunning();
+  }
+
+  hurry(job: CompactionJob): void {
+    if (!this.#stallsNear.has(job)) return;
+    this.#stallsNear.set(job, true);
+    if (this.#isRunning) this.hurryStarted?.();
   }
 
   close(): void {
@@ -72,6 +86,8 @@ export abstract class CompactionQueue implements CompactionExecutor {
   protected abstract start(job: CompactionJob): Promise<CompactionOutcome>;
   /** Takes the limit away from the job that was started. */
   protected abstract liftStarted(): void;
+  /** Tells the job that was started that a stall is near. */
+  protected hurryStarted?(): void;
   /** Makes the job that was started reject, if it still runs. Nothing is started afterwards. */
   protected abstract stop(reason: StorageError): void;
 }
@@ -95,6 +111,10 @@ export class InlineCompactionExecutor extends CompactionQueue {
 
   protected override liftStarted(): void {
     this.#pacer?.lift();
+  }
+
+  protected override hurryStarted(): void {
+    if (this.#pacer !== undefined) this.#pacer.isStallNear = true;
   }
 
   protected override stop(reason: StorageError): void {

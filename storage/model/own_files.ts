@@ -7,7 +7,7 @@
  * @module
  */
 import { type Clock, type Disk, type DiskEntry, DiskError } from "../env/mod.ts";
-import { attempt } from "./errors.ts";
+import { asStorageError, attempt } from "./errors.ts";
 
 /** The regular files and the subfolders that Ankylo creates in one kind of folder. */
 export interface FolderLayout {
@@ -95,10 +95,21 @@ export function removeFolderSync(folder: OwnFolder): void {
   for (const found of walk(folder)) remove(folder.disk, found);
 }
 
-/** As `removeFolderSync`, but yields after each file: a large one takes milliseconds. @throws {StorageError} */
+/**
+ * As `removeFolderSync`, but off the thread where the disk can: a large file takes milliseconds. After a crash, the
+ * files that are left may be truncated.
+ *
+ * @throws {StorageError}
+ */
 export async function removeFolder(folder: OwnFolder & { readonly clock: Clock }): Promise<void> {
   for (const found of attempt(() => [...walk(folder)])) {
-    attempt(() => remove(folder.disk, found));
+    if (found.isDirectory || folder.disk.removeAsync === undefined) {
+      attempt(() => remove(folder.disk, found));
+    } else {
+      await folder.disk.removeAsync(found.path, { isGradual: true }).catch((error) => {
+        throw asStorageError(error);
+      });
+    }
     if (!found.isDirectory) await folder.clock.yield();
   }
 }

@@ -6,12 +6,14 @@
  * ```
  *
  * A flush feeds it a memtable, a compaction a merge. Bytes gather in a buffer and go to the disk in
- * large writes. `finish` makes the file durable; the manifest makes it part of the tree.
+ * large writes. `finish` makes the file durable; the manifest makes it part of the tree. A writer that shares
+ * the disk with a log calls `syncPiece` whenever `isSyncDue`, so that no single sync takes long.
  *
  * Invariants:
  *
  *  1. Entries rise: key ascending, then version descending.
  *  2. An unfinished file has no footer, so it never opens.
+ *  3. After a failed sync the file is closed: a later sync might succeed without making it durable.
  *
  * @module
  */
@@ -23,6 +25,7 @@ import {
   type FileCipher,
   invariant,
   removeQuietly,
+  type SyncPacer,
 } from "../env/mod.ts";
 import { attempt, isSyncFailure, syncNewFile } from "../model/errors.ts";
 import type { Compression, TableOptions } from "../model/options.ts";
@@ -60,6 +63,7 @@ export class SstableWriter {
   #isOpen = true;
   /** Bytes already in the file. */
   #written = 0;
+  #syncedBytes = 0;
   /** The stored size of the last block while it waits for its separator; 0 otherwise. */
   #blockToIndexSizeBytes = 0;
 
@@ -114,6 +118,27 @@ export class SstableWriter {
     this.#block.add(key, version, kind, source, start, end);
     if (this.#tally.add(key, version, kind, source, start, end)) this.#filter.add(key);
     if (this.#block.sizeBytes >= this.#options.blockSizeBytes) this.#finishBlock();
+  }
+
+  /** Tells whether a whole piece has been written since the last sync. */
+  isSyncDue(pacer: SyncPacer): boolean {
+    return !this.#isTemporary && this.#written - this.#syncedBytes >= pacer.pieceSizeBytes;
+  }
+
+  /**
+   * Syncs what has been written. No other call may overlap it.
+   *
+   * @throws {StorageError} `disk_full`: the file is removed; `sync_failed`.
+   */
+  async syncPiece(pacer: SyncPacer): Promise<void> {
+    try {
+      await pacer.sync(() => syncNewFile(this.#file));
+    } catch (error) {
+      if (isSyncFailure(error)) this.#close();
+      else this.abandon();
+      throw error;
+    }
+    this.#syncedBytes = this.#written;
   }
 
   /**

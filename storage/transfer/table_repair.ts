@@ -28,6 +28,7 @@ import type { AppliedState } from "../mvcc/applied_state.ts";
 import type { CompactionJob, LeftOut, LeftOutRange } from "../merge/compaction.ts";
 import type { Merger } from "../compaction/merger.ts";
 import { type CompactionState, planRewrite } from "../merge/picker.ts";
+import { SyncPacer } from "../env/mod.ts";
 import { versionMax } from "../model/cursor.ts";
 import { isUnreadable, type StorageError } from "../model/errors.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
@@ -224,12 +225,14 @@ class ContentTable {
   readonly #number: number;
   /** The state that the content is of. */
   readonly #wanted: Pick<ContentRequest, "index" | "lastVersion" | "horizons">;
+  readonly #syncPacer: SyncPacer;
   #writer: SstableWriter | undefined;
   fetchedBytes = 0;
 
   constructor(tree: Tree, ask: ContentSource) {
     this.#tree = tree;
     this.#ask = ask;
+    this.#syncPacer = new SyncPacer(tree.clock);
     this.#number = tree.files.reserveTableNumbers(1);
     this.#wanted = wantedOf(tree.files.applied);
   }
@@ -257,6 +260,7 @@ class ContentTable {
         });
         this.#writer.add(key, version, kind, value, 0, value.length);
       }
+      if (this.#writer?.isSyncDue(this.#syncPacer)) await this.#writer.syncPiece(this.#syncPacer);
       request = next;
     }
   }

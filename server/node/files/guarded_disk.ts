@@ -69,9 +69,9 @@ export class GuardedDisk implements Disk {
     this.#prefix = `${directory}/`;
     this.#guard = guard;
     const removeAsync = disk.removeAsync?.bind(disk);
-    this.removeAsync = removeAsync && (async (path) => {
+    this.removeAsync = removeAsync && (async (path, options) => {
       this.#willRemove(path);
-      await removeAsync(path);
+      await removeAsync(path, options);
     });
   }
 
@@ -300,5 +300,11 @@ class ObservedFile implements DiskFile {
   close(): void {
     this.#observer.closed?.();
     this.#file.close();
+  }
+
+  async closeRemoved(): Promise<void> {
+    if (this.#file.closeRemoved === undefined) return this.close();
+    this.#observer.closed?.();
+    await this.#file.closeRemoved();
   }
 }
