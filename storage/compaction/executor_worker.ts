@@ -1,7 +1,7 @@
 /**
  * The CompactionExecutor of production: merges in a Worker, so that requests do not wait.
  *
- * The thread is started for the first job and lives until `close`, with the permissions of the
+ * The thread is started by `warmUp` or for the first job, and lives until `close`, with the permissions of the
  * process. When it dies, the running job is rejected and the next one starts another thread.
  *
  * Invariant: at most one job is at the thread.
@@ -39,6 +39,13 @@ export class WorkerCompactionExecutor extends CompactionQueue {
     if (threadModule.protocol !== "file:") return true;
     const path = fileURLToPath(threadModule);
     return Deno.permissions.querySync({ name: "read", path }).state === "granted";
+  }
+
+  /** Starts the thread, which blocks the caller for about 25 ms and takes about 30 MB. */
+  warmUp(): void {
+    if (!this.isClosed && hasRoomForThread(this.#entry.pathname)) {
+      this.#worker ??= this.#startThread();
+    }
   }
 
   protected override start(job: CompactionJob): Promise<CompactionOutcome> {

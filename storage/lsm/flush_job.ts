@@ -85,8 +85,8 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
       entriesSinceLook = 0;
       bytesSinceLook = 0;
       if (writer.isSyncDue(syncPacer) && !isStallNear(tree)) await writer.syncPiece(syncPacer);
-      else if (slices.isOver) await pause();
-      else continue;
+      else if (!slices.isOver) continue;
+      await pause();
       if (lifecycle.refusal !== undefined) {
         throw new StorageError("closed", `Cannot finish ${path}: the engine is closing`);
       }

@@ -13,6 +13,9 @@ import type { TreeOptions } from "../model/options.ts";
 import { recoverTree } from "./recovery.ts";
 import type { TreeFiles, TreeFilesConfig } from "./tree_files.ts";
 
+/** A tree of this size expects compactions. A smaller one saves the memory of a thread that it may never need. */
+const warmUpSizeBytesMin = 16 * 1_048_576;
+
 /** Dependencies and options of an engine. */
 export interface EngineConfig extends TreeFilesConfig {
   readonly options: TreeOptions;
@@ -43,6 +46,8 @@ export interface Tree extends EngineConfig {
 export async function openTree(config: EngineConfig): Promise<Tree> {
   const { readPolicy = new ReadPolicy(config.clock) } = config;
   const files = await recoverTree({ ...config, readPolicy });
+  const sizeBytes = files.tables.reduce((sum, { meta }) => sum + meta.sizeBytes, 0);
+  if (sizeBytes >= warmUpSizeBytesMin && config.isReadOnly !== true) config.executor.warmUp?.();
   return {
     ...config,
     readPolicy,

@@ -11,6 +11,8 @@ import { compact, type CompactionJob, type CompactionOutcome, IoPacer } from "./
 
 /** Runs compactions, one at a time. */
 export interface CompactionExecutor {
+  /** Does now what the first merge would otherwise do while requests wait. */
+  warmUp?(): void;
   /**
    * Merges. Files of the job's numbers may be there after a failure: the caller removes them.
    *
@@ -76,6 +78,10 @@ export abstract class CompactionQueue implements CompactionExecutor {
   close(): void {
     this.#isClosed = true;
     this.stop(closed());
+  }
+
+  protected get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   #liftRunning(): void {

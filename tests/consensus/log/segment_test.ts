@@ -7,8 +7,11 @@ import {
   segmentName,
   segmentNumberOf,
 } from "../../../consensus/log/segment.ts";
-import { DiskError } from "../../../storage/env/mod.ts";
+import { DiskError, SeededRandom, SyncPacer } from "../../../storage/env/mod.ts";
 import { logMarkNone, StorageError } from "../../../storage/log/mod.ts";
+import { crashed, damages } from "../../sim/disk_damage.ts";
+import { DiskImage } from "../../sim/disk_image.ts";
+import { SimDisk } from "../../sim/sim_disk.ts";
 import { copyOf, FaultDisk, readAll, writeAll } from "../log_fixture.ts";
 
 const options = { directory: "log", number: 255, sizeBytes: 4_096 };
@@ -216,4 +219,43 @@ Deno.test("SegmentList adds nothing to a segment of an older format", async () =
   await list.advance();
   deepEqual([list.hasRoom(32), list.isFresh, list.current.number], [true, true, 2]);
   await list.close();
+});
+
+Deno.test("createSegment() syncs larger pieces on a slow disk, and when it is urgent", async () => {
+  for (
+    const [syncMs, isUrgent, syncCount] of [[1, false, 20], [700, false, 3], [1, true, 2]] as const
+  ) {
+    const disk = new FaultDisk();
+    disk.createDirectory("log");
+    const syncPacer = new SyncPacer({ monotonicMs: () => disk.syncCount * syncMs });
+    const given = { ...options, sizeBytes: 5 * 1_048_576, syncPacer, isUrgent: () => isUrgent };
+    (await createSegment(disk, given)).file.close();
+    equal(disk.syncCount, syncCount);
+    equal(readAll(disk, path).length, given.sizeBytes);
+  }
+});
+
+Deno.test("SegmentList.removeOldest() leaves a segment whole or gone at every crash point", async () => {
+  const disk = new SimDisk(new DiskImage(), { keepChanges: true });
+  disk.createDirectory("/log");
+  await disk.syncDirectory("/");
+  const first = await createSegment(disk, { directory: "/log", number: 1, sizeBytes: 1_024 });
+  const list = new SegmentList({ disk, directory: "/log", segmentSizeBytes: 1_024 }, [first]);
+  await list.advance();
+  const removalAt = disk.changes.length;
+  await list.removeOldest();
+  await list.close();
+  equal(disk.changes.filter(({ kind }) => kind === "resize").length, 2);
+  const image = new DiskImage();
+  const random = new SeededRandom(1);
+  const outcomes = new Set<number | undefined>();
+  for (const [at, change] of disk.changes.entries()) {
+    image.apply(change);
+    for (const damage of at < removalAt ? [] : damages) {
+      const left = new SimDisk(crashed(image, { damage, random }));
+      outcomes.add(left.stat(`/log/${segmentName(1)}`)?.sizeBytes);
+    }
+  }
+  deepEqual(outcomes, new Set([1_024, undefined]));
+  equal(disk.openFileCount, 0);
 });

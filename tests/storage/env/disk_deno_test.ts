@@ -74,3 +74,38 @@ Deno.test({
     }
   },
 });
+
+Deno.test("DenoDisk.write() never writes into another file that has taken the name", async () => {
+  const root = Deno.makeTempDirSync();
+  const file = new DenoDisk().open(`${root}/a`, "create");
+  Deno.renameSync(`${root}/a`, `${root}/b`);
+  Deno.writeTextFileSync(`${root}/a`, "other");
+  await file.write(new Uint8Array(300_000), 0);
+  file.close();
+  deepEqual([Deno.statSync(`${root}/a`).size, Deno.statSync(`${root}/b`).size], [5, 300_000]);
+  Deno.removeSync(root, { recursive: true });
+});
+
+Deno.test("DenoDisk truncates a removed file, unless a link or a reader needs it", async () => {
+  const sizeBytes = 3_000_000;
+  for (const user of ["none", "link", "reader"]) {
+    for (const isOpen of user === "reader" ? [false] : [false, true]) {
+      const root = Deno.makeTempDirSync();
+      const path = `${root}/a`;
+      const disk = new DenoDisk();
+      Deno.writeFileSync(path, new Uint8Array(sizeBytes));
+      using observer = Deno.openSync(path);
+      if (user === "link") disk.link(path, `${root}/b`);
+      const reader = user === "reader" ? disk.open(path, "read") : undefined;
+      if (isOpen) {
+        const file = disk.open(path, "modify");
+        disk.remove(path);
+        await file.closeRemoved?.();
+      } else await disk.removeAsync(path, { isGradual: true });
+      reader?.close();
+      equal(observer.statSync().size, user === "none" ? 0 : sizeBytes, `${user} ${isOpen}`);
+      deepEqual([disk.exists(path), disk.openFileCount], [false, 0]);
+      Deno.removeSync(root, { recursive: true });
+    }
+  }
+});

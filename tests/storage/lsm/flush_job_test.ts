@@ -1,16 +1,18 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { appliedNothing } from "../../../storage/mvcc/applied_state.ts";
 import { EntryKind } from "../../../storage/model/cursor.ts";
-import { DiskError, latin1Bytes } from "../../../storage/env/mod.ts";
+import { DiskError, latin1Bytes, SeededRandom } from "../../../storage/env/mod.ts";
 import { flushOnce } from "../../../storage/lsm/flush_job.ts";
+import { MemoryBudget } from "../../../storage/memtable/memory_budget.ts";
 import { SstableCursor } from "../../../storage/reads/sstable_cursor.ts";
 import { treeOptions } from "../../../storage/model/options.ts";
 import { type EngineConfig, openTree } from "../../../storage/lsm/tree.ts";
+import { crashed, damages } from "../../sim/disk_damage.ts";
 import { FaultPlan } from "../../sim/disk_faults.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
+import { SimDisk, type SimDiskOptions } from "../../sim/sim_disk.ts";
 import {
   configOf,
   directory,
@@ -196,4 +198,79 @@ Deno.test("flushOnce() writes a table again that was damaged before its install"
   deepEqual(files.current.metas(0).map(({ largestKey }) => largestKey), ["ka"]);
   await files.finish();
   equal(tablesOn(disk), 1);
+});
+
+/** Returns a tree with a frozen memtable of five pieces, on a disk whose syncs take `syncMs`. */
+async function withPieces({ syncMs = 1, ...given }: SimDiskOptions & { syncMs?: number }) {
+  let nowMs = 0;
+  let tableSyncCount = 0;
+  const disk = new SimDisk(new DiskImage(), {
+    ...given,
+    onOperation: ({ kind, path }) => {
+      if (kind !== "sync" || !path.endsWith(".sst")) return;
+      nowMs += syncMs;
+      tableSyncCount++;
+    },
+  });
+  disk.createDirectory(directory);
+  await disk.syncDirectory("/");
+  const clock = slowClock(() => {});
+  clock.monotonicMs = () => nowMs;
+  clock.sleep = clock.yield;
+  const { tree, memtables, apply } = await setUp({
+    disk,
+    clock,
+    memory: new MemoryBudget(1 << 24),
+  });
+  const value = new Uint8Array(70_000);
+  for (let index = 0; index < 19; index++) {
+    memtables.write(`k${index}`, 1, EntryKind.value, value, 0, value.length);
+  }
+  apply(1, []);
+  return { tree, disk, apply, tableSyncCount: () => tableSyncCount };
+}
+
+Deno.test("flushOnce() syncs in pieces, fewer on a slow disk, and once if a stall is near", async () => {
+  for (
+    const [syncMs, isStallNear, wanted] of [[1, false, 5], [700, false, 3], [1, true, 1]] as const
+  ) {
+    const { tree, apply, tableSyncCount } = await withPieces({ syncMs });
+    if (isStallNear) apply(2, ["ka"]);
+    await flushOnce(tree);
+    equal(tableSyncCount(), wanted);
+    await tree.files.finish();
+  }
+});
+
+Deno.test("flushOnce() ends at the failed sync of a piece, and keeps the memtable", async () => {
+  for (const [code, wanted] of [["io", "sync_failed"], ["disk_full", "disk_full"]] as const) {
+    const faults = new FaultPlan([{ kinds: ["sync"], path: /\.sst$/, skipCount: 1, code }]);
+    const { tree, disk, tableSyncCount } = await withPieces({ faults });
+    await rejects(flushOnce(tree), { code: wanted });
+    deepEqual([tableSyncCount(), tablesOn(disk), tree.memtables.frozen.length], [2, 0, 1]);
+    await tree.files.finish();
+    equal(disk.openFileCount, 0);
+  }
+});
+
+Deno.test("flushOnce() leaves the whole table or none after a crash between any two pieces", async () => {
+  const { tree, disk } = await withPieces({ keepChanges: true });
+  const flushAt = disk.changes.length;
+  await flushOnce(tree);
+  await tree.files.finish();
+  const image = new DiskImage();
+  const random = new SeededRandom(1);
+  const outcomes = new Set<string>();
+  for (const [at, change] of disk.changes.entries()) {
+    image.apply(change);
+    if (at < flushAt) continue;
+    const left = new SimDisk(crashed(image, { damage: damages[at % damages.length], random }));
+    const { files } = await openTree(configOf({ disk: left }));
+    const cursor = new SstableCursor(files.current.levels[0]);
+    let count = 0;
+    for (cursor.seekToFirst(); cursor.isValid; cursor.next()) count++;
+    outcomes.add(`index ${files.applied.index}: ${count} entries in ${tablesOn(left)} tables`);
+    await files.finish();
+  }
+  deepEqual([...outcomes], ["index 0: 0 entries in 0 tables", "index 1: 19 entries in 1 tables"]);
 });

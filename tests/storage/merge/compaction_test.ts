@@ -491,3 +491,17 @@ Deno.test("IoPacer.lift() ends the pause, and there is no other one", async () =
   await scheduler.until(pacer.pause(10 ** 12));
   deepEqual([scheduler.nowMs, pacer.throttledMs], [100, 100]);
 });
+
+Deno.test("compact() syncs an output in pieces, unless a stall is near", async () => {
+  for (const told of ["never", "job", "pacer"]) {
+    let syncCount = 0;
+    const { disk, job } = await largeMerge((file) => {
+      file.sync = () => Promise.resolve(void syncCount++);
+    });
+    const pacer = noPacer();
+    pacer.isStallNear = told === "pacer";
+    const options = { ...job.options, tableSizeBytesTarget: 1_000_000 };
+    await compact({ ...job, options, isStallNear: told === "job" }, { disk, pacer });
+    equal(syncCount, told === "never" ? 2 : 1, told);
+  }
+});

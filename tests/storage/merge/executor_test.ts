@@ -174,3 +174,27 @@ Deno.test("InlineCompactionExecutor.lift() and close() end the pause of a thrott
   await closed;
   equal(disk.openFileCount, 0);
 });
+
+Deno.test("CompactionQueue.hurry() reaches the jobs ahead of a job, and none behind it", async () => {
+  const events: string[] = [];
+  const queue = new class extends TestQueue {
+    protected override start(job: CompactionJob) {
+      events.push(`${job.directory} ${job.isStallNear === true}`);
+      return super.start(job);
+    }
+    protected override hurryStarted(): void {
+      events.push("hurry");
+    }
+  }();
+  const jobs = ["running", "ahead", "late", "behind"].map((name) => named(name, 0));
+  const all = jobs.map((job) => queue.run(job));
+  await turns();
+  queue.hurry(jobs[2]);
+  for (let index = 0; index < jobs.length; index++) {
+    await turns();
+    if (index === 3) queue.hurry(jobs[2]);
+    queue.ends[index].resolve(done);
+  }
+  await Promise.all(all);
+  deepEqual(events, ["running false", "hurry", "ahead true", "late true", "behind false"]);
+});
