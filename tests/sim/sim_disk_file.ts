@@ -145,6 +145,18 @@ export class SimDiskFile implements DiskFile {
     this.#onClose();
   }
 
+  /** Truncates in two steps, so that a crash can fall between them. It is no operation, and never fails. */
+  async closeRemoved(): Promise<void> {
+    this.#checkOpen();
+    const file = this.#node.number;
+    const sizes = this.linkCount() === 0 ? [this.#node.current.sizeBytes >>> 1, 0] : [];
+    for (const sizeBytes of sizes) {
+      await this.#wait(() => this.#disk.pass({ number: 0, kind: "remove", path: this.path }));
+      this.#disk.change({ kind: "resize", file, sizeBytes });
+    }
+    this.close();
+  }
+
   #beginWrite(): { operation: DiskOperation; rule: FaultRule | undefined } {
     if (this.#isReadOnly) {
       throw new DiskError("io", `Cannot write ${this.path}: it was opened for reading`);
