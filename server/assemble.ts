@@ -60,6 +60,7 @@ import { appConfig, type AppContext } from "./http/context.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./pipeline/serve.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
+import { readNodeUsage } from "./telemetry/node_usage.ts";
 import { ThreadMeter } from "./telemetry/thread_meter.ts";
 import { commonMemory, Commons } from "./http/commons.ts";
 import { DataThreads } from "./threads/data_threads.ts";
@@ -231,6 +232,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     ? new WorkerCompactionExecutor()
     : new InlineCompactionExecutor({ disk, clock });
   const caller = new HttpLinkCaller(clock, { logger, warningMs: config.number("certWarning") });
+  const meter = new ThreadMeter(clock);
   let node: Node;
   try {
     node = await Node.open({
@@ -248,6 +250,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       hasRootToken: credentials.tokens.length > 0,
       isExplicit: (setting) => config.source(setting) !== "default",
       cluster: transport && clusterConfig(options, transport, hasOwnSecret),
+      usage: () => readNodeUsage(meter),
       executor,
       archives,
       links: {
@@ -258,6 +261,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       onFatal,
     });
   } catch (error) {
+    meter.close();
     await threads.close();
     executor.close();
     throw error;
@@ -266,6 +270,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   await node.cluster.created;
   const { leaderless, damage } = node.cluster;
   if (transport === undefined && damage === undefined && leaderless !== undefined) {
+    meter.close();
     await node.close({ archiveMs: 0 });
     executor.close();
     throw new Error(`Cannot open ${dataDirectory} as a single node: ${leaderless}`);
@@ -292,7 +297,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     database: node.database,
     cluster: node.cluster,
     peers: node.peers,
-    meter: new ThreadMeter(clock),
+    meter,
     threads: threads.all.length === 0 ? undefined : threads.all,
     node: {
       standby: node.standby,

@@ -6,6 +6,7 @@
 import type { Transport } from "../../consensus/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
+import type { NodeUsage } from "../../sharding/cluster/parts.ts";
 import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
 import type { FollowedArchive, OpenArchive } from "../backup/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
@@ -47,6 +48,8 @@ export interface NodeConfig extends StoresConfig {
   readonly replicaCount?: number;
   /** Absent for a lone node that no other node can join. */
   readonly cluster?: NodeClusterConfig;
+  /** Reads the CPU and request counters. Without them, load does not change the layout of the leaders. */
+  readonly usage?: () => NodeUsage;
   /** Opens the archive that the cluster takes its data from. */
   readonly openArchive?: OpenArchive;
   /** Set if the server has a token from a flag or a file. Only then does a standby take API tokens. */

@@ -250,6 +250,7 @@ function openControl(
     },
     isSoundAt: async ({ groupId }, other) =>
       await shards.get(groupId)?.repair.isSoundAt(other) === true,
+    usage: config.usage,
     replicaCount: config.replicaCount,
     hints: hintsOf(config.cluster ?? {}),
     whyStaysAlone: config.cluster?.whyStaysAlone,

@@ -19,7 +19,7 @@ const termNames = new Set(
   ("name names to shard with at role zone peerAddress force shards dryRun replicas only " +
     "autoReplaceAfter splitSizeBytes splitWritesPerSecond prefixBase64 prefix prefixes fields " +
     "retention versions unique by keep drop dropBase64 policy report release type direction " +
-    "bytes rights ttl requestsPerSecond keepOld made operation").split(" "),
+    "bytes rights ttl requestsPerSecond keepOld made operation leaderLayout").split(" "),
 );
 /** They may be URLs, and are known to have no secret only once the order is taken. */
 const urlNames = new Set(["from", "target", "url"]);

@@ -62,6 +62,11 @@ export class ThreadMeter {
     return this.#recent("process");
   }
 
+  /** Returns the CPU time so far. */
+  cpuTimes(): CpuTimes {
+    return this.#mark();
+  }
+
   close(): void {
     this.#task.stop();
   }

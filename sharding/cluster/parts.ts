@@ -46,6 +46,19 @@ export type KnownGroup =
   & GroupView
   & Pick<AdminGroup, "isChanging" | "term" | "membership">;
 
+/** Counters of a node's work, from any starting point. Sent between nodes as JSON. */
+export interface NodeUsage {
+  /** CPU time of the node's thread, and of its process. */
+  readonly threadSeconds: number;
+  readonly processSeconds: number;
+  /** Cores that the process may use. */
+  readonly coreCount: number;
+  /** Idle time of all cores of the machine; absent if the node may not read it. */
+  readonly idleSeconds?: number;
+  /** Requests that clients have sent to this node. */
+  readonly requestCount: number;
+}
+
 /** Dependencies of the administration. */
 export interface ClusterParts {
   readonly identity: NodeIdentity;
@@ -76,6 +89,8 @@ export interface ClusterParts {
   freeBytes(): number | undefined;
   /** Returns size and load of the replica of a data group. */
   replicaFigures(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
+  /** Absent if the host does not measure it. */
+  readonly usage?: () => NodeUsage;
   /** Returns a version of the oracle. @throws {ShardError} */
   drawVersion?(
     options: { readonly above: number; readonly deadlineMs: number },

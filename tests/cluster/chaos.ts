@@ -106,6 +106,10 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
   try {
     let from = "";
     await until("the first write", async () => (from = await makeRing(stage) ?? "") !== "");
+    // Odd seeds leave the layout to the cluster. Another checkout may not know the setting.
+    if (seed % 2 === 0 && options.sourceDirectory === undefined) {
+      await until("the layout to be set", () => spreadLeaders(cluster.active[0]));
+    }
     // A fault may put off the first backup until the run is over, and no moment could be restored.
     if (momentCount > 0 || features) await whenProtected(cluster.active[0]);
     stage.token = await features?.enable(cluster.active[0]);
@@ -168,6 +172,16 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     await Promise.all(others.map((node) => node.kill()));
     await cluster.remove();
   }
+}
+
+async function spreadLeaders(node: NodeProcess): Promise<boolean> {
+  const response = await node.ask("/v1/admin/cluster/settings", {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ leaderLayout: "spread" }),
+  });
+  await response.bytes();
+  return response.ok;
 }
 
 function hasBegun({ looks, added, counted, watched }: ChaosNotes): boolean {

@@ -26,6 +26,7 @@ Deno.test({
         seed,
         nodeCount: seed % 3 === 0 ? 5 : 3,
         ...seed % 6 === 0 && { shardCount: 4 },
+        ...seed % 6 === 1 && { shardCount: 4 },
         ...seed % 5 === 0 && { shardCount: 4, threadCount: 2 },
         frontCount: [0, 1, 0, 3][seed % 4],
         directory: Deno.makeTempDirSync({ prefix: "ankylo_chaos_" }),

@@ -35,7 +35,7 @@ Deno.test("calls, timers and open files do not grow with the number of idle shar
   await Promise.all(keys.map((key) => cluster.put("a", key, key)));
   for (const stopped of [undefined, "c"]) {
     if (stopped !== undefined) await cluster.stop(stopped);
-    // Leaders spread, and the first read has each new one commit an entry.
+    // Leaders gather, and the first read has each new one commit an entry.
     await cluster.clock.sleep(stopped === undefined ? 12_000 : 4_000);
     await list();
     await cluster.clock.sleep(4_000);

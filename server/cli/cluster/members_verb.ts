@@ -4,6 +4,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
+import { leaderLayouts } from "../../node/mod.ts";
 import { durationText } from "../../wire/times.ts";
 import { CliError, usageError } from "../support/cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
@@ -53,6 +54,8 @@ export interface ClusterStatus {
   readonly members: readonly MemberRow[];
   readonly shardLeaders: readonly (string | null)[];
   readonly metaLeader: string | null;
+  /** Absent with one shard, and on older versions. */
+  readonly leaders?: { readonly layout: string; readonly reason: string };
   readonly removed?: string | null;
   readonly replicas?: number | null;
 }
@@ -288,15 +291,27 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
       "--split-writes <n>",
       "split a shard automatically at this many writes per second; 0 disables",
       wholeNumber(0, Number.MAX_SAFE_INTEGER),
+    )
+    .addOption(
+      new Option(
+        "--leader-layout <layout>",
+        "lead all shards from one node, spread their leaders, or choose by load",
+      ).choices(leaderLayouts),
     );
   withServer(settings, [
     "cluster-settings",
     "cluster-settings --auto-replace-after 5m",
     "cluster-settings --split-size 2GiB --split-writes 20000",
+    "cluster-settings --leader-layout spread",
   ]);
   settings.action((options: SettingsOptions) => {
-    const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites } = options;
-    const body = { autoReplaceAfter, splitSizeBytes, splitWritesPerSecond: splitWrites };
+    const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites, leaderLayout } = options;
+    const body = {
+      autoReplaceAfter,
+      splitSizeBytes,
+      splitWritesPerSecond: splitWrites,
+      leaderLayout,
+    };
     if (Object.values(body).every((value) => value === undefined)) return showSettings(io, options);
     return run(io, options, { verb: "settings", body });
   });
@@ -306,6 +321,7 @@ interface SettingsOptions extends ServerVerbOptions {
   readonly autoReplaceAfter?: string;
   readonly splitSize?: number;
   readonly splitWrites?: number;
+  readonly leaderLayout?: string;
 }
 
 async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void> {
@@ -319,6 +335,8 @@ async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void
     ["--auto-replace-after", shown(settings.autoReplaceAfterMs, durationText)],
     ["--split-size", shown(settings.splitSizeBytes, sizeText) + origin],
     ["--split-writes", shown(settings.splitWritesPerSecond, String)],
+    // Older versions always spread the leaders.
+    ["--leader-layout", String(settings.leaderLayout ?? "spread")],
   ]);
 }
 

@@ -106,7 +106,7 @@ export function narrowestCommand(
       ...buckets.length > 0 ? chain?.env ?? bucketVariables : [],
       ...hasProxy(environment) ? proxyVariables : [],
     ]),
-    allow("sys", ["statfs", "osUptime", "systemMemoryInfo", ...chain?.sys ?? []]),
+    allow("sys", ["statfs", "osUptime", "systemMemoryInfo", "cpus", ...chain?.sys ?? []]),
     main,
     "serve",
     ...file.flatMap((path) => ["--config", path]),

@@ -125,8 +125,9 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     throw error;
   });
   const { problems, standby, cannotLose } = overview;
+  const { leaders } = cluster;
   if (options.output === "json") {
-    await printJson(io, { ...status, nodes, problems: problems ?? null, cannotLose });
+    await printJson(io, { ...status, nodes, leaders, problems: problems ?? null, cannotLose });
     if (options.strict === true) checkHealthy(overview, cluster);
     return;
   }
@@ -169,6 +170,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       node.url,
     ]),
   );
+  if (leaders) await io.write(`${visible(`leaders are ${leaders.layout}: ${leaders.reason}`)}\n`);
   for (const thread of asked.threads ?? []) await io.write(`${threadText(thread)}\n`);
   for (const { name, advice, admission } of nodes) {
     if (admission !== null && (name === asked.node || hasMetOverload(admission))) {

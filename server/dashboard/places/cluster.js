@@ -102,6 +102,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
   const isSmall = nodes.length <= nodeCountMax;
   const { value: map } = useAnswer(`/v1/shards?${isSmall ? "limit=64" : "bins=120"}`, 5000);
   const { value: worst } = useAnswer("/v1/shards?order=worst&limit=20", 5000);
+  const leaders = useAnswer("/v1/cluster", 15000).value?.leaders;
   const chosen = nodes.find((node) => node.name === place.rest);
   const copies = shards.copies === 1 ? "1 replica" : `${shards.copies} replicas`;
   const isCut = worst && worst.count > worst.shards.length;
@@ -110,7 +111,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
       ${many(nodes.length, "node")} ${nodes.length === 1 ? "stores" : "store"}
       ${" "}${many(shards.count, "shard")}, ${copies} each. Metadata leader: ${
     metaLeader ?? "none"
-  }.
+  }.${leaders && ` Shard leaders are ${leaders.layout}: ${leaders.reason}.`}
     <//>
     ${chosen && htm`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
     <div class="columns">

@@ -9,6 +9,7 @@
 import type { NodeId } from "../../../consensus/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
 import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
+import { knownOlderMember } from "../../../sharding/cluster/features.ts";
 import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
 import { onlyHeldBy } from "../../../sharding/cluster/state/placement_state.ts";
 import {
@@ -21,6 +22,7 @@ import { idsCalled, machineOf } from "../../../sharding/cluster/state/machines.t
 import {
   type AdminCommand,
   type AdminOutcome,
+  leaderLayouts,
   type Member,
   refused,
 } from "../../../sharding/cluster/state/member.ts";
@@ -41,6 +43,7 @@ import {
   shardsOf,
 } from "../../../sharding/cluster/parts.ts";
 import { cancelMoves, orderMoves } from "../../../sharding/placement/placement_orders.ts";
+import { isFullyReplicated, partlyReplicated } from "../../../sharding/placement/leader_layout.ts";
 import { giveUp } from "../../../sharding/placement/shard_recovery.ts";
 import { reshard } from "../../../sharding/placement/reshard_order.ts";
 import { expectedMetaVoters, isReachable, reservesOf } from "./voter_choice.ts";
@@ -78,11 +81,13 @@ export async function runAdminCommand(
       return await proposeMeta(parts, { kind: "expect", who, goneIds }, options);
     }
     case "set": {
-      for (const [name, value] of Object.entries(command.settings)) {
+      const { leaderLayout, ...amounts } = command.settings;
+      for (const [name, value] of Object.entries(amounts)) {
         if (Number.isSafeInteger(value) && value >= 0) continue;
         return refused("invalid", `${name} must be a non-negative integer`);
       }
-      return await proposeMeta(parts, command, options);
+      const refusal = leaderLayout === undefined ? undefined : whyNoLayout(parts, leaderLayout);
+      return refusal ?? await proposeMeta(parts, command, options);
     }
     case "access":
       return await changeAccess(parts, command.change, options);
@@ -117,6 +122,21 @@ export async function runAdminCommand(
       return await onMember(context, { command, member }, options);
     }
   }
+}
+
+/** Returns the refusal of a layout of the leaders that cannot take effect, or `undefined`. */
+function whyNoLayout(parts: ClusterParts, layout: string): AdminOutcome | undefined {
+  if (!leaderLayouts.some((known) => known === layout)) {
+    return refused("invalid", `leaderLayout must be one of ${leaderLayouts.join(", ")}`);
+  }
+  if (layout !== "together") return undefined;
+  const cannot = "Cannot keep the leaders together";
+  if (!isFullyReplicated(parts.machine.state)) {
+    return refused("invalid", `${cannot}: ${partlyReplicated}`);
+  }
+  const older = knownOlderMember(parts, "leaderLayout");
+  if (older === undefined) return undefined;
+  return refused("member_missing", `${cannot}: ${older} runs an older version; upgrade it first`);
 }
 
 async function onMember(

@@ -26,6 +26,7 @@ import { serveAdmission } from "../../../sharding/placement/admission.ts";
 import type { JobState } from "../../../storage/env/mod.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
 import { Balancer } from "../../../sharding/placement/balancer.ts";
+import { LayoutPlanner } from "../../../sharding/placement/layout_planner.ts";
 import { serveClaims } from "../../../sharding/cluster/bootstrap/founding.ts";
 import { ClusterJournal } from "../../../sharding/cluster/journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
@@ -74,6 +75,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   readonly #events: EventRecorder;
   readonly #parts: ClusterParts;
   readonly #keeper: ClusterKeeper;
+  readonly #planner: LayoutPlanner;
   readonly #peers: PeerBook;
   readonly #announcer: Announcer;
   readonly #access: AccessCopy;
@@ -92,6 +94,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.features = new FeatureGate(parts, this);
     const balancer = new Balancer(parts, (options) => this.shards(options));
     this.#keeper = new ClusterKeeper(parts, balancer);
+    this.#planner = new LayoutPlanner(parts);
     this.#peers = new PeerBook(parts);
     this.#access = new AccessCopy(parts);
     this.#journal = new ClusterJournal(parts, () => this.removal !== undefined);
@@ -115,6 +118,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#attend(this.#parts.metaGroup);
     this.#inBackground(this.#announcer.run());
     this.#keeper.start();
+    this.#planner.start();
   }
 
   /** Looks after the group of a shard from now on. @param replica Undefined on a witness. */
@@ -164,7 +168,7 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
     this.#events.stop();
     for (const stop of this.#stops.values()) stop();
     const stopping = [this.#keeper.stop(), this.#peers.stop(), this.#access.stop()];
-    await Promise.all([...stopping, ...this.#background]);
+    await Promise.all([...stopping, this.#planner.stop(), ...this.#background]);
   }
 
   /** The background jobs that every member has. */

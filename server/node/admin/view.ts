@@ -13,6 +13,7 @@ import {
 } from "../../../consensus/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import { leaderLayoutOf } from "../../../sharding/placement/leader_layout.ts";
 import { splitSizeBytesOf } from "../../../sharding/placement/split_size.ts";
 import type {
   ClusterView,
@@ -70,6 +71,7 @@ export async function clusterView(
   }));
   const reserves = reservesOf(parts);
   const leaders = new Set(shards.map(({ leader }) => leader));
+  const leaderLayout = leaderLayoutOf(parts);
   return {
     clusterId: identity.clusterId,
     nodeId: identity.nodeId,
@@ -81,6 +83,7 @@ export async function clusterView(
     metaTerm: metaGroup.term,
     dataTerm: Math.max(0, ...shards.map(({ term }) => term)),
     shards,
+    ...leaderLayout && { leaderLayout },
     isChanging: knownGroupsOf(parts).some(({ isChanging }) => isChanging),
     settings: { ...state.settings, splitSizeBytes: splitSizeBytesOf(state) },
     ...state.settings.splitSizeBytes === undefined && { isSplitSizeDefault: true },

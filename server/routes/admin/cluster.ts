@@ -9,6 +9,8 @@ import {
   type ClusterEvent,
   type ClusterView,
   groupTitle,
+  layoutCauses,
+  leaderLayouts,
   memberNamePattern,
   memberRoles,
   type MemberView,
@@ -78,6 +80,7 @@ function order<Shape extends Fields>(
 
 const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
 const amount = integer(0, Number.MAX_SAFE_INTEGER);
+const leaderLayout = word(...leaderLayouts);
 const replaceAfterMsMin = 5_000;
 const named = { name: required(memberName) };
 
@@ -134,7 +137,12 @@ const orders: Readonly<Record<string, Order>> = {
   ),
   cancel: order({ only: word("split", "moves") }, (given) => ({ kind: "cancel", ...given })),
   settings: order(
-    { autoReplaceAfter: duration(), splitSizeBytes: amount, splitWritesPerSecond: amount },
+    {
+      autoReplaceAfter: duration(),
+      splitSizeBytes: amount,
+      splitWritesPerSecond: amount,
+      leaderLayout,
+    },
     ({ autoReplaceAfter: autoReplaceAfterMs, ...others }) => {
       if (autoReplaceAfterMs && autoReplaceAfterMs < replaceAfterMsMin) {
         const message =
@@ -144,7 +152,7 @@ const orders: Readonly<Record<string, Order>> = {
       const given = Object.entries({ autoReplaceAfterMs, ...others })
         .filter(([, value]) => value !== undefined);
       if (given.length > 0) return { kind: "set", settings: Object.fromEntries(given) };
-      const names = "autoReplaceAfter, splitSizeBytes or splitWritesPerSecond";
+      const names = "autoReplaceAfter, splitSizeBytes, splitWritesPerSecond or leaderLayout";
       throw new RequestError("invalid_request", `No setting given: specify ${names}`);
     },
   ),
@@ -194,6 +202,14 @@ const clusterSchema = objectSchema("Cluster", {
     listSchema({ type: ["string", "null"] }),
     "Leader of each shard, in order; null where unknown. Empty on a router",
   ),
+  "leaders?": objectSchema("LeaderLayout", {
+    layout: described(
+      { type: "string", enum: ["together", "spread"] },
+      "Whether one node is to lead all shards. A cluster with one shard has no layout",
+    ),
+    cause: { type: "string", enum: [...layoutCauses] },
+    reason: described("string", "The cause, as text"),
+  }),
   metaTerm: "integer",
   dataTerm: "integer",
   changing: described("boolean", "True while a membership change is in progress"),
@@ -205,6 +221,7 @@ const clusterSchema = objectSchema("Cluster", {
       "True if no split size is set, so that it grows with the replicas per node",
     ),
     splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
+    leaderLayout: leaderLayout.schema,
   }),
   replicas: described(
     "integer|null",
@@ -378,6 +395,7 @@ function clusterObject(
     metaLeader: view.metaLeader ?? null,
     dataLeader: view.dataLeader ?? null,
     shardLeaders: view.shards.map(({ leader }) => leader ?? null),
+    ...view.leaderLayout && { leaders: view.leaderLayout },
     metaTerm: view.metaTerm,
     dataTerm: view.dataTerm,
     changing: view.isChanging,
@@ -386,6 +404,7 @@ function clusterObject(
       splitSizeBytes: view.settings.splitSizeBytes ?? 0,
       splitSizeIsDefault: view.isSplitSizeDefault === true,
       splitWritesPerSecond: view.settings.splitWritesPerSecond ?? 0,
+      leaderLayout: view.settings.leaderLayout ?? "auto",
     },
     replicas: view.replicaCount ?? null,
     members: view.members.filter(({ machine }) => machine === undefined).map((first) => {

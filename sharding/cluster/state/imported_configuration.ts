@@ -90,9 +90,9 @@ export function withImport(state: MergedState, change: ConfigurationImport): Mer
 }
 
 /** Takes each value from `next`, unless it was changed locally. Sorted by name. */
-function merged(
-  [local, previous, next]: readonly ReadonlyMap<string, number>[],
-): (readonly [string, number])[] {
+function merged<Value>(
+  [local, previous, next]: readonly ReadonlyMap<string, Value>[],
+): (readonly [string, Value])[] {
   return [...new Set([...local.keys(), ...next.keys()])].sort().flatMap((name) => {
     const value = (local.get(name) === previous.get(name) ? next : local).get(name);
     return value === undefined ? [] : [[name, value] as const];

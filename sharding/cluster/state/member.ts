@@ -99,6 +99,8 @@ export interface ClusterView {
   readonly dataTerm: number;
   /** Each shard, in order. None on a router, which does not know. */
   readonly shards: readonly ShardLeadership[];
+  /** Absent while the cluster has one shard. */
+  readonly leaderLayout?: LeaderLayoutView;
   /** Set while a membership changes. */
   readonly isChanging: boolean;
   readonly settings: ClusterSettings;
@@ -107,6 +109,35 @@ export interface ClusterView {
   /** Replicas of each shard; undefined while all nodes with data hold all shards. */
   readonly replicaCount?: number;
   readonly members: readonly MemberView[];
+}
+
+/** Values of the setting `leaderLayout`. Stored: never change. */
+export const leaderLayouts = ["auto", "together", "spread"] as const;
+
+/** Why the leaders have their layout. */
+export const layoutCauses = [
+  "default",
+  "load",
+  "clients",
+  "operator",
+  "setting",
+  "placement",
+  "upgrade",
+] as const;
+
+/** The last automatic choice of a layout (`layout_planner.ts`). Only `load` spreads the leaders. */
+export interface LeaderChoice {
+  readonly cause: "default" | "load" | "clients" | "operator";
+  /** The name of the saturated node, or of the one that is to lead. */
+  readonly node?: string;
+}
+
+/** Whether one node is to lead all shards, and why. */
+export interface LeaderLayoutView {
+  readonly layout: "together" | "spread";
+  readonly cause: typeof layoutCauses[number];
+  /** The cause, as text. */
+  readonly reason: string;
 }
 
 /** The leader of one shard. */
@@ -193,6 +224,8 @@ export interface ClusterSettings {
   readonly splitSizeBytes?: number;
   /** Load from which a shard is split; 0 or absent for never. */
   readonly splitWritesPerSecond?: number;
+  /** Whether the leaders of the shards are on one node; absent for `auto`. */
+  readonly leaderLayout?: typeof leaderLayouts[number];
 }
 
 /** The settings of a new cluster. Part of the initial replicated state, so every version must agree on them. */

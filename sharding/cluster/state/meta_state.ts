@@ -26,6 +26,7 @@ import {
   type ClusterEvent,
   type ClusterSettings,
   clusterSettingsDefault,
+  type LeaderChoice,
   type Member,
   type MemberIntroduction,
 } from "./member.ts";
@@ -89,6 +90,8 @@ export interface MetaState {
   readonly replicaCount?: number;
   /** Absent while the cluster has the shards with which it was made. */
   readonly shards?: ShardsState;
+  /** Absent until the layout of the leaders has first changed without a setting. */
+  readonly leaderChoice?: LeaderChoice;
   /** Absent until the first forced recovery of a cluster with several shards. */
   readonly reconciliation?: Reconciliation;
   /** See `recovered_version.ts`. Absent unless the last forced recovery has given one. */
@@ -157,6 +160,8 @@ export type MetaCommand =
   }
   | { readonly kind: "drain"; readonly nodeId: NodeId } & Pick<Member, "isDraining" | "isEmptying">
   | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
+  /** Known since version 16. */
+  | { readonly kind: "leaders"; readonly choice: LeaderChoice; readonly reason: string }
   | { readonly kind: "event"; readonly event: EventText }
   /** Lets the leader give versions up to `end`. */
   | { readonly kind: "window"; readonly end: number }
@@ -390,7 +395,16 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     case "set": {
       const settings = { ...state.settings, ...command.settings };
       const reason = JSON.stringify(command.settings);
-      return done(withEvent({ ...state, settings }, text("settings", "", reason), atMicros));
+      // Setting a layout releases the leaders that an operator has placed.
+      const isReleased = "leaderLayout" in command.settings &&
+        state.leaderChoice?.cause === "operator";
+      const released = isReleased && { leaderChoice: { cause: "default" } as const };
+      const changed = { ...state, settings, ...released };
+      return done(withEvent(changed, text("settings", "", reason), atMicros));
+    }
+    case "leaders": {
+      const { choice: leaderChoice, reason } = command;
+      return done(withEvent({ ...state, leaderChoice }, text("settings", "", reason), atMicros));
     }
     case "recover":
       return recover(state, command, atMicros);

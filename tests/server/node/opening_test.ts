@@ -151,9 +151,10 @@ Deno.test("A node with several shards opens again after a crash at any point of 
   }
 });
 
-Deno.test("Each node of a cluster leads as many shards, also one that comes late", async () => {
+Deno.test("With spread leaders, each node leads as many shards, also one that comes late", async () => {
   const world = simWorld();
   const members = await openMembers(world, ["a", "b", "c"], 6);
+  await members[0].run({ kind: "set", settings: { leaderLayout: "spread" } });
   const leaders = async ({ node, soon }: SimMember) =>
     (await world.scheduler.until(node.cluster.view(soon))).shards.map(({ leader }) => leader);
   await world.scheduler.run(20_000);
@@ -187,6 +188,7 @@ Deno.test("A rolling restart, a lost disk and an operator's orders cost several 
     return (await scheduler.until(node.cluster.view(soon))).shards.map(({ leader }) => leader);
   };
   await check("new");
+  await members[0].run({ kind: "set", settings: { leaderLayout: "spread" } });
   for (const [place, { name, node }] of members.entries()) {
     await scheduler.until(node.close());
     const image = members[place].kill();

@@ -17,6 +17,7 @@ export async function staleSurvivor(
   { place, missed }: { readonly place: number; readonly missed: readonly Command[] },
 ) {
   const { scheduler, hub } = cluster.world;
+  await cluster.member().run({ kind: "set", settings: { leaderLayout: "spread" } });
   for (const name of "ba") await cluster.member().run({ kind: "drain", name });
   const leads = (name: string) =>
     cluster.member(name).node.shardProgress().some(({ isLeader }) => isLeader);

@@ -110,11 +110,17 @@ Deno.test("Balancer evens the nodes out each minute, unless a shard moves", asyn
 });
 
 Deno.test("Balancer gives a shard of the busiest leader to another, before it splits", async () => {
-  const cluster = await plainCluster({ splitWritesPerSecond: 500 }, 3);
+  const cluster = await plainCluster({ splitWritesPerSecond: 500, leaderLayout: "spread" }, 3);
   await (await balancerOf(cluster, viewsOf(["n1", 900], ["n1", 800], ["n2", 100])))(60_000);
   const { current = [], job } = cluster.machine.state.shards ?? {};
   deepEqual([current.map(({ leaderId }) => leaderId), job], [[3, undefined, undefined], undefined]);
   equal(lastReason(cluster), "n3 takes over as leader of shard 1: n1 has too much write load");
+});
+
+Deno.test("Balancer gives no shard to another node while the leaders are together", async () => {
+  const cluster = await plainCluster({}, 3);
+  await (await balancerOf(cluster, viewsOf(["n1", 900], ["n1", 800], ["n1", 100])))(60_000);
+  deepEqual(cluster.takeProposed(), []);
 });
 
 Deno.test("planLeaderMoves() moves nothing for few writes, a small gain, or to who cannot lead", () => {

@@ -53,6 +53,7 @@ async function converge(workload: Workload): Promise<void> {
     isArchiving: false,
     diskLatencyMs,
   });
+  ok((await cluster.member().run({ kind: "set", settings: { leaderLayout: "spread" } })).isDone);
   await cluster.run(4_000);
   if (workload.isPlaced) await settle(cluster, { kind: "rebalance", replicaCount: 2 });
   if (workload.kind === "indexed") await run(cluster, createUnique);

@@ -2,11 +2,18 @@ import { ok } from "node:assert/strict";
 import { fewOf } from "../../support/share.ts";
 import { DistantCluster, read, write } from "./distant_cluster.ts";
 
-// Two of three writes are forwarded. With six shards, two of three leaders also ask the oracle, and without a lease the
+// Two of three writes are forwarded. With six spread shards, two of three leaders also ask the oracle, and without a lease the
 // third asks a quorum. That makes 1.67, 2.33 and 2.67 round trips, plus the wait for a batch.
 const cases = [
-  { roundTripMs: 40, shardCount: 6, writeMax: 2.6, readMax: 0.9 },
-  { roundTripMs: 150, shardCount: 6, writeMax: 2.85, readMax: 1.1 },
+  { roundTripMs: 40, shardCount: 6, writeMax: 2, readMax: 0.9 },
+  { roundTripMs: 40, shardCount: 6, writeMax: 2.6, readMax: 0.9, leaderLayout: "spread" as const },
+  {
+    roundTripMs: 150,
+    shardCount: 6,
+    writeMax: 2.85,
+    readMax: 1.1,
+    leaderLayout: "spread" as const,
+  },
   { roundTripMs: 40, shardCount: 1, writeMax: 1.9, readMax: 0.9 },
   { roundTripMs: 150, shardCount: 1, writeMax: 1.9, readMax: 1.1 },
   // Without endorsements, a request to a leader that has no lease takes two round trips.
@@ -14,7 +21,9 @@ const cases = [
 ];
 
 for (const { roundTripMs, writeMax, readMax, ...layout } of fewOf(2, cases)) {
-  const about = `${layout.shardCount} shards, ${roundTripMs} ms apart`;
+  const about = `${layout.shardCount} shards, ${roundTripMs} ms apart, layout ${
+    layout.leaderLayout ?? "auto"
+  }`;
   const older = layout.protocolVersion === undefined ? "" : ", on an older protocol";
   Deno.test(`requests take few round trips with ${about}${older}`, async () => {
     using cluster = new DistantCluster(roundTripMs, layout);

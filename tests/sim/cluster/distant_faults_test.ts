@@ -64,7 +64,8 @@ const cases = [data(2), data(3), [...data(2), "witness" as const], data(4), data
 for (const { layout, seed } of fewOf(1, cases)) {
   const about = `${layout.roles.join(", ")}; ${layout.shardCount} shards`;
   Deno.test(`distant nodes keep real-time order across faults (${about})`, async () => {
-    using cluster = new PlainCluster(seed, layout);
+    // Only spread leaders send requests to the oracle.
+    using cluster = new PlainCluster(seed, { ...layout, leaderLayout: "spread" });
     const { members, network, scheduler } = cluster;
     const random = new SeededRandom(seed);
     const history = new History();

@@ -224,7 +224,11 @@ Deno.test({
   name: "a deposed oracle gives no versions to a follower that still endorses it",
   ignore: !isLongRun,
   async fn() {
-    using cluster = await ExpiringCluster.open({ roles: Array(5).fill("data"), shardCount: 3 });
+    using cluster = await ExpiringCluster.open({
+      roles: Array(5).fill("data"),
+      shardCount: 3,
+      leaderLayout: "spread",
+    });
     const { scheduler, members, nemesis, notes } = cluster;
     for (let count = 0; count < 2; count++) {
       await cluster.settle();

@@ -55,7 +55,8 @@ Deno.test(
       )
     );
     for (const { layout, fault, seed } of share.of(cases)) {
-      using cluster = new PlainCluster(seed, layout);
+      const leaderLayout = seed === 1 ? "auto" : "spread";
+      using cluster = new PlainCluster(seed, { ...layout, leaderLayout });
       const { scheduler, network } = cluster;
       await cluster.settle();
       const stage = stageOf(cluster, seed);

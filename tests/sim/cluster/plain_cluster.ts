@@ -7,6 +7,7 @@ import { deepEqual, ok } from "node:assert/strict";
 import type { MemberRole } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../scheduler.ts";
+import { type LeaderLayout, setLeaderLayout } from "./leader_layouts.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
 
@@ -14,8 +15,16 @@ import { SimNetwork } from "./sim_network.ts";
 export interface PlainLayout extends
   Pick<
     MemberWorld,
-    "shardCount" | "replicaCount" | "options" | "protocolVersion" | "tokensOf" | "isHeadless"
+    | "shardCount"
+    | "replicaCount"
+    | "options"
+    | "protocolVersion"
+    | "tokensOf"
+    | "isHeadless"
+    | "usageOf"
   > {
+  /** Set by `settle`. Without it the leaders gather. */
+  readonly leaderLayout?: LeaderLayout;
   /** Of the founders. */
   readonly roles: readonly MemberRole[];
   /** Of members that join them. */
@@ -30,6 +39,7 @@ export class PlainCluster {
   readonly network: SimNetwork;
   readonly members: SimMember[];
   readonly #random: SeededRandom;
+  readonly #leaderLayout: LeaderLayout | undefined;
   readonly #over = new AbortController();
   readonly #failures: unknown[] = [];
 
@@ -41,8 +51,10 @@ export class PlainCluster {
       roles = Array<MemberRole>(seed % 4 < 2 ? 3 : 5).fill("data"),
       joining = [],
       zones = [],
+      leaderLayout,
       ...fixed
     } = layout ?? {};
+    this.#leaderLayout = leaderLayout;
     const founders = roles.map((_, index) => ({
       name: `n${index + 1}`,
       address: `n${index + 1}:4513`,
@@ -75,9 +87,11 @@ export class PlainCluster {
     for (const member of this.members) member.start();
   }
 
-  /** Waits until the leaders are balanced. Returns the leader of the meta group and another node. */
+  /** Waits until the leaders are in place. Returns the leader of the meta group and another node. */
   async settle(): Promise<[SimMember, SimMember]> {
     await this.write(this.members[0], 30_000);
+    const layout = this.#leaderLayout;
+    if (layout) ok(await this.scheduler.until(setLeaderLayout(this, { layout, withinMs: 5_000 })));
     await this.scheduler.run(5_000);
     const leader = this.members.find(({ node }) => node?.cluster.isMetaLeader);
     ok(leader !== undefined);

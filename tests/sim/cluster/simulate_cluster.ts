@@ -59,6 +59,7 @@ import { strandOracle } from "./faults/stranded_oracle.ts";
 import { ForcedRecovery } from "./forced_recovery.ts";
 import { expectProgress, killMinority, lastingLinkFaults, noticedMs } from "./lasting_faults.ts";
 import { outlastLeaderlessShard } from "./leaderless_shard.ts";
+import { drawLeaderLayouts, runLayoutOperator } from "./leader_layouts.ts";
 import { judgeLogSizes } from "./log_bound.ts";
 import { withRarities } from "./rarities.ts";
 import { administer, isWhole } from "./faults/fault.ts";
@@ -204,6 +205,9 @@ async function simulateBusy(
   const mended = new AbortController();
   if (kind.isResharded) clients.push(runReshardingOperator(stage, mended.signal));
   if (kind.replicaCount !== undefined) clients.push(runMovingOperator(stage, mended.signal));
+  const layouts = drawLeaderLayouts(new SeededRandom(seed).fork("leader layouts"));
+  run.trace.note("run", `sets the leader layouts [${layouts}]`);
+  clients.push(runLayoutOperator(nemesis, { layouts, durationMs: kind.durationMs }));
   const endMs = scheduler.nowMs + kind.durationMs;
   if (kind.quietMsMax === Infinity) await scheduler.run(kind.durationMs);
   while (scheduler.nowMs < endMs) {

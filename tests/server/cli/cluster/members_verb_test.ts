@@ -150,6 +150,7 @@ const verbs: [string[], string, object][] = [
   [["drain", "n1", "--undo"], "undrain", { name: "n1" }],
   [["cluster-settings", "--auto-replace-after", "5m"], "settings", { autoReplaceAfter: "5m" }],
   [["cluster-settings", "--split-size", "2KiB"], "settings", { splitSizeBytes: 2_048 }],
+  [["cluster-settings", "--leader-layout", "spread"], "settings", { leaderLayout: "spread" }],
   [["cluster-settings", "--split-size", "0", "--split-writes", "0"], "settings", {
     splitSizeBytes: 0,
     splitWritesPerSecond: 0,
@@ -279,6 +280,7 @@ Deno.test("cluster-settings without a setting shows them", async () => {
       autoReplaceAfterMs: 300_000,
       splitSizeBytes: 2 ** 31,
       splitSizeIsDefault: false,
+      leaderLayout: "auto",
       splitWritesPerSecond: 0,
     });
   });

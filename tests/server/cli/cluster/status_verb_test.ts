@@ -71,6 +71,15 @@ Deno.test("status counts the leaders and the data of all threads of a node", asy
   });
 });
 
+Deno.test("status says which layout the leaders have, and why", async () => {
+  const leaders = { layout: "spread", cause: "upgrade", reason: "b runs an older version" };
+  const answer = { node: "a", statistics: {}, members: [], shardLeaders: [], leaders };
+  await withStub(() => Response.json(answer), async (run) => {
+    match((await run(["status"])).stdout, /\nleaders are spread: b runs an older version\n/);
+    deepEqual(JSON.parse((await run(["status", "-o", "json"])).stdout).leaders, leaders);
+  });
+});
+
 Deno.test("status takes the token from flag or environment", async () => {
   await withNode(async (run) => {
     match((await run(["status"])).stderr, /^ankylo: unauthorized: /);

@@ -21,6 +21,8 @@ async function kept(cluster: FakeCluster, ms: number): Promise<ClusterKeeper> {
   return keeper;
 }
 
+const spread = { kind: "set", settings: { leaderLayout: "spread" } } as const;
+
 /** A fourth node comes. */
 function join(cluster: FakeCluster, role: "data" | "learner" = "data"): void {
   cluster.apply({ kind: "join", who: introduction("n4", { nonce: nonceOf(4), role }) });
@@ -414,6 +416,7 @@ Deno.test("ClusterKeeper moves each shard to its place among the voters with dat
   const members = [1, 2, 3].map((nodeId) => member(nodeId));
   const all = [...members, member(4, { role: "witness" }), member(5)];
   const cluster = await FakeCluster.open(all, { shardCount: 6 });
+  cluster.apply(spread);
   for (const group of cluster.shards) group.membership = { ...group.membership, witnesses: [4] };
   const keeper = await kept(cluster, 300);
   deepEqual(moves(cluster), ["1: transfer to 2"]);
@@ -441,6 +444,7 @@ const unfit: readonly [string, (cluster: FakeCluster) => void][] = [
 for (const [why, change] of unfit) {
   Deno.test(`ClusterKeeper leaves a shard where it is while the node of its place ${why}`, async () => {
     const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
+    cluster.apply(spread);
     change(cluster);
     const keeper = await kept(cluster, 10_000);
     deepEqual(moves(cluster), []);
@@ -448,8 +452,41 @@ for (const [why, change] of unfit) {
   });
 }
 
+Deno.test("ClusterKeeper gathers the shards on the oracle's node, once that has settled", async () => {
+  const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
+  const keeper = await kept(cluster, 5_000);
+  cluster.meta.ledBy(3);
+  await cluster.pass(900);
+  deepEqual(moves(cluster), []);
+  await cluster.pass(5_000);
+  deepEqual(moves(cluster), ["0: transfer to 3", "1: transfer to 3"]);
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper spreads leaders beside an older member, and moves none beside an unknown one", async () => {
+  for (const [isConnected, expected] of [[true, ["1: transfer to 2"]], [false, []]] as const) {
+    const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
+    cluster.meta.ledBy(2);
+    cluster.channel.protocols.set(3, 15);
+    if (!isConnected) cluster.channel.connected.delete(3);
+    const keeper = await kept(cluster, 10_000);
+    deepEqual(moves(cluster), expected);
+    await keeper.stop();
+  }
+});
+
+Deno.test("ClusterKeeper moves the oracle off a witness, beside which no shard can be led", async () => {
+  const members = [member(1, { role: "witness" }), member(2), member(3)];
+  const cluster = await FakeCluster.open(members, { shardCount: 2 });
+  for (const group of cluster.shards) group.ledBy(2);
+  const keeper = await kept(cluster, 1_000);
+  deepEqual(cluster.meta.told, ["transfer to 2"]);
+  await keeper.stop();
+});
+
 Deno.test("ClusterKeeper leaves all shards for a minute where an operator has put them", async () => {
   const cluster = await FakeCluster.open(undefined, { shardCount: 2 });
+  cluster.apply(spread);
   const event = { kind: "transfer", node: "n1", groupId: 0, term: 0, reason: "" } as const;
   cluster.apply({ kind: "event", event });
   const keeper = await kept(cluster, 59_000);

@@ -96,6 +96,7 @@ const orders: [string, object, object][] = [
     kind: "set",
     settings: { autoReplaceAfterMs: 300_000 },
   }],
+  ["settings", { leaderLayout: "spread" }, { kind: "set", settings: { leaderLayout: "spread" } }],
   ["settings", { splitSizeBytes: 0, splitWritesPerSecond: 9 }, {
     kind: "set",
     settings: { splitSizeBytes: 0, splitWritesPerSecond: 9 },
@@ -244,7 +245,12 @@ Deno.test("GET /v1/cluster shows the number of replicas, and when shards are spl
     const { replicas, settings } = await (await h.send("GET", "/v1/cluster")).json();
     return [replicas, settings];
   };
-  const never = { autoReplaceAfterMs: 0, splitSizeBytes: 0, splitWritesPerSecond: 0 };
+  const never = {
+    autoReplaceAfterMs: 0,
+    splitSizeBytes: 0,
+    splitWritesPerSecond: 0,
+    leaderLayout: "auto" as const,
+  };
   deepEqual(await read(), [null, { ...never, splitSizeIsDefault: false }]);
   const settings = { ...never, splitSizeBytes: 5, splitWritesPerSecond: 7 };
   const view = { ...await h.cluster.view(), replicaCount: 3, settings, isSplitSizeDefault: true };

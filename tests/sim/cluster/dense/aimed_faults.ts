@@ -8,6 +8,7 @@ import { metaGroupId } from "../../../../sharding/cluster/directory/data_folder.
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { drawJob } from "../resharding_operator.ts";
+import { setLeaderLayout } from "../leader_layouts.ts";
 import type { SimMember } from "../sim_member.ts";
 import { machineFaults } from "./machine_faults.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
@@ -140,6 +141,7 @@ export const aimedFaults = {
 /** Has the nodes lead the shards in turn. The keepers would take seconds, and no step would cross the network. */
 export async function spreadLeaders(stage: DenseStage): Promise<void> {
   const { members } = stage;
+  await setLeaderLayout(stage, { layout: "spread", withinMs: 5_000 });
   const groupIds = members.flatMap(shardsLedBy).sort();
   await Promise.all(
     groupIds.map((groupId, at) => handOver(stage, { groupId, to: members[at % members.length] })),

@@ -19,6 +19,7 @@ import { compareReplicas, noClusterCounts } from "../cluster_judge.ts";
 import { mendCluster } from "../cluster_nemesis.ts";
 import { ClusterObserver } from "../cluster_observer.ts";
 import { sleepExactly } from "../faults/fault.ts";
+import { drawLeaderLayouts, setLeaderLayout } from "../leader_layouts.ts";
 import { withRarities } from "../rarities.ts";
 import { isResharded } from "../resharding_operator.ts";
 import { idleKind } from "../run_kind.ts";
@@ -87,6 +88,11 @@ export async function simulateIdle(
     }
   };
   await step("The start", fill(cluster));
+  const layout = drawLeaderLayouts(new SeededRandom(seed).fork("leader layouts")).at(0);
+  if (layout !== undefined) {
+    trace.note("run", `sets the leader layout ${layout}`);
+    await step("The layout", setLeaderLayout({ scheduler, members }, { layout, withinMs: 5_000 }));
+  }
   const faults: FaultTable = new Map();
   let sleepingFaultCount = 0;
   for (const [place, name] of drawFaults(cluster.random).entries()) {

@@ -21,7 +21,13 @@ export interface LeaseReport {
 /** Runs one seed. */
 export async function simulateLeases(seed: number, faultCount: number): Promise<LeaseReport> {
   const roles = ["data", "data", "data"] as const;
-  using cluster = new PlainCluster(seed, { roles, shardCount: 1 + seed % 3, isHeadless: true });
+  const leaderLayout = seed % 2 === 0 ? "spread" : undefined;
+  using cluster = new PlainCluster(seed, {
+    roles,
+    shardCount: 1 + seed % 3,
+    isHeadless: true,
+    leaderLayout,
+  });
   const { scheduler, members } = cluster;
   await cluster.settle();
   const stage = plainStage(cluster, seed);

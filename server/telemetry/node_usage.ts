@@ -1,0 +1,32 @@
+/**
+ * Reads the CPU counters by which a cluster decides whether to spread its leaders.
+ *
+ * @module
+ */
+import { cpus } from "node:os";
+import type { NodeUsage } from "../node/mod.ts";
+import type { ThreadMeter } from "./thread_meter.ts";
+
+/** Returns the counters of the meter's thread, its process and its machine. */
+export function readNodeUsage(meter: ThreadMeter): NodeUsage {
+  const { thread, process } = meter.cpuTimes();
+  return {
+    threadSeconds: thread,
+    processSeconds: process,
+    coreCount: navigator.hardwareConcurrency,
+    idleSeconds: machineIdleSeconds(),
+    requestCount: meter.requestCount,
+  };
+}
+
+function machineIdleSeconds(): number | undefined {
+  if (Deno.permissions.querySync({ name: "sys", kind: "cpus" }).state !== "granted") return;
+  try {
+    const idleMs = cpus().reduce((sum, { times }) => sum + times.idle, 0);
+    // Some sandboxes report zeros.
+    return idleMs > 0 ? idleMs / 1_000 : undefined;
+  } catch {
+    // The runtime reads a file for it, which fails without a free descriptor.
+    return undefined;
+  }
+}

@@ -1,0 +1,83 @@
+/**
+ * Tells whether the shards are led together, from the timestamp oracle's node, or spread over the nodes.
+ *
+ * Leaders on one node share their frames and syncs, and draw versions without a round trip. Spread leaders can use the
+ * threads of several nodes. `layout_planner.ts` chooses between the two, unless a cluster setting does.
+ *
+ * Every node derives the layout from the replicated state and the versions of the members. Two nodes that disagreed
+ * would pass leaderships back and forth.
+ *
+ * @module
+ */
+import { knownOlderMember, whyUnconfirmed } from "../cluster/features.ts";
+import { type ClusterParts, shardsOf } from "../cluster/parts.ts";
+import { isThread } from "../cluster/state/machines.ts";
+import type { ClusterEvent, LeaderChoice, LeaderLayoutView } from "../cluster/state/member.ts";
+import { isLeaderOrder, type MetaState } from "../cluster/state/meta_state.ts";
+import { dataMembers } from "../cluster/state/placement_state.ts";
+
+/** Time for which no leader moves to its place after an operator has moved all of them. */
+const orderedMicros = 60_000_000;
+
+/** Returns the layout in effect, and its cause; undefined while the cluster has one shard. */
+export function leaderLayoutOf(parts: ClusterParts): LeaderLayoutView | undefined {
+  if (shardsOf(parts).current.length === 1) return undefined;
+  const { state } = parts.machine;
+  const { leaderLayout = "auto" } = state.settings;
+  const bySetting = { cause: "setting", reason: "the cluster setting requires it" } as const;
+  if (leaderLayout === "spread") return { layout: "spread", ...bySetting };
+  if (!isFullyReplicated(state)) {
+    return { layout: "spread", cause: "placement", reason: partlyReplicated };
+  }
+  // Older releases always spread the leaders.
+  const older = knownOlderMember(parts, "leaderLayout");
+  if (older !== undefined) {
+    return { layout: "spread", cause: "upgrade", reason: `${older} runs an older version` };
+  }
+  if (leaderLayout === "together") return { layout: "together", ...bySetting };
+  return viewOfChoice(state.leaderChoice ?? { cause: "default" });
+}
+
+/** Describes a choice of the planner. */
+export function viewOfChoice({ cause, node }: LeaderChoice): LeaderLayoutView {
+  const reason = {
+    default: "spreading them would not help at this load",
+    load: `the thread of ${node} was saturated while another node had idle CPU`,
+    clients: `clients are nearest to ${node}`,
+    operator: `an operator moved them to ${node}`,
+  }[cause];
+  return { layout: cause === "load" ? "spread" : "together", cause, reason };
+}
+
+/**
+ * Tells whether a node may hand shards to the oracle's node. An unreachable member may be older and connected to that
+ * node, which would then hand them back.
+ */
+export function mayGather(parts: ClusterParts): boolean {
+  return whyUnconfirmed(parts, "leaderLayout") === undefined;
+}
+
+/** Why the leaders cannot be together if {@linkcode isFullyReplicated} is false. */
+export const partlyReplicated = "the shards are placed on different nodes or data threads";
+
+/** Tells whether every data node is to hold every shard, in a single thread. */
+export function isFullyReplicated({ members, shards }: MetaState): boolean {
+  if (members.some(isThread)) return false;
+  if (shards?.replicaCount === undefined) return true;
+  const holders = dataMembers(members);
+  return holders.length <= shards.replicaCount &&
+    shards.current.every(({ placement }) =>
+      holders.every(({ nodeId }) => placement?.nodes.includes(nodeId) ?? true)
+    );
+}
+
+/** Returns the event of an operator who has just moved all leaders, unless a layout was set afterwards. */
+export function recentOrder({ events }: MetaState, nowMicros: number): ClusterEvent | undefined {
+  const order = events.findLast((event) => isLeaderOrder(event) || setsLayout(event));
+  if (order === undefined || setsLayout(order)) return undefined;
+  return Math.abs(nowMicros - order.atMicros) < orderedMicros ? order : undefined;
+}
+
+function setsLayout({ kind, reason }: ClusterEvent): boolean {
+  return kind === "settings" && reason.includes('"leaderLayout"');
+}

@@ -1,0 +1,100 @@
+/**
+ * The CPU load and request rates of nodes, from which `layout_planner.ts` places the leaders.
+ *
+ * @module
+ */
+import type { NodeUsage } from "../cluster/parts.ts";
+import type { Member } from "../cluster/state/member.ts";
+
+/** A node's counters at a time of its own monotonic clock. */
+export interface UsageReport extends NodeUsage {
+  readonly atMs: number;
+}
+
+/** The averages of a node between two reports. */
+export interface NodeLoad {
+  readonly member: Pick<Member, "nodeId" | "name" | "peerAddress">;
+  /** The part of the time in which its thread ran. */
+  readonly busyRatio: number;
+  /** Cores that its process used. */
+  readonly busyCores: number;
+  readonly coreCount: number;
+  /** Idle cores of its machine; undefined if the node may not read them. */
+  readonly idleCores: number | undefined;
+  readonly requestsPerSecond: number;
+  /** The shortest round trip from the oracle's node so far. */
+  readonly roundTripMs: number;
+}
+
+/** A thread is saturated from this ratio. `ankylo status` reports it from the same. */
+const saturatedRatio = 0.8;
+/** A node can take over work if its thread is this much less busy. */
+const reliefRatioMin = 0.15;
+/** A machine has idle CPU if this part of its cores is idle, or this many. */
+const idlePartMin = 0.3;
+const idleCoresMin = 0.75;
+/** Leaders gather only below this sum of all threads, which bounds the load of the thread that gets them. */
+const gatheredRatioMax = 0.7;
+/** Round trip from which a node counts as distant. */
+const distantMs = 5;
+/** Request rate that health checks and monitoring do not reach. */
+const requestsPerSecondMin = 10;
+/** The leaders move to a node that receives this many times the requests of their own. */
+const nearerFactor = 2;
+
+/** Returns the averages between two reports; undefined if the node has restarted in between. */
+export function loadBetween(
+  [before, after]: readonly [UsageReport, UsageReport],
+  known: Pick<NodeLoad, "member" | "roundTripMs">,
+): NodeLoad | undefined {
+  const seconds = (after.atMs - before.atMs) / 1_000;
+  if (seconds <= 0 || after.processSeconds < before.processSeconds) return undefined;
+  const rate = (from: number, to: number): number => Math.max(0, to - from) / seconds;
+  return {
+    ...known,
+    busyRatio: rate(before.threadSeconds, after.threadSeconds),
+    busyCores: rate(before.processSeconds, after.processSeconds),
+    coreCount: after.coreCount,
+    idleCores: before.idleSeconds === undefined || after.idleSeconds === undefined
+      ? undefined
+      : rate(before.idleSeconds, after.idleSeconds),
+    requestsPerSecond: rate(before.requestCount, after.requestCount),
+  };
+}
+
+/** Tells whether the oracle's thread is saturated, and another node has the CPU to take over some of its work. */
+export function wouldSpreadingHelp(oracle: NodeLoad, others: readonly NodeLoad[]): boolean {
+  return oracle.busyRatio >= saturatedRatio &&
+    others.some((other) =>
+      other.busyRatio <= oracle.busyRatio - reliefRatioMin && hasIdleCpu(other, [oracle, ...others])
+    );
+}
+
+/** Tells whether one thread could do the work of all these nodes without being saturated. */
+export function fitsOneThread(loads: readonly NodeLoad[]): boolean {
+  return loads.reduce((sum, { busyRatio }) => sum + busyRatio, 0) <= gatheredRatioMax;
+}
+
+/** Returns a distant node that receives far more requests than the oracle's node. */
+export function nearerToClients(
+  oracle: NodeLoad,
+  others: readonly NodeLoad[],
+): NodeLoad | undefined {
+  const rateMin = Math.max(requestsPerSecondMin, nearerFactor * oracle.requestsPerSecond);
+  return others
+    .filter((other) => other.roundTripMs >= distantMs && other.requestsPerSecond >= rateMin)
+    .sort((left, right) => right.requestsPerSecond - left.requestsPerSecond).at(0);
+}
+
+/** The processes of the members count as well: `idleCores` may be unknown, and ignores a container's CPU quota. */
+function hasIdleCpu(node: NodeLoad, all: readonly NodeLoad[]): boolean {
+  const usedCores = all.filter((other) => hostOf(other) === hostOf(node))
+    .reduce((sum, { busyCores }) => sum + busyCores, 0);
+  const idleCores = Math.min(node.idleCores ?? Infinity, node.coreCount - usedCores);
+  return idleCores >= Math.min(idleCoresMin, idlePartMin * node.coreCount);
+}
+
+function hostOf({ member: { peerAddress } }: NodeLoad): string {
+  const host = peerAddress.replace(/:\d+$/, "");
+  return /^(127\.[\d.]+|\[::1\])$/.test(host) ? "localhost" : host;
+}
