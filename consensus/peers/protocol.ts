@@ -128,6 +128,8 @@ export const protocolSince = {
   upserts: 16,
   /** Paths select array positions, and unique indexes pair an element's fields (`sharding/shard/documents/positions.ts`). */
   arrayPaths: 16,
+  /** Leaders gather on the oracle's node until spreading helps (`sharding/placement/leader_layout.ts`). */
+  leaderLayout: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -56,6 +56,8 @@ export {
   type ClusterAdmin,
   type ClusterEvent,
   type ClusterView,
+  layoutCauses,
+  leaderLayouts,
   memberNamePattern,
   type MemberRole,
   memberRoles,
@@ -67,6 +69,7 @@ export {
   type Standings,
 } from "../../sharding/cluster/state/member.ts";
 export type { NonVoters, PreviewedCommand } from "../../sharding/cluster/state/member.ts";
+export type { NodeUsage } from "../../sharding/cluster/parts.ts";
 export * from "../../sharding/placement/failure_points.ts";
 export type { PromotionOptions, PromotionPlan } from "../backup/standby_commands.ts";
 export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";

@@ -25,6 +25,7 @@ export const clusterExamples: Examples = {
         splitSizeBytes: 0,
         splitSizeIsDefault: true,
         splitWritesPerSecond: 0,
+        leaderLayout: "auto",
       },
       replicas: null,
       members: [{

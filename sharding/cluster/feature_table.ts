@@ -220,6 +220,13 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded(null),
     message: untilSupported("use the control of a standby"),
   },
+  leaderLayout: {
+    policy: "all",
+    uses: [{
+      isInUse: ({ machine }) => machine.state.leaderChoice !== undefined,
+      joinRefusal: "which cannot read the layout of this cluster's leaders",
+    }],
+  },
   manyShards: {
     policy: "all",
     uses: [{

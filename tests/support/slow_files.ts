@@ -150,6 +150,7 @@ export const slowTestFiles: readonly string[] = [
   "tests/sim/cluster/distant_faults_test.ts",
   "tests/sim/cluster/large_cluster_test.ts",
   "tests/sim/cluster/lasting_faults_test.ts",
+  "tests/sim/cluster/leader_layouts_test.ts",
   "tests/sim/cluster/leases/collapse_test.ts",
   "tests/sim/cluster/leases/expiry_test.ts",
   "tests/sim/cluster/leases/simulate_leases_test.ts",

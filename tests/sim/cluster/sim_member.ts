@@ -6,7 +6,12 @@
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
-import { type LinksConfig, type MemberRole, Node } from "../../../server/node/mod.ts";
+import {
+  type LinksConfig,
+  type MemberRole,
+  Node,
+  type NodeUsage,
+} from "../../../server/node/mod.ts";
 import type { NodeOptions } from "../../../server/node/options.ts";
 import { coverageMark, type Logger, type Random } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/merge/executor.ts";
@@ -48,6 +53,8 @@ export interface MemberWorld {
   readonly archive?: { target(): ArchiveTarget };
   /** Returns the tokens in the file of a member that starts. Left out, the API is open. */
   tokensOf?(name: string): readonly AccessToken[];
+  /** Returns the CPU and request counters of a member. Left out, load moves no leader. */
+  usageOf?(member: SimMember): NodeUsage;
   /** Gives a process its way to other clusters. */
   links?(member: SimMember, clock: MemberClock): LinksConfig;
   readonly founders: readonly { readonly name: string; readonly address: string }[];
@@ -321,6 +328,7 @@ export class SimMember {
       });
       this.world.onFatal(this, error, true);
     };
+    const { usageOf } = this.world;
     process.node = await Node.open({
       disk,
       clock,
@@ -333,6 +341,7 @@ export class SimMember {
       layout: { shardCount: this.world.shardCount },
       replicaCount: this.world.replicaCount,
       archives: this.world.archive === undefined ? [] : [this.world.archive.target()],
+      usage: usageOf && (() => usageOf(this)),
       links: this.world.links?.(this, clock),
       cluster: {
         transport,
