@@ -12,7 +12,7 @@ import { type Clock, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { bodyExpansions } from "../admission/request_memory.ts";
 import { RequestError } from "../wire/errors.ts";
-import { takeBufferedBody } from "../wire/fast_request.ts";
+import { readWholeBody, takeBufferedBody } from "../wire/fast_request.ts";
 import type { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 
@@ -102,7 +102,7 @@ export class BodyReader {
     if (buffered !== undefined) return receivedWithin(owner, buffered, limits);
     return this.#inTime(
       owner,
-      owner.request.bytes(),
+      readWholeBody(owner.request),
       (bytes) => receivedWithin(owner, bytes, limits),
     );
   }

@@ -1,5 +1,5 @@
 /**
- * The private state of Deno's `Request` and `Response`.
+ * The private state of Deno's `Request`, `Response` and body streams.
  *
  * The standard methods validate, copy and allocate promises on every call. Their state is not a public interface, so
  * it is used only in the version of Deno that the tests run on. Any other version takes the standard methods,
@@ -38,6 +38,11 @@ export interface InnerResponse {
 
 type Fields<Value> = Record<symbol, Value>;
 
+/** The runtime's operations on open resources. */
+interface Core {
+  readAll(resourceId: number): Promise<Uint8Array<ArrayBuffer>>;
+}
+
 const testedVersion = "2.9.6";
 const variable = "ANKYLO_DENO_INTERNALS";
 const isDisabled = Deno.permissions.querySync({ name: "env", variable }).state === "granted" &&
@@ -54,6 +59,24 @@ const listSymbol = symbolOf(new Headers(), "header list");
 const Body = (hasInternals && innerResponse(new Response(new Uint8Array(1))).body?.constructor) as {
   new (body: StaticBody): InnerBody;
 };
+
+const core = hasInternals
+  ? (Deno as unknown as Fields<{ core: Core }>)[(Deno as unknown as { internal: symbol }).internal]
+    .core
+  : undefined;
+/** Found on the first stream, because only streams of resources have it. */
+let backingSymbol: symbol | undefined;
+
+/** Reads the resource behind a stream to its end, past the stream. Returns undefined if it has none. */
+export function readResource(
+  stream: ReadableStream<Uint8Array>,
+): Promise<Uint8Array<ArrayBuffer>> | undefined {
+  backingSymbol ??= Object.getOwnPropertySymbols(stream)
+    .find(({ description }) => description === "[[resourceBacking]]");
+  const backing = backingSymbol &&
+    (stream as unknown as Fields<{ rid: number } | undefined>)[backingSymbol];
+  return backing ? core?.readAll(backing.rid) : undefined;
+}
 
 /** Returns the state of a request that came from `Deno.serve`; undefined for any other. */
 export function servedRequest(request: Request): InnerRequest | undefined {

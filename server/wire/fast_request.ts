@@ -5,7 +5,13 @@
  *
  * @module
  */
-import { hasInternals, type HeaderList, retainHeaders, servedRequest } from "./deno_internals.ts";
+import {
+  hasInternals,
+  type HeaderList,
+  readResource,
+  retainHeaders,
+  servedRequest,
+} from "./deno_internals.ts";
 
 /** The headers of one request. They must not change any more. */
 export class RequestHeaders {
@@ -47,6 +53,34 @@ export function takeBufferedBody(request: Request): Uint8Array<ArrayBuffer> | un
     if (source.consumed || typeof source.body === "string") return undefined;
     source.consumed = true;
     return source.body;
+  } catch {
+    // The request is closed, which the standard methods report.
+    return undefined;
+  }
+}
+
+/**
+ * As `request.bytes()`, for a body that is still arriving.
+ *
+ * The standard method leaves the body's stream in a finalization registry. Its 3 kB of objects then survive until a
+ * major garbage collection, and cause one every few seconds. Cancelling the stream removes it from the registry.
+ */
+export function readWholeBody(request: Request): Promise<Uint8Array<ArrayBuffer>> {
+  const stream = unreadStream(request);
+  const reading = stream && readResource(stream);
+  if (stream === undefined || reading === undefined) return request.bytes();
+  // The lock keeps the runtime and other readers away from the resource.
+  const reader = stream.getReader();
+  const release = (): void => void reader.cancel();
+  reading.then(release, release);
+  return reading;
+}
+
+function unreadStream(request: Request): ReadableStream<Uint8Array> | undefined {
+  try {
+    const source = hasInternals ? servedRequest(request)?.body?.streamOrStatic : undefined;
+    if (source === undefined || "consumed" in source) return undefined;
+    return source.locked || request.bodyUsed ? undefined : source;
   } catch {
     // The request is closed, which the standard methods report.
     return undefined;
