@@ -225,6 +225,9 @@ export async function openStores(
     await log.removeGroup(groupId);
     const directory = groupDirectory(dataDirectory, groupId);
     await removeFolder({ disk, clock, directory, layout: folderLayouts.group });
+    // The shard may return to this node. A crash must not then bring back its old tables, perhaps truncated.
+    const parent = directory.slice(0, directory.lastIndexOf("/"));
+    if (disk.exists(parent)) await disk.syncDirectory(parent);
   };
   const closeTree = ({ engine }: ShardTree) => {
     for (const one of open) if (one.engine === engine) open.delete(one);

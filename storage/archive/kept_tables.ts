@@ -39,7 +39,7 @@ import { FolderStore } from "./folder_store.ts";
 import { type ArchivedTable, type Backup, decodeManifest, encodeManifest } from "./manifest.ts";
 import { ArchiveError } from "./object_store.ts";
 import { parsePieceName, type Piece, pieceName } from "./piece.ts";
-import { folderLayouts, ownFiles, removeFolder } from "../model/own_files.ts";
+import { folderLayouts, ownFiles, removeFolder, removeGradually } from "../model/own_files.ts";
 
 /** The place of kept tables: a folder of their own on the disk of the trees. */
 export interface KeptPlace {
@@ -127,7 +127,8 @@ export class KeptTables {
     );
     const there = new Set([...parts, ...checksums.keys()]);
     if (piece !== undefined && backup?.tables.every(({ name }) => there.has(name))) {
-      return new KeptTables(place, { piece, backup }, checksums);
+      const kept = new KeptTables(place, { piece, backup }, checksums);
+      if (kept.left.every((table) => kept.#hasFullSize(table))) return kept;
     }
     await removeKept(place);
     return undefined;
@@ -194,7 +195,7 @@ export class KeptTables {
       const note = `${path}.${checksum.toString(16).padStart(8, "0")}`;
       attempt(() => disk.open(note, "create").close());
       await syncNames(disk, this.#folder.slice(0, -1));
-      attempt(() => disk.remove(path));
+      await removeGradually(disk, path);
     }
     this.#checksums.set(name, checksum);
     this.#paths.delete(name);
@@ -228,6 +229,18 @@ export class KeptTables {
     this.close();
     this.#paths.clear();
     await removeKept(this.#place);
+  }
+
+  /** A crash during a gradual removal may bring a table back truncated. */
+  #hasFullSize({ name, meta }: ArchivedTable): boolean {
+    return attempt(() => {
+      const file = this.#place.disk.open(this.#folder + name, "read");
+      try {
+        return file.sizeBytes() === meta.sizeBytes;
+      } finally {
+        file.close();
+      }
+    });
   }
 
   /** Writes what a restart must know. */

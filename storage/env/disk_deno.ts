@@ -141,7 +141,10 @@ export class DenoDisk implements Disk {
     const descriptor = isGradual && !filePool.hasRemovedReaders ? openIfLarge(path) : undefined;
     try {
       await fs.promises.unlink(path);
-      if (descriptor !== undefined && !filePool.hasRemovedReaders) await shrinkRemoved(descriptor);
+      // `openIfLarge` has seen exactly one link.
+      if (descriptor !== undefined && !filePool.hasRemovedReaders) {
+        await shrinkRemoved(descriptor, 1);
+      }
     } catch (error) {
       throw toDiskError(`remove ${path}`, error);
     } finally {
@@ -235,6 +238,8 @@ class DenoDiskFile implements DiskFile {
   readonly path: string;
   readonly #file: PooledFile;
   readonly #onClose: () => void;
+  /** The link count of a writable file when it was opened; 0 if unknown. */
+  readonly #namedLinkCount: number;
   /** A second handle for writes off the thread, while none uses it. */
   #idleWriter: Deno.FsFile | undefined;
   #mayOpenWriter: boolean;
@@ -243,6 +248,7 @@ class DenoDiskFile implements DiskFile {
 
   constructor(path: string, file: PooledFile, onClose: () => void) {
     this.#mayOpenWriter = file.isWritable === true;
+    this.#namedLinkCount = file.isWritable === true ? linkCountOf(file) : 0;
     this.path = path;
     this.#file = file;
     this.#onClose = onClose;
@@ -352,7 +358,7 @@ class DenoDiskFile implements DiskFile {
     this.#checkOpen();
     invariant(this.#pendingCount === 0, `Nothing is in flight when ${this.path} is closed`);
     const { descriptor } = this.#file;
-    if (descriptor !== undefined) await shrinkRemoved(descriptor);
+    if (descriptor !== undefined) await shrinkRemoved(descriptor, this.#namedLinkCount);
     this.close();
   }
 
@@ -385,6 +391,15 @@ class DenoDiskFile implements DiskFile {
 
   #checkOpen(): void {
     invariant(!this.#isClosed, () => `${this.path} is open`);
+  }
+}
+
+/** Returns the link count of an open file; 0 if it is unknown. */
+function linkCountOf({ descriptor }: PooledFile): number {
+  try {
+    return descriptor === undefined ? 0 : fs.fstatSync(descriptor).nlink;
+  } catch {
+    return 0;
   }
 }
 

@@ -17,8 +17,11 @@ const doublingMs = 40;
 /**
  * Truncates an open file to nothing, unless it still has a name, such as a hard link in a backup.
  * Never rejects: closing the descriptor frees whatever is left.
+ *
+ * @param namedLinkCount The link count while the file had a name. Some file systems always report 0.
  */
-export async function shrinkRemoved(descriptor: number): Promise<void> {
+export async function shrinkRemoved(descriptor: number, namedLinkCount: number): Promise<void> {
+  if (namedLinkCount === 0) return;
   try {
     const { nlink, size } = fs.fstatSync(descriptor);
     if (nlink !== 0 || size <= shrinkStepBytes) return;

@@ -105,13 +105,17 @@ export async function removeFolder(folder: OwnFolder & { readonly clock: Clock }
   for (const found of attempt(() => [...walk(folder)])) {
     if (found.isDirectory || folder.disk.removeAsync === undefined) {
       attempt(() => remove(folder.disk, found));
-    } else {
-      await folder.disk.removeAsync(found.path, { isGradual: true }).catch((error) => {
-        throw asStorageError(error);
-      });
-    }
+    } else await removeGradually(folder.disk, found.path);
     if (!found.isDirectory) await folder.clock.yield();
   }
+}
+
+/** Removes a file off the thread where the disk can. A crash may bring it back truncated. @throws {StorageError} */
+export async function removeGradually(disk: Disk, path: string): Promise<void> {
+  if (disk.removeAsync === undefined) return attempt(() => disk.remove(path));
+  await disk.removeAsync(path, { isGradual: true }).catch((error) => {
+    throw asStorageError(error);
+  });
 }
 
 /** Lists a folder. Returns `undefined` if it is missing, unreadable or not a folder. @throws {DiskError} `io` */

@@ -169,3 +169,29 @@ Deno.test("KeptTables encrypts its note, and begins anew after a change of keys"
   equal(disk.exists(place.directory), false);
   await engine.close();
 });
+
+Deno.test("KeptTables.find() begins anew where a table is truncated, unless the store has it", async () => {
+  const { disk, engine, place } = await opened();
+  const kept = await KeptTables.keep(place, facts, [engine.snapshot()]);
+  await engine.close();
+  const [first, second] = kept.left;
+  const pathOf = (name: string): string => `${place.directory}/${pieceName(piece)}${name}`;
+  await kept.stored(first, 1);
+  disk.open(pathOf(first.name), "create").close();
+  deepEqual((await KeptTables.find(place))?.left, kept.left);
+  disk.open(pathOf(second.name), "create").close();
+  equal(await KeptTables.find(place), undefined);
+  deepEqual([disk.exists(place.directory), disk.openFileCount], [false, 0]);
+});
+
+Deno.test("KeptTables.stored() removes the table off the thread", async () => {
+  const { disk, engine, place } = await opened();
+  const kept = await KeptTables.keep(place, facts, [engine.snapshot()]);
+  await engine.close();
+  const removed: string[] = [];
+  const removeAsync = (path: string): Promise<void> => Promise.resolve(void removed.push(path));
+  Object.assign(disk, { removeAsync });
+  const [first] = kept.left;
+  await kept.stored(first, 1);
+  deepEqual(removed, [`${place.directory}/${pieceName(piece)}${first.name}`]);
+});

@@ -1,4 +1,6 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
+import * as fs from "node:fs";
+import { shrinkRemoved } from "../../../storage/env/shrink_deno.ts";
 import { DenoDisk, DiskError, InvariantError } from "../../../storage/env/mod.ts";
 import { diskSuite } from "../../suites/disk_suite.ts";
 
@@ -108,4 +110,16 @@ Deno.test("DenoDisk truncates a removed file, unless a link or a reader needs it
       Deno.removeSync(root, { recursive: true });
     }
   }
+});
+
+Deno.test("shrinkRemoved() spares a file that reported no link while it had a name", async () => {
+  const path = Deno.makeTempFileSync();
+  const descriptor = fs.openSync(path, "r+");
+  fs.ftruncateSync(descriptor, 3_000_000);
+  Deno.removeSync(path);
+  await shrinkRemoved(descriptor, 0);
+  equal(fs.fstatSync(descriptor).size, 3_000_000);
+  await shrinkRemoved(descriptor, 1);
+  equal(fs.fstatSync(descriptor).size, 0);
+  fs.closeSync(descriptor);
 });
