@@ -28,6 +28,8 @@ export interface SimDiskOptions {
   readonly keys?: Disk["keys"];
   /** Called before each operation. May freeze the disk. */
   readonly onOperation?: (operation: DiskOperation) => void;
+  /** Offer `removeAsync`, as the real disk does. */
+  readonly hasAsyncRemoval?: boolean;
   /** Keep the changes, so that a second image can follow. */
   readonly keepChanges?: boolean;
   /** Keep one line per operation. */
@@ -52,6 +54,9 @@ export class SimDisk implements Disk {
    * file systems that allocate late.
    */
   isFullLate = false;
+  removeAsync?: Disk["removeAsync"];
+  /** The numbers of the files that a gradual removal has truncated. */
+  readonly truncatedFiles: Set<number> = new Set();
   readonly #options: SimDiskOptions;
   readonly #locks = new Set<string>();
   #operationCount = 0;
@@ -63,6 +68,9 @@ export class SimDisk implements Disk {
     this.image = image;
     this.#options = options;
     this.faults = options.faults ?? new FaultPlan();
+    if (options.hasAsyncRemoval) {
+      this.removeAsync = (path, given) => this.#removeAsync(path, given?.isGradual === true);
+    }
   }
 
   /** Number of operations so far. */
@@ -160,6 +168,21 @@ export class SimDisk implements Disk {
     this.begin("remove", path);
     if (this.image.find(path)?.kind !== "file") throw notFound("remove", path);
     this.change({ kind: "remove", path });
+  }
+
+  /** Unlinks, then truncates in two steps. Neither is synced, so a crash may keep the truncation alone. */
+  async #removeAsync(path: string, isGradual: boolean): Promise<void> {
+    const { operation } = this.begin("remove", path);
+    await this.pass(operation);
+    const node = this.image.find(path);
+    if (node?.kind !== "file") throw notFound("remove", path);
+    this.change({ kind: "remove", path });
+    if (!isGradual || this.linkCountOf(node.number) > 0) return;
+    for (const sizeBytes of [node.current.sizeBytes >>> 1, 0]) {
+      await this.pass(operation);
+      this.truncatedFiles.add(node.number);
+      this.change({ kind: "resize", file: node.number, sizeBytes });
+    }
   }
 
   removeDirectory(directory: string): void {

@@ -26,6 +26,7 @@ export interface SimDiskHost {
   pass(operation: DiskOperation): Promise<void>;
   /** Returns how many of the bytes still fit. */
   roomFor(growthBytes: number): number;
+  readonly truncatedFiles: ReadonlySet<number>;
   readonly isFullLate: boolean;
   readonly capacityBytes: number;
   usedBytes(): number;
@@ -78,6 +79,8 @@ export class SimDiskFile implements DiskFile {
     position: number,
     { operation, rule }: { operation: DiskOperation; rule: FaultRule | undefined },
   ): number {
+    const isTruncated = this.#disk.truncatedFiles.has(this.#node.number);
+    invariant(!isTruncated, () => `Nothing reads ${this.path} after its gradual removal`);
     if (rule !== undefined && rule.effect !== "flip") throw failure(operation, rule);
     const content = this.#node.current.view();
     const count = Math.max(0, Math.min(target.length, content.length - position));

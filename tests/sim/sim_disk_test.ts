@@ -324,3 +324,23 @@ Deno.test("a forked image forgets at a crash what its original would", async () 
   deepEqual(crash(fork, "dropped", "dropped"), { "/d/b": "new" });
   deepEqual(crash(disk, "dropped", "dropped"), { "/d/a": "old" });
 });
+
+Deno.test("SimDisk.removeAsync() truncates a file with its last link, and catches its readers", async () => {
+  const disk = new SimDisk(new DiskImage(), { hasAsyncRemoval: true });
+  disk.createDirectory("/d");
+  const file = disk.open("/d/a", "create");
+  file.writeSync(text("abcd"), 0);
+  await file.sync();
+  disk.link("/d/a", "/d/b");
+  await disk.syncDirectory("/");
+  await disk.syncDirectory("/d");
+  await disk.removeAsync?.("/d/a", { isGradual: true });
+  deepEqual(contents(disk.image), { "/d/b": "abcd" });
+  await disk.removeAsync?.("/d/b", { isGradual: true });
+  deepEqual(contents(disk.image), {});
+  throws(() => file.readSync(new Uint8Array(1), 0), InvariantError);
+  const outcomes = damages.map(({ bytes, names }) => crash(disk, bytes, names)["/d/b"]);
+  ok(
+    outcomes.includes("") && outcomes.includes("abcd") && outcomes.some((one) => one === undefined),
+  );
+});

@@ -219,6 +219,7 @@ export class SimMember {
     const disk = new SimDisk(this.#image, {
       clock,
       latencyMs: () => this.latencyMs * (0.5 + random.fraction()),
+      hasAsyncRemoval: true,
     });
     if (this.isOld) this.wasOldAtMs = scheduler.nowMs;
     // In the middle of a rolling restart some are older than others.
