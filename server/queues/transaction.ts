@@ -17,6 +17,7 @@ import {
   type CommandResult,
   hasNumber,
   type Mutation,
+  prefixRange,
   type RequestIdentity,
 } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
@@ -212,6 +213,10 @@ function colocatingShifts(
   }
   // A given ID selects its own shard. An older member would answer a retry without the shifts.
   if (jobs.some(({ prefix, jobId }) => jobId !== undefined || !hasIds(prefix))) return [];
+  // No serial moves an item of a queue that is confined to one shard.
+  if (jobs.every(({ prefix }) => store.shardMap.onlyShardOf(prefixRange(prefix)) !== undefined)) {
+    return [];
+  }
   // Shifts accumulate, so the serials keep the order of the jobs.
   let shift = 0;
   return jobs.map(({ prefix, delayMicros }, at) => {

@@ -197,3 +197,19 @@ Deno.test("acknowledgements that share a transaction give a retry the same resul
   }
   equal((await json(b, "GET /v1/kv?count_only")).count, 0);
 });
+
+Deno.test("a transaction searches no shard for the jobs of a queue that is confined to one", async () => {
+  const h = harness();
+  const shardMap = new ShardMap(4, { kind: "tag" });
+  Object.assign(h.server.context.cluster, { shardMap });
+  const shardOf = shardMap.shardOf.bind(shardMap);
+  const key = [..."abcdefgh"].find((one) => shardOf(one) !== shardOf("{q}/1"));
+  const tried = new Set<string>();
+  shardMap.shardOf = (candidate: string): number => {
+    if (candidate.startsWith("{q}/")) tried.add(candidate);
+    return shardOf(candidate);
+  };
+  const mutations = [{ op: "set", key, value: 1 }, enqueue(1, { queue: "{q}" })];
+  equal((await json(h, "POST /v1/txn", { body: { mutations } })).ids.length, 1);
+  ok(tried.size <= 2, `${tried.size}`);
+});
