@@ -287,7 +287,12 @@ export class ReadIndexBatcher {
       const asked = shard.leader.readIndex({ version }, options);
       pending.push(asked.then((late) => marks[place] = late, rethrowBug));
     }
-    if (pending.length > 0) await this.#waitBriefly(pending, marks.length);
+    if (pending.length > 0) {
+      // Prepared transactions may block every shard. The version must still arrive before the call times out.
+      const limitMs = Math.min(callMsMax, options.deadlineMs - this.#config.clock.monotonicMs()) /
+        2;
+      await this.#waitAtMost(this.#waitBriefly(pending, marks.length), Math.max(0, limitMs));
+    }
     const out = new ByteWriter(8 + 16 * marks.length);
     out.u64(version);
     return encodeMarks(out, marks);
@@ -297,9 +302,13 @@ export class ReadIndexBatcher {
   async #waitBriefly(pending: readonly Promise<unknown>[], readCount: number): Promise<void> {
     // While all wait, as for a distant quorum, none delays another.
     if (pending.length === readCount) await Promise.race(pending);
+    await this.#waitAtMost(Promise.all(pending), waitMsMax);
+  }
+
+  async #waitAtMost(work: Promise<unknown>, limitMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = this.#config.clock.setTimer(waitMsMax, resolve);
-    await Promise.race([Promise.all(pending), promise]).finally(() => timer.cancel());
+    const timer = this.#config.clock.setTimer(limitMs, resolve);
+    await Promise.race([work, promise]).finally(() => timer.cancel());
   }
 }
 

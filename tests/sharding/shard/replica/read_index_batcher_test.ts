@@ -130,3 +130,18 @@ Deno.test("ReadIndexBatcher sends a snapshot call only to a current oracle that 
     equal(batcher.addSnapshot({ groupId: 1, leaderId }, Infinity), undefined);
   }
 });
+
+Deno.test("ReadIndexBatcher returns a snapshot's version in time if all its shards are blocked", async () => {
+  const { batcher, scheduler, clock } = open({ protocol: 16 });
+  batcher.serve({
+    group: { groupId: 4, isLeader: true, holdsLease: () => true },
+    leader: { readIndexNow: () => undefined, readIndex: () => new Promise(() => {}) },
+  });
+  const startMs = clock.monotonicMs();
+  const request = batcher.addSnapshot({ groupId: 4, leaderId: 1 }, startMs + 300);
+  ok(request);
+  const { version, marks } = await scheduler.until(request.response);
+  deepEqual([version, marks], [1, [undefined]]);
+  // The call has half the time of its read.
+  ok(clock.monotonicMs() - startMs < 150);
+});
