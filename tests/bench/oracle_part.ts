@@ -21,6 +21,7 @@ export async function runOraclePart(settings: RunSettings, samples: Samples): Pr
     const directory = `${settings.directory}/oracle-${shardCount}`;
     const cluster = await startCluster("ankylo", directory, { shardCount });
     opened.defer(() => cluster.remove());
+    if (shardCount > 1) await spreadLeaders(cluster);
     return cluster;
   };
   const [first, merged, three] = [await start(1), await start(2), await start(3)];
@@ -62,6 +63,13 @@ async function putAfterSilence(
   if (!response.ok) throw new Error(`Cannot put: ${text}`);
   const value = performance.now() - startMs;
   samples.add({ metric: "oracle, a put after 3 s of silence", system, value, unit: "ms" });
+}
+
+/** Leaders that stay on the oracle's node would make no remote call to it. */
+async function spreadLeaders(cluster: ClusterPeer): Promise<void> {
+  const api = new Api({ url: `http://127.0.0.1:${(await cluster.ports())[0]}` });
+  const body = { leaderLayout: "spread" };
+  await api.json("POST", "/v1/admin/cluster/settings", { body });
 }
 
 async function merge(cluster: ClusterPeer): Promise<void> {
