@@ -66,7 +66,8 @@ Deno.test("every method warns once of an unknown option", async () => {
     await Promise.resolve(call()).catch(() => {});
   }
   deepEqual(
-    output.lines.map((line) =>
+    // Merging a number into a key also gets the database's own warning.
+    output.lines.filter((line) => !line.includes("merge_replaces_document")).map((line) =>
       /^ankylo: (\S+)\(\) ignores the unknown option oddity;/.exec(line)?.[1]
     ),
     ["connect", ...Object.keys(calls)],

@@ -1,6 +1,10 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
 import { hasInternals } from "../../../server/wire/deno_internals.ts";
-import { RequestHeaders, takeBufferedBody } from "../../../server/wire/fast_request.ts";
+import {
+  readWholeBody,
+  RequestHeaders,
+  takeBufferedBody,
+} from "../../../server/wire/fast_request.ts";
 
 const loopback = { hostname: "127.0.0.1", port: 0, onListen() {} };
 // `If-Patch` and `If-Batch` share a bit of the filter with `If-Match`.
@@ -77,3 +81,66 @@ Deno.test("takeBufferedBody() leaves an incomplete body unread", async () => {
   );
   deepEqual(found, [undefined, "ab"]);
 });
+
+Deno.test("readWholeBody() reads a late body once", async () => {
+  const found = await handled([`${putHead}a`, "b"], async (request) => {
+    const reading = readWholeBody(request);
+    await rejects(request.bytes());
+    const bytes = await reading;
+    await rejects(readWholeBody(request));
+    return [bytes, request.bodyUsed];
+  });
+  deepEqual(found, [Uint8Array.of(97, 98), true]);
+});
+
+Deno.test("readWholeBody() reads bodies in turn on one HTTP/1.1 or HTTP/2 connection", async () => {
+  const ports = new Set<number>();
+  await using server = Deno.serve(loopback, async (request, { remoteAddr }) => {
+    ports.add(remoteAddr.port);
+    return new Response(await readWholeBody(request));
+  });
+  for (const http2 of [false, true]) {
+    using client = Deno.createHttpClient({ http1: !http2, http2 });
+    for (const sizeBytes of [2_000, 0, 65_536, 1, 20_000]) {
+      const body = crypto.getRandomValues(new Uint8Array(sizeBytes));
+      const url = `http://127.0.0.1:${server.addr.port}`;
+      deepEqual(await (await fetch(url, { method: "PUT", body, client })).bytes(), body);
+    }
+  }
+  equal(ports.size, 2);
+});
+
+Deno.test("readWholeBody() rejects a body that the client breaks off", async () => {
+  const started = Promise.withResolvers<{ reading: Promise<Uint8Array> }>();
+  await using server = Deno.serve(loopback, (request) => {
+    const reading = readWholeBody(request);
+    started.resolve({ reading });
+    return reading.then(() => new Response(), () => new Response());
+  });
+  const connection = await Deno.connect({ hostname: "127.0.0.1", port: server.addr.port });
+  await connection.write(new TextEncoder().encode(`${putHead}a`));
+  const { reading } = await started.promise;
+  connection.close();
+  await rejects(reading);
+});
+
+Deno.test(
+  "readWholeBody() cancels the stream that it has read",
+  { ignore: !hasInternals },
+  async () => {
+    const streams: ReadableStream[] = [];
+    await handled([`${putHead}a`, "b"], async (request) => {
+      const stream = request.body as ReadableStream;
+      const { getReader } = stream;
+      // Only a cancelled stream leaves the runtime's registry.
+      stream.getReader = (() => {
+        const reader = getReader.call(stream);
+        const { cancel } = reader;
+        reader.cancel = () => (streams.push(stream), cancel.call(reader));
+        return reader;
+      }) as never;
+      await readWholeBody(request);
+    });
+    equal(streams.length, 1);
+  },
+);
