@@ -26,5 +26,22 @@ limits=
   done
 done </proc/self/cgroup
 
+# Lowers the priority of V8's helper threads once they exist, as server/config/thread_priority.ts does with more
+# permissions. After the exec below, $$ is the node.
+case " $* " in
+  *" serve "*)
+    for _ in 1 2 3 4 5 6 7 8 9 10; do
+      sleep 1
+      [ -d /proc/$$ ] || break
+      names=$(grep -l '^V8 ' /proc/$$/task/*/comm) || continue
+      for name in $names; do
+        thread=${name%/comm}
+        renice 10 -p "${thread##*/}"
+      done
+      break
+    done </dev/null >/dev/null 2>&1 &
+    ;;
+esac
+
 export ANKYLO_CGROUP_LIMITS="$limits"
 exec "$@"

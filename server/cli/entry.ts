@@ -3,10 +3,12 @@
  *
  * @module
  */
+import { lowerHelperPriority } from "../config/thread_priority.ts";
 import { exemptLoopback } from "../wire/proxy.ts";
 import { processIo } from "./cli_io.ts";
 import { runCli } from "./program.ts";
 
 // Before any thread or request, and for the life of the process.
 exemptLoopback();
+if (Deno.args[0] === "serve") await lowerHelperPriority();
 Deno.exit(await runCli(Deno.args, processIo()));

@@ -37,12 +37,19 @@ function limitFiles(memberships: string): string[] {
   });
 }
 
+/** Tells whether this process may open `/proc` and `/sys`. */
+export function hasAllPermissions(): boolean {
+  return (["read", "write", "net", "env", "sys", "run", "ffi"] as const).every(isGranted);
+}
+
+function isGranted(name: Deno.PermissionName): boolean {
+  return Deno.permissions.querySync({ name }).state === "granted";
+}
+
 function readFiles(paths: string[]): string {
   if (Deno.build.os !== "linux" || paths.length === 0) return "";
-  const isGranted = (name: Deno.PermissionName) =>
-    Deno.permissions.querySync({ name }).state === "granted";
   // Anything less than all permissions could prompt the user.
-  if ((["read", "write", "net", "env", "sys", "run", "ffi"] as const).every(isGranted)) {
+  if (hasAllPermissions()) {
     return paths.map((path) => orEmpty(() => Deno.readTextFileSync(path))).join("");
   }
   if (!isGranted("run")) return "";
