@@ -312,7 +312,6 @@ class MemoryStore {
           this.#log.labelOf(stored) === renewalLabelOf(String(token)));
     }
     if (where === undefined) return (stored?.versionstamp ?? null) === versionstamp;
-    this.#warnings.ofConditions(where as string[]);
     const holds = meetsCheck(stored, check);
     this.#warnings.ofCheck(check, { stored, mutations });
     return holds;

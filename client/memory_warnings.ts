@@ -6,13 +6,11 @@
 import { isNumber, isObject, namesOf } from "./documents.ts";
 import { type Content, documentOf, type Mutation } from "./mutations.ts";
 import { find } from "./patches.ts";
-import { sqlAdviceFor } from "./sql_conditions.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
 /** As on a server. */
 const warningCountMax = 4;
-const conditionLengthMax = 512;
 const quotedLengthMax = 60;
 const documentType = /^[^;]*[/+]json\s*(;|$)/i;
 const fieldPattern = /^(!?)((?:"(?:[^"\\]|\\.)*"|[^=<>:!^"])*)(!=)?/;
@@ -109,14 +107,6 @@ export class MemoryWarnings {
         `each condition under ${excerpt(parent.join("."))} can be met by a different array ` +
           "element. To test one element, put its position in every path, as in sizes.0.stock>=1",
       );
-    }
-  }
-
-  /** Examines the text of conditions, which may be invalid. */
-  ofConditions(conditions: readonly string[]): void {
-    for (const condition of conditions.filter(({ length }) => length <= conditionLengthMax)) {
-      const advice = sqlAdviceFor(condition, excerpt);
-      if (advice !== undefined) this.#add("sql_condition", `in ${excerpt(condition)}, ${advice}`);
     }
   }
 

@@ -25,7 +25,6 @@ async function expectWarnings(db: Client, codes: string[]): Promise<void> {
   await expect(1, () => db.add("é", 1, { where: ["value>=1"] }));
   await expect(1, () => db.add("é", 1, { where: ["n>=1"] }), "not_a_document");
   await expect("{}", () => db.delete("é", { where: ["!n"] }), "not_a_document");
-  await expect({ a: "x" }, () => db.delete("é", { where: ["a='x'"] }), "sql_condition");
   await expect(shirt, () => sell(["sizes.0.name=S", "sizes.0.stock>=1"]));
   await expect(shirt, () => sell(["sizes.stock>=1"]), "unpaired_conditions");
   await expect(shirt, () => sell(["sizes.name=S", "sizes.stock>=1"]), "unpaired_conditions");

@@ -151,7 +151,6 @@ const modules: readonly Module[] = [
       "client/mod.ts",
       "client/memory.ts",
       "client/keyv.ts",
-      "client/sql_conditions.ts",
       "client/testing.ts",
       "client/unstorage.ts",
     ],
