@@ -122,16 +122,18 @@ function takingRareWay(isTaken: (point: BuggifyPoint) => boolean): Disposable {
 const cases: [name: string, run: () => Promise<void>][] = [];
 const sampled = (...one: typeof cases[number]) => cases.push(one);
 
-const counterCases = [
+const counterCases: ({ name: string; shards: number[]; least: number } & Partial<PlainLayout>)[] = [
   { name: "one counter", shards: [3], least: 0.7 },
   { name: "two counters", shards: [4, 1], least: 0.4 },
   { name: "four counters", shards: [5, 0, 2, 3], least: 0.4 },
+  { name: "one counter of a spread leader", shards: [3], least: 0.7, leaderLayout: "spread" },
+  { name: "two counters of spread leaders", shards: [4, 1], least: 0.4, leaderLayout: "spread" },
   { name: "two counters in placed shards", shards: [4, 1], least: 0.4, replicaCount: 1 },
 ];
 
-for (const { name, shards, least, replicaCount } of counterCases) {
+for (const { name, shards, least, ...layout } of counterCases) {
   sampled(`Transactions that add to ${name} keep most of their throughput`, async () => {
-    using shop = await Shop.open({ replicaCount });
+    using shop = await Shop.open(layout);
     const { keys, ratio } = await shop.ratio(
       shards,
       (keys) => transaction([shop.insert(), ...keys.map((key) => add(key))]),
@@ -236,7 +238,7 @@ sampled(
 sampled(
   "A distant node decides a transaction in its own shard instead of forwarding it",
   async () => {
-    using shop = await Shop.open();
+    using shop = await Shop.open({ leaderLayout: "spread" });
     shop.network.weather.delayMs = 20;
     // The nodes measure their commits in windows of ten seconds.
     for (let count = 0; count < 5; count++) {
