@@ -151,13 +151,15 @@ export class SpaceCluster {
     return 2 * retainedBytes + slackBytesPerShard * this.nodes[0].shardProgress().length;
   }
 
-  /** Checks that every node falls to the bound in time. `meanwhile` runs every second. */
+  /** Checks that every node falls to the bound in time. `meanwhile` runs about every second. */
   async expectBound(withinMs: number, meanwhile?: () => Promise<void>): Promise<void> {
     const endMs = this.scheduler.nowMs + withinMs;
     while (Math.max(...this.sizes) > this.boundBytes) {
       ok(this.scheduler.nowMs < endMs, `Tables take ${this.sizes}, above ${this.boundBytes} bytes`);
       await meanwhile?.();
-      await this.scheduler.run(1_000);
+      // Not the period of the upkeep: a leader that a write has just woken cannot raise the horizons of rules until it
+      // has heard its followers, and writes in step with the upkeep could meet that moment each time.
+      await this.scheduler.run(900);
     }
   }
 
