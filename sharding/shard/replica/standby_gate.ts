@@ -32,6 +32,8 @@ export interface StandbyGateConfig {
 }
 
 const lookMs = 20;
+/** A node learns of a promotion shard by shard, usually within a heartbeat. */
+const releaseMsMax = 500;
 
 /** A gate for a cluster that may follow an archive. */
 export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "reach"> {
@@ -73,6 +75,13 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
     return replica.isFollowing || (isStandby() && replica.abandoned === undefined);
   }
 
+  /** Waits briefly for the other shards, once the first one is released. */
+  async #awaitRelease({ deadlineMs }: GateOptions): Promise<void> {
+    const { replica, clock } = this.#config;
+    const endMs = Math.min(deadlineMs, clock.monotonicMs() + releaseMsMax);
+    while (replica.isFollowing && clock.monotonicMs() + lookMs < endMs) await clock.sleep(lookMs);
+  }
+
   async #whole(options: GateOptions, key: string | undefined): Promise<number> {
     const { gate, first, replica } = this.#config;
     const { kind, sessionVersion = 0 } = options.freshness ?? {};
@@ -80,6 +89,7 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
     if (kind !== "eventual") {
       // For one key, because it would wait until all that was imported is whole.
       await first.gate.version({ deadlineMs: options.deadlineMs }, key ?? "");
+      if (replica.isFollowing && !first.replica.isFollowing) await this.#awaitRelease(options);
       if (!replica.isFollowing) return await gate.version(options, key);
       if (!first.replica.isFollowing) {
         throw new ShardError("standby", "Cannot read yet: the cluster is being promoted");

@@ -97,6 +97,14 @@ Deno.test("StandbyGate.version() refuses reads while some shards are released an
   await rejects(async () => await gate.version(soon, "a"), { code: "standby" });
 });
 
+Deno.test("StandbyGate.version() waits for the other shards once the first is released", async () => {
+  const { gate, first, replica } = gateOver({});
+  first.replica = { ...first.replica, isFollowing: false };
+  const read = gate.version(soon, "a");
+  setTimeout(() => replica.isFollowing = false);
+  equal(await read, 1_000);
+});
+
 Deno.test("StandbyGate.version() refuses eventual reads on a node that has not caught up", async () => {
   const { gate } = gateOver({ isReplayed: false });
   const options = { ...soon, freshness: { kind: "eventual" } } as const;
