@@ -3,6 +3,8 @@
  *
  * A follower lags if it has not applied what was committed a second ago. It should then apply two entries
  * for each new one. While it does not, the leader starts no entry during a growing part of every 100 ms.
+ * That goes on until it is only half a second behind: a follower that is no faster than its leader keeps whatever
+ * lag it has when the throttle ends.
  *
  * One faulty node must not slow the cluster for good. A follower is ignored if it makes no progress, reports
  * slow syncs, keeps falling behind at the strongest throttle, or has used up its budget of pauses. Each
@@ -20,6 +22,8 @@ const pauseStepMs = 15;
 const pauseMsMax = 75;
 /** Entries that a lagging follower should apply for each new one. */
 const catchUpRatio = 2;
+/** Time for which a follower that is less than a second behind may get to half a second. */
+const finishingMsMax = 5_000;
 /** Time without progress after which a follower counts as stuck. It covers a small raft snapshot. */
 const stuckMs = 3_000;
 /** Samples without gain at the strongest throttle after which a follower is ignored. */
@@ -44,6 +48,8 @@ interface FollowerSample {
   advancedAtMs: number;
   futileCount: number;
   laggedAtMs: number;
+  /** Until then, half a second counts as lag. */
+  finishingUntilMs: number;
   /** The part of its budget that it has used. */
   debtMs: number;
   ignoredUntilMs: number;
@@ -90,7 +96,9 @@ export class FlowControl {
       if (nowMs - sample.laggedAtMs > recoveredMs) sample = newSample(sample.index, nowMs);
       samples.set(nodeId, sample);
       const appliedCount = index - sample.index;
-      const isLagging = index < dueIndex;
+      if (index < dueIndex) sample.finishingUntilMs = nowMs + finishingMsMax;
+      else if (index >= previousIndex) sample.finishingUntilMs = -Infinity;
+      const isLagging = nowMs < sample.finishingUntilMs;
       sample.index = index;
       // Progress counts only during a lag, or every follower that stops would throttle the leader briefly.
       if (isLagging && appliedCount > 0) sample.advancedAtMs = nowMs;
@@ -121,6 +129,7 @@ function newSample(index: number, nowMs: number): FollowerSample {
     advancedAtMs: -Infinity,
     futileCount: 0,
     laggedAtMs: nowMs,
+    finishingUntilMs: -Infinity,
     debtMs: 0,
     ignoredUntilMs: -Infinity,
     nextIgnoredMs: ignoredMsMin,

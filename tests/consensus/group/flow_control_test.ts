@@ -71,5 +71,26 @@ Deno.test("FlowControl does not hold a group at the speed of a follower that sta
 });
 
 Deno.test("FlowControl keeps a follower current that is only a little too slow", () => {
-  equal(throughputBeside(0.9).toFixed(2), "0.90");
+  // It is briefly idle each time that it has caught up.
+  equal(throughputBeside(0.9).toFixed(2), "0.89");
+});
+
+Deno.test("FlowControl throttles a follower that has lagged until it is half a second behind", () => {
+  /** Returns the last pause, if the follower is behind by these entries at each sample. A second has 200. */
+  const pauseAfter = (lags: number[]) => {
+    let appliedIndex = 0;
+    const source = { commitIndex: 1_000, followers: () => [followerOf(2, { appliedIndex })] };
+    const control = new FlowControl(source);
+    for (const [sample, lag] of [0, 0, ...lags].entries()) {
+      source.commitIndex += 100;
+      appliedIndex = source.commitIndex - lag;
+      control.review(sample * 500);
+    }
+    return control.delayMs((lags.length + 1) * 500);
+  };
+  const lagging = [90, 180, 250];
+  equal(pauseAfter([90, 180, 180, 180, 180]), 0);
+  equal(pauseAfter([...lagging, 180, 180, 180, 180]), 75);
+  equal(pauseAfter([...lagging, 180, 90, 180, 180]), 0);
+  equal(pauseAfter([...lagging, ...Array(20).fill(180)]), 0);
 });
