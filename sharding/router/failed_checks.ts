@@ -3,7 +3,7 @@
  *
  * The replicas of this node may lag, so they only tell that a check has probably failed. A linearizable read confirms
  * it. The caller must still record the failure in the home shard: the write that broke the check may have been an
- * earlier attempt of the same request.
+ * earlier attempt of the same request. `swaps.ts` has the exception.
  *
  * @module
  */
@@ -43,19 +43,25 @@ export async function readFailedChecks(
   const { command } = plan;
   if (command.kind !== "transaction") return undefined;
   const checks = command.checks.map((_, place) => place);
-  // A key never returns to an old version, so these need no confirmation.
-  const isCertain = checks.length <= checkCountMax &&
-    command.checks.every((check) =>
-      (!("version" in check) || check.version !== null) && isOvertaken(check, plan)
-    );
-  const result: CommandResult | undefined = isCertain
-    ? { outcome: "check_failed", failedChecks: checks }
-    : await reader?.run({ ...command, mutations: [], reads: [] }, { deadlineMs });
+  const result = certainFailureOf(plan) ??
+    await reader?.run({ ...command, mutations: [], reads: [] }, { deadlineMs });
   if (result?.outcome !== "check_failed") return undefined;
   return { result, places: { checks, reads: [], numbers: [] } };
 }
 
-function checksOf({ command }: Plan): readonly Check[] {
+/** Returns the failure of a transaction if all its checks have failed for good: a key never returns to an old version. */
+export function certainFailureOf(plan: Plan): CommandResult | undefined {
+  const checks = checksOf(plan);
+  const isCertain = checks.length > 0 &&
+    checks.every((check) =>
+      (!("version" in check) || check.version !== null) && isOvertaken(check, plan)
+    );
+  if (!isCertain) return undefined;
+  return { outcome: "check_failed", failedChecks: checks.map((_, place) => place) };
+}
+
+/** Returns the checks of a transaction; none if they are too many for an early answer. */
+export function checksOf({ command }: Plan): readonly Check[] {
   return command.kind === "transaction" && command.checks.length <= checkCountMax
     ? command.checks
     : [];

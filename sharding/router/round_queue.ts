@@ -4,6 +4,9 @@
  * A transaction waits here while a running round locks one of its keys. All that are free then start together. Rounds
  * normally lock nothing in the home shard, so those that share only its keys run concurrently.
  *
+ * Of the transactions with the same swap (`swaps.ts`), only the first starts. The others wait for its round, and
+ * normally fail without having prepared anything. Each waits only once, so a series of failures cannot delay it further.
+ *
  * @module
  */
 import type { Timer } from "../../storage/env/mod.ts";
@@ -15,6 +18,7 @@ import { answerMsMax, resharding } from "../shard/model/failures.ts";
 import { hasFailedCheck } from "./failed_checks.ts";
 import { hotMs } from "./hot_keys.ts";
 import { type Member, type MemberResult, Round, type RoundConfig } from "./rounds.ts";
+import { swapsOf } from "./swaps.ts";
 import type { Plan } from "./transaction_plan.ts";
 import { contention } from "./transaction_steps.ts";
 
@@ -40,6 +44,9 @@ interface Queued extends Member {
   readonly uses: readonly KeyUse[];
   readonly sizeBytes: number;
   readonly isChecked: boolean;
+  readonly swaps: readonly string[];
+  /** The members of the round for which it has waited because of a swap. */
+  rivals?: readonly Queued[];
 }
 
 /** Limits of one member. */
@@ -75,6 +82,8 @@ export class RoundQueue {
   readonly #wanted = new KeyCounts();
   /** Keys that running rounds lock. */
   readonly #locked = new KeyCounts();
+  /** By swap, the members of the running round that attempts it. */
+  readonly #swapping = new Map<string, readonly Queued[]>();
   /** The hot key in the lowest shard. */
   #lowest: (KeyUse & { readonly untilMs: number }) | undefined;
 
@@ -100,6 +109,7 @@ export class RoundQueue {
       plan,
       uses,
       sizeBytes,
+      swaps: swapsOf(plan),
       number: this.#arrivedCount++,
       startMs: clock.monotonicMs(),
       patientShards: new Set(),
@@ -165,9 +175,12 @@ export class RoundQueue {
         left.push(member);
         if (fits) reserved.add(uses.filter(({ shard }) => shard !== plan.home), 1);
       } else if (!member.isChecked && hasFailedCheck(plan)) {
-        member.resolve("doomed");
+        member.resolve(this.#config.winners.failureOf(plan) ?? "doomed");
+      } else if (this.#waitsForRival(member)) {
+        left.push(member);
       } else {
         members.push(member);
+        for (const swap of member.swaps) this.#swapping.set(swap, members);
         requests.add(requestLockOf(plan.request));
         sizeBytes += member.sizeBytes;
         keyCount += uses.length;
@@ -177,11 +190,26 @@ export class RoundQueue {
     return members;
   }
 
+  /** Returns whether a member should wait for a round that is about to make its check fail. */
+  #waitsForRival(member: Queued): boolean {
+    return member.swaps.some((swap) => {
+      const rivals = this.#swapping.get(swap);
+      return rivals !== undefined && rivals === (member.rivals ??= rivals);
+    });
+  }
+
+  #endSwaps(members: readonly Queued[]): void {
+    for (const swap of members.flatMap(({ swaps }) => swaps)) {
+      if (this.#swapping.get(swap) === members) this.#swapping.delete(swap);
+    }
+  }
+
   #start(members: readonly Queued[]): void {
     if (members.length === 0) return;
     const { shards, here: { group, replica } } = members[0].plan;
     if (shards !== this.#config.layout().shards || replica.tenure.cededAt > 0 || !group.isLeader) {
       for (const member of [...members, ...this.#waiting.splice(0)]) member.reject(resharding());
+      this.#endSwaps(members);
       return;
     }
     const round = new Round(this.#config, members);
@@ -190,12 +218,14 @@ export class RoundQueue {
     this.#running.add(round);
     const timer = this.#config.clock.setTimer(runningMsMax, () => {
       this.#running.delete(round);
+      this.#endSwaps(members);
       this.#schedule();
     });
     round.run({
       decided: () => {
         timer.cancel();
         this.#running.delete(round);
+        this.#endSwaps(members);
         const again = members.filter(({ state }) => state === "waiting");
         if (again.length > 0) {
           this.#waiting = [...again, ...this.#waiting].sort((a, b) => a.number - b.number);

@@ -35,6 +35,7 @@ import { isUncertain } from "../shard/model/failures.ts";
 import { isLocked } from "../shard/replica/leadership.ts";
 import type { Outcomes } from "./outcomes.ts";
 import type { ShardProbes } from "./shard_probes.ts";
+import type { SwapWinners } from "./swaps.ts";
 import type { Plan, ShardLayout } from "./transaction_plan.ts";
 import { drawName, offerOf, partToPrepare, type ReadLockConfig } from "./transaction_steps.ts";
 
@@ -43,6 +44,7 @@ export interface RoundConfig extends ReadLockConfig {
   readonly random: Random;
   readonly outcomes: Outcomes;
   readonly probes: ShardProbes;
+  readonly winners: SwapWinners;
   layout(): ShardLayout;
 }
 
@@ -238,6 +240,10 @@ export class Round {
     if (answer.outcome === "decided") {
       const { version, result } = answer;
       if (version !== undefined) this.#decisions.push(memberDecisionOf(index, { version, result }));
+      // Without a version, the result is that of an earlier attempt.
+      if (version !== undefined && result.outcome === "committed") {
+        this.#config.winners.committed(member.plan);
+      }
       return member.resolve(result);
     }
     if (member.state !== "deciding") return;

@@ -58,6 +58,7 @@ import { never, Outcomes, type OutcomesConfig } from "./outcomes.ts";
 import { RoundCalls } from "./round_calls.ts";
 import { mayJoinRound } from "./round_queue.ts";
 import { ShardProbes, unresponsive } from "./shard_probes.ts";
+import { drawnFingerprint, SwapWinners } from "./swaps.ts";
 import {
   type Plan,
   planOf,
@@ -125,8 +126,6 @@ const suspectWaitMs = 200;
 /** An ordered attempt takes a commit per shard in a row. Over more shards, only repeated conflicts justify that. */
 const narrowPartCountMax = 64;
 const wideConflictCountMax = 2;
-/** Of a request whose client has given no identity: only nodes ask with it. */
-const noFingerprint = new Uint8Array(identitySizeBytes);
 
 /** Largest command that is planned and sent in one turn of the event loop. */
 const smallSizeBytesMax = 262_144;
@@ -143,6 +142,7 @@ export class Transactions implements AcrossShards {
   readonly #probes: ShardProbes;
   readonly #rounds: RoundCalls;
   readonly #nearby: NearbyHome;
+  readonly #winners = new SwapWinners();
   #reader: CheckReader | undefined;
   #counts = { committedCount: 0, givenUpCount: 0 };
 
@@ -153,7 +153,8 @@ export class Transactions implements AcrossShards {
     this.#outcomes = new Outcomes(config, layout);
     const probes = this.#probes = new ShardProbes(config);
     const outcomes = this.#outcomes;
-    this.#rounds = new RoundCalls({ ...config, layout, outcomes, probes }, this.lockWaits);
+    const winners = this.#winners;
+    this.#rounds = new RoundCalls({ ...config, layout, outcomes, probes, winners }, this.lockWaits);
     const onCommit = () => this.#counts.committedCount++;
     this.#nearby = new NearbyHome({ clock: config.clock, rounds: this.#rounds, onCommit });
   }
@@ -176,7 +177,7 @@ export class Transactions implements AcrossShards {
 
   /** Returns an identity for a command without one. Its decision is remembered under it. */
   drawIdentity(): RequestIdentity {
-    return { id: this.#config.random.bytes(identitySizeBytes), fingerprint: noFingerprint };
+    return { id: this.#config.random.bytes(identitySizeBytes), fingerprint: drawnFingerprint };
   }
 
   /** Stops. Resolves once nothing is running. */
@@ -298,6 +299,8 @@ export class Transactions implements AcrossShards {
     this.#checkHome(plan);
     const remembered = recordOf(plan);
     if (remembered !== undefined) return remembered;
+    const lost = this.#winners.failureOf(plan);
+    if (lost !== undefined) return lost;
     if (progress.isChecked === true || !(progress.isDoomed === true || hasFailedCheck(plan))) {
       const anchor = progress.isAlone !== true && mayJoinRound(plan, command)
         ? this.#rounds.anchorOf(plan, progress.blockedShard)
@@ -430,6 +433,7 @@ export class Transactions implements AcrossShards {
     const hasCommitted = isOwn && result.outcome === "committed";
     this.#end(running, hasCommitted ? result.version : never);
     if (hasCommitted) this.#counts.committedCount++;
+    if (hasCommitted) this.#winners.committed(plan);
     return result;
   }
 

@@ -10,6 +10,7 @@ const commands = {
   tests: ["tests/sharding/shard/commands/round_test.ts"],
 };
 const contention = { tests: ["tests/sim/cluster/contention_test.ts"] };
+const swaps = { file: "sharding/router/swaps.ts", tests: ["tests/sharding/router/swaps_test.ts"] };
 
 /** Every one of them. */
 export const roundBugs: readonly PlantedBug[] = [
@@ -129,6 +130,26 @@ export const roundBugs: readonly PlantedBug[] = [
     find: "found.version > (version ?? 0)",
     replace: "false",
     filter: "check has failed",
+  },
+  {
+    ...swaps,
+    name: "a repeated request loses its swap to itself",
+    find: "(this.#winners.get(swap) ?? own) !== own",
+    replace: "this.#winners.has(swap)",
+  },
+  {
+    ...swaps,
+    name: "a lost swap with an idempotency key is not recorded",
+    find: " || !isDrawn(plan.request)",
+    replace: "",
+  },
+  {
+    ...contention,
+    file: "sharding/router/round_queue.ts",
+    name: "all rivals for a swap are prepared",
+    find: "this.#waitsForRival(member)",
+    replace: "false",
+    filter: "losers of a swap",
   },
   {
     ...contention,

@@ -49,6 +49,15 @@ class Shop extends PlainCluster {
     return { op: "set", key: this.key(), value: text("order") };
   }
 
+  /** Reads a counter, and returns a transaction that increments it and inserts a record in one of the shards 0 to 2. */
+  async increment(client: number, key: string): Promise<Transaction> {
+    const { number, version } = await this.read(client, key);
+    return transaction([
+      { op: "set", key: this.key(client % 3), value: text("order") },
+      { op: "set", key, value: text(String(version === null ? 1 : number + 1)) },
+    ], [{ key, version }]);
+  }
+
   run(client: number, command: Command, request?: RequestIdentity): Promise<CommandResult> {
     return this.#node(client).database.run(command, {
       ...this.#member(client).deadline(10_000),
@@ -96,7 +105,7 @@ class Shop extends PlainCluster {
     return { keys, ratio: freeMs / await this.timeCommits((client) => draw(keys, client)) };
   }
 
-  countOf(kind: "prepare" | "prepare_round" | "decide_member"): number {
+  countOf(kind: "prepare" | "prepare_round" | "decide" | "decide_member"): number {
     return this.members.reduce(
       (sum, { node }) => sum + (node?.statistics().commands?.[kind] ?? 0),
       0,
@@ -234,6 +243,79 @@ sampled(
     equal(shop.countOf("prepare") + shop.countOf("prepare_round"), preparedCount);
   },
 );
+
+sampled("The losers of a swap write nothing, unless they have idempotency keys", async () => {
+  using shop = await Shop.open({ leaderLayout: "together" });
+  const { scheduler } = shop;
+  const key = shop.key(4);
+  const requestOf = (number: number) => ({
+    id: new Uint8Array(16).fill(number),
+    fingerprint: new Uint8Array(16),
+  });
+  const counts = () =>
+    (["prepare", "prepare_round", "decide_member", "decide"] as const).map((kind) =>
+      shop.countOf(kind) / shop.members.length
+    );
+  const race = async (hasKeys: boolean) => {
+    const commands = await scheduler.until(
+      Promise.all(Array.from({ length: 9 }, (_, client) => shop.increment(client, key))),
+    );
+    const send = () =>
+      scheduler.until(
+        Promise.all(
+          commands.map((one, at) => shop.run(at, one, hasKeys ? requestOf(at) : undefined)),
+        ),
+      );
+    const before = counts();
+    const results = await send();
+    await scheduler.run(200);
+    const added = counts().map((count, at) => count - before[at]);
+    deepEqual(
+      results.filter(({ outcome }) => outcome !== "committed"),
+      Array(8).fill({ outcome: "check_failed", failedChecks: [0] }),
+    );
+    if (hasKeys) deepEqual(await send(), results);
+    return added;
+  };
+  // The key is created, and the nodes find out that it is hot.
+  for (let count = 0; count < 3; count++) await race(false);
+  deepEqual(await race(false), [0, 1, 1, 0]);
+  deepEqual(await race(true), [0, 1, 1, 8]);
+});
+
+for (const leaderLayout of ["together", "spread"] as const) {
+  sampled(`A swap that is sent again reports its own commit: leaders ${leaderLayout}`, async () => {
+    using shop = await Shop.open({ leaderLayout });
+    const { scheduler, network, members } = shop;
+    const key = shop.key(4);
+    const random = new SeededRandom(1);
+    const outcomes = new Map<string, string>();
+    Object.assign(network.weather, { doubleShare: 4, spreadMs: 5 });
+    await shop.time(
+      async (client) => {
+        const command = await shop.increment(client, key);
+        // Calls in flight lose their responses, and are repeated.
+        if (random.below(12) === 0) {
+          const from = random.below(3);
+          network.reset(members[from].address, members[(from + 1 + random.below(2)) % 3].address);
+        }
+        const { outcome } = await shop.run(client, command).catch(() => ({ outcome: "unknown" }));
+        outcomes.set(command.mutations[0].key, outcome);
+      },
+      6,
+      25,
+    );
+    network.heal();
+    let recordCount = 0;
+    for (const [record, outcome] of outcomes) {
+      const isStored = (await scheduler.until(shop.read(0, record))).version !== null;
+      if (outcome !== "unknown") equal(outcome, isStored ? "committed" : "check_failed");
+      if (isStored) recordCount++;
+    }
+    ok(recordCount > 10);
+    equal((await scheduler.until(shop.read(0, key))).number, recordCount);
+  });
+}
 
 sampled(
   "A distant node decides a transaction in its own shard instead of forwarding it",
