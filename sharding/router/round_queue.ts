@@ -180,6 +180,8 @@ export class RoundQueue {
         left.push(member);
       } else {
         members.push(member);
+        // Those that wait for this round would otherwise keep all earlier rounds in memory.
+        member.rivals &&= [];
         for (const swap of member.swaps) this.#swapping.set(swap, members);
         requests.add(requestLockOf(plan.request));
         sizeBytes += member.sizeBytes;
