@@ -167,6 +167,7 @@ function openRouter(config: NodeConfig, given: Given): Router {
     random: config.random.fork("router"),
     whyUnconfirmed: (feature) => whyUnavailable({ ...given, machine, metaGroup }, feature),
     isDistant: () => groups.host.isDistant,
+    recoveredVersion: () => knownRecoveredVersion({ machine, time: given.time }),
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });

@@ -38,7 +38,9 @@ import type { GroupView } from "../shard/rpc/group_calls.ts";
 
 /** Dependencies of a {@linkcode Router}. */
 export interface RouterConfig
-  extends PlacedShardsConfig, Pick<TransactionsConfig, "whyUnconfirmed" | "isDistant"> {
+  extends
+    PlacedShardsConfig,
+    Pick<TransactionsConfig, "whyUnconfirmed" | "isDistant" | "recoveredVersion"> {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
   readonly replicas: readonly Replica[];

@@ -5,6 +5,8 @@
  * version, so at most one transaction with a given swap ever commits. Once one has, no attempt of another request with
  * that swap has committed or will commit. That needs no lease, lock or log entry to be certain.
  *
+ * Only a forced recovery can undo a winner. Checks of versions from before the last one are left to the log.
+ *
  * @module
  */
 import type { RequestIdentity } from "../shard/api/database.ts";
@@ -33,6 +35,12 @@ export function swapsOf(plan: Plan): string[] {
 export class SwapWinners {
   /** Request IDs by swap, oldest first. */
   readonly #winners = new Map<string, string>();
+  readonly #recoveredVersion: () => number;
+
+  /** @param recoveredVersion Returns the version of the last forced recovery, or 0. */
+  constructor(recoveredVersion: () => number = () => 0) {
+    this.#recoveredVersion = recoveredVersion;
+  }
 
   /** Notes a commit of this very plan. The recorded result of its request may belong to another command. */
   committed(plan: Plan): void {
@@ -51,7 +59,12 @@ export class SwapWinners {
     if (this.#winners.size === 0 || !isDrawn(plan.request)) return undefined;
     const own = plan.request.id.toHex();
     const hasLost = swapsOf(plan).some((swap) => (this.#winners.get(swap) ?? own) !== own);
-    return hasLost ? certainFailureOf(plan) : undefined;
+    if (!hasLost) return undefined;
+    const recovered = this.#recoveredVersion();
+    const mayBeUndone = checksOf(plan).some((check) =>
+      "version" in check && (check.version ?? 0) <= recovered
+    );
+    return mayBeUndone ? undefined : certainFailureOf(plan);
   }
 }
 

@@ -82,6 +82,8 @@ export interface TransactionsConfig extends OutcomesConfig, ReadLockConfig {
   readonly random: Random;
   /** Returns whether the other nodes are so far away that a saved round trip is worth some work. */
   isDistant?(): boolean;
+  /** Returns the version of the last forced recovery, or 0. */
+  recoveredVersion?(): number;
 }
 
 /** Counts of transactions over several shards that this node has coordinated. They only rise. */
@@ -142,7 +144,7 @@ export class Transactions implements AcrossShards {
   readonly #probes: ShardProbes;
   readonly #rounds: RoundCalls;
   readonly #nearby: NearbyHome;
-  readonly #winners = new SwapWinners();
+  readonly #winners: SwapWinners;
   #reader: CheckReader | undefined;
   #counts = { committedCount: 0, givenUpCount: 0 };
 
@@ -153,7 +155,7 @@ export class Transactions implements AcrossShards {
     this.#outcomes = new Outcomes(config, layout);
     const probes = this.#probes = new ShardProbes(config);
     const outcomes = this.#outcomes;
-    const winners = this.#winners;
+    const winners = this.#winners = new SwapWinners(config.recoveredVersion);
     this.#rounds = new RoundCalls({ ...config, layout, outcomes, probes, winners }, this.lockWaits);
     const onCommit = () => this.#counts.committedCount++;
     this.#nearby = new NearbyHome({ clock: config.clock, rounds: this.#rounds, onCommit });

@@ -56,6 +56,19 @@ Deno.test("SwapWinners gives no result unless it knows that every check has fail
   equal(failureWith(null), undefined);
 });
 
+Deno.test("SwapWinners does not trust a winner that a forced recovery may have undone", () => {
+  let recoveredVersion = 0;
+  const winners = new SwapWinners(() => recoveredVersion);
+  winners.committed(planOf(1));
+  deepEqual(winners.failureOf(planOf(2)), failure);
+  // The key is back at version 1. The stored version may now be the commit of request 2 under another coordinator.
+  recoveredVersion = 100;
+  equal(winners.failureOf(planOf(2)), undefined);
+  const later = { checks: [{ key: "a", version: 101 }] };
+  winners.committed(planOf(3, later));
+  deepEqual(winners.failureOf(planOf(4, later)), failure);
+});
+
 Deno.test("SwapWinners forgets the oldest winners", () => {
   const winners = new SwapWinners();
   const at = (version: number) => ({ checks: [{ key: "a", version }] });
