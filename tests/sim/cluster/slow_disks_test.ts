@@ -54,10 +54,21 @@ Deno.test(
       using cluster = new PlainCluster(2 * seed - 1);
       const [leader, other] = await cluster.settle();
       leader.latencyMs = [1_400, 1_800][seed % 2];
-      const endMs = cluster.scheduler.nowMs + 8_000;
-      while (cluster.scheduler.nowMs < endMs) {
-        await cluster.write(other, 4_000);
-        await cluster.scheduler.run(200);
+      const { scheduler } = cluster;
+      // The handover takes up to three slow syncs and a second, so the wait is counted from there.
+      let ledAtMs = 0;
+      const observe = () => {
+        if (!leader.isLeading) return;
+        ledAtMs = scheduler.nowMs;
+        scheduler.after(10, observe);
+      };
+      observe();
+      for (const endMs = scheduler.nowMs + 8_000; scheduler.nowMs < endMs;) {
+        const startMs = scheduler.nowMs;
+        await cluster.write(other, 8_000);
+        const waitedMs = scheduler.nowMs - Math.max(startMs, ledAtMs);
+        ok(waitedMs < 1_500, `A write waited ${waitedMs} ms after the handover`);
+        await scheduler.run(200);
       }
       equal(leader.isLeading, false);
     }
