@@ -21,6 +21,8 @@ export interface SpaceSettings {
 const kibibyte = 1_024;
 /** What a table stores for a key besides the key and its value. */
 const keyOverheadBytes = 48;
+/** A table's smallest and largest key, and the last key of its last block. */
+const repeatedKeyCount = 3;
 const slackBytesPerShard = 4 * kibibyte;
 
 /** One or three nodes with one or three shards, depending on the seed. */
@@ -139,10 +141,16 @@ export class SpaceCluster {
     await this.serve();
   }
 
-  /** Returns the table bytes of each node. */
+  /**
+   * Returns the table bytes of each node, without the retained keys that each table repeats in its footer and
+   * index. Those are not dead data, and dominate a small table with long keys.
+   */
   get sizes(): number[] {
+    const keyLengthMax = Math.max(0, ...this.retained.keys().map((key) => key.length));
+    const bytesOf = (level: { sizeBytes: number; tableCount: number }) =>
+      level.sizeBytes - level.tableCount * repeatedKeyCount * keyLengthMax;
     return this.nodes.map((node) =>
-      node.statistics().tree?.levels.reduce((sum, level) => sum + level.sizeBytes, 0) ?? 0
+      node.statistics().tree?.levels.reduce((sum, level) => sum + bytesOf(level), 0) ?? 0
     );
   }
 
