@@ -130,6 +130,8 @@ export const protocolSince = {
   arrayPaths: 16,
   /** Leaders gather on the oracle's node until spreading helps (`sharding/placement/leader_layout.ts`). */
   leaderLayout: 16,
+  /** Write counters in values, leases with chosen IDs, and members' etcd URLs (`server/etcd/`). */
+  etcd: 16,
 } as const;
 
 /** The name of a protocol feature. */

@@ -23,7 +23,7 @@ import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { KeyRange } from "../../sharding/shard/model/key_codec.ts";
 import { overlaps } from "../../sharding/shard/conflicts/settings.ts";
 import { covers, type Write } from "../../sharding/shard/conflicts/write.ts";
-import { expiryFlag } from "../../sharding/shard/model/value.ts";
+import { expiryFlag, withoutCounters } from "../../sharding/shard/model/value.ts";
 import { rangesOf } from "./directory.ts";
 import { everywhere, type Knowledge, seenOf, within } from "./knowledge.ts";
 import { type Ask, type Body, type PageKey, pageKeyCountMax, sizeOf } from "./message.ts";
@@ -254,13 +254,13 @@ export class Giver {
     });
   }
 
-  /** Returns keys as they travel: own writes name this cluster. */
+  /** Returns keys as they travel: own writes name this cluster, and have no counters, whose versions are local. */
   #offered(keys: readonly KeyState[], position: number): Body["keys"] {
     const { name, pasts } = this.#config.states.settings;
     const out = new ByteWriter(keys.reduce((sum, one) => sum + sizeOf(one), 0));
     const named = (write: Write) =>
       pasts.some(({ identity }) => identity === write.identity)
-        ? { ...write, envelope: withCluster(write.envelope, name, out) }
+        ? { ...write, envelope: withCluster(withoutCounters(write.envelope), name, out) }
         : write;
     return keys.map(({ key, known, fresh, toldAt }) => (
       { key, known, fresh: fresh.map(named), isTold: toldAt > position }

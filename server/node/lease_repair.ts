@@ -7,9 +7,14 @@
  * @module
  */
 import type { Logger } from "../../storage/env/mod.ts";
-import type { CommandResult, Database, Mutation } from "../../sharding/shard/api/database.ts";
+import type {
+  Check,
+  CommandResult,
+  Database,
+  Mutation,
+} from "../../sharding/shard/api/database.ts";
 import { onLease } from "../../sharding/shard/commands/lease_mutation.ts";
-import { sizeKibOf } from "../../sharding/shard/model/lease.ts";
+import { isEtcdLease, sizeKibOf } from "../../sharding/shard/model/lease.ts";
 
 /** Dependencies of a {@linkcode LeaseRepair}. */
 export interface LeaseRepairConfig {
@@ -65,9 +70,9 @@ export class LeaseRepair {
   /** Attaches a key again, which changes nothing if it is a member, or deletes it if its lease has ended. */
   async #repair(key: string, deadline: Deadline): Promise<void> {
     const { database, logger } = this.#config;
-    const commit = (mutation: Mutation): Promise<CommandResult> =>
+    const commit = (mutation: Mutation, checks: Check[] = []): Promise<CommandResult> =>
       database.run(
-        { kind: "transaction", checks: [], mutations: [mutation], reads: [] },
+        { kind: "transaction", checks, mutations: [mutation], reads: [] },
         deadline(),
       );
     const { value } = await database.get(key, deadline());
@@ -82,7 +87,10 @@ export class LeaseRepair {
       // A lease that is only closed deletes its members itself, in one commit.
       await database.lease({ op: "revoke", lease, token: "" }, deadline());
       if ((await database.get(key, deadline())).value?.lease !== lease) return;
-      result = await commit({ op: "lease", action: "release", key, lease });
+      // An ID of etcd may have been granted again, and the key written under it.
+      const checks = isEtcdLease(lease) ? [{ key, version: value.version }] : [];
+      result = await commit({ op: "lease", action: "release", key, lease }, checks);
+      if (result.outcome === "check_failed") return await this.#repair(key, deadline);
       if (result.outcome === "committed") this.#deletedCount++;
     }
     if (result.outcome === "committed") return;

@@ -158,10 +158,17 @@ export { commandOfOperation } from "../../sharding/shard/writes/batch.ts";
 export type * from "../../sharding/shard/api/database.ts";
 export type * from "../../sharding/shard/api/leases.ts";
 export { leaseKeyOf } from "../../storage/mod.ts";
-export { grantVersionOf, isLeaseId, leaseLimits } from "../../sharding/shard/model/lease.ts";
+export {
+  etcdIdOf,
+  grantVersionOf,
+  isEtcdLease,
+  isLeaseId,
+  leaseIdOfEtcd,
+  leaseLimits,
+} from "../../sharding/shard/model/lease.ts";
 export { isLeaseRefusal, type LeaseRefusal } from "../../sharding/shard/model/command_result.ts";
 export type { Check, ValueCheck } from "../../sharding/shard/commands/check.ts";
-export { withLease } from "../../sharding/shard/model/value.ts";
+export { withLease, writeCountersOf } from "../../sharding/shard/model/value.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
 export {
   type Declaration,

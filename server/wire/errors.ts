@@ -118,6 +118,11 @@ export const problemKinds = {
     title: "Too many unresolved conflicts",
     description: "Resolve some of the key's conflicts before writing it.",
   },
+  lease_exists: {
+    status: 409,
+    title: "Lease already exists",
+    description: "A lease with that `etcdId` exists. Nothing was changed.",
+  },
   lease_limit_exceeded: {
     status: 409,
     title: "Lease limit exceeded",

@@ -41,6 +41,8 @@ export function leaseRefusal(
       const message = "Permission denied: the lease belongs to another access token";
       return new RequestError("forbidden", message, details);
     }
+    case "lease_exists":
+      return new RequestError(reason, "Cannot grant the lease: its ID is in use", details);
     case "lease_full": {
       const { keyCountMax: limit, keySizeBytesMax, valueSizeKibMax } = leaseLimits;
       const message = `Cannot attach: a lease is limited to ${limit} keys, whose names may total ` +

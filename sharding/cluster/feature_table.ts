@@ -209,6 +209,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     }),
     message: untilSupported("use array positions in conditions"),
   },
+  etcd: {
+    policy: "all_then_none",
+    ...recorded("which cannot read what etcd clients have written to this cluster"),
+    message: untilSupported("write through etcd's API"),
+  },
   // A member that is down may be the reason for the switchover.
   switchover: {
     policy: "reachable",

@@ -42,7 +42,8 @@ interface ListedLease {
   readonly id: string;
   readonly ttlMs: number;
   readonly token: string;
-  readonly grantedAt: string;
+  readonly grantedAt?: string;
+  readonly etcdId?: string;
 }
 
 const leasesPath = "/v1/leases";
@@ -136,7 +137,7 @@ async function runShow(io: CliIo, id: string, options: ServerVerbOptions): Promi
     ["ttl", ageText(Number(lease.ttlMs))],
     ["remaining", ageText(Number(lease.remainingMs))],
     ["token", lease.token],
-    ["granted", lease.grantedAt],
+    lease.etcdId === undefined ? ["granted", lease.grantedAt ?? ""] : ["etcd ID", lease.etcdId],
     ...[...keys, ...keysBase64.map((key) => `base64:${key}`)].map((key) => ["key", key] as const),
   ]);
 }
@@ -151,7 +152,7 @@ async function runList(io: CliIo, options: ServerVerbOptions): Promise<void> {
     cursor = page.cursor as string | null ?? undefined;
   } while (cursor);
   if (options.output === "json") return await printJson(io, { leases });
-  const rows = leases.map((one) => [one.id, ageText(one.ttlMs), one.token, one.grantedAt]);
+  const rows = leases.map((one) => [one.id, ageText(one.ttlMs), one.token, one.grantedAt ?? "-"]);
   await printTable(io, ["lease", "ttl", "token", "granted"], rows);
 }
 

@@ -5,12 +5,16 @@
  */
 import {
   type Database,
+  etcdIdOf,
   grantVersionOf,
+  isEtcdLease,
   isLeaseId,
+  leaseIdOfEtcd,
   leaseLimits,
   type LeaseRequest,
   type LeaseResult,
   type LeaseSummary,
+  type RequestIdentity,
 } from "../../node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { forbidden } from "../../access/rights.ts";
@@ -31,7 +35,18 @@ const pathPrefix = "/v1/leases/";
 const pageCountDefault = 100;
 const pageCountMax = 1_000;
 
-const grantFields = { ttl: required(time(leaseLimits.ttlMsMin, leaseLimits.ttlMsMax)) };
+const etcdId = textField(
+  "a signed 64-bit integer other than 0, as a string",
+  (given) =>
+    /^-?[1-9]\d{0,18}$/.test(given) && BigInt.asIntN(64, BigInt(given)) === BigInt(given)
+      ? given
+      : undefined,
+);
+const grantFields = { ttl: required(time(leaseLimits.ttlMsMin, leaseLimits.ttlMsMax)), etcdId };
+const etcdGrantFields = {
+  ttl: required(time(leaseLimits.ttlMsMin, leaseLimits.etcdTtlMsMax)),
+  etcdId,
+};
 const cursor = textField("the cursor of a page", (given) => isLeaseId(given) ? given : undefined);
 const emptyValue = { bytes: new Uint8Array(0), contentType: "" };
 const text = { type: "string" };
@@ -43,7 +58,8 @@ const granted = {
 const summary = {
   ...granted,
   token: described("string", "ID of the token that owns it; empty without authentication"),
-  grantedAt: described("string", "Time of the grant"),
+  "grantedAt?": described("string", "Time of the grant, unless the lease has an `etcdId`"),
+  "etcdId?": described("string", "Its ID in etcd's API, if it was granted with one"),
 } as const;
 const lease = objectSchema("Lease", granted);
 
@@ -60,26 +76,24 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
     headers: ["Idempotency-Key"],
     body: { title: "LeaseGrant", ...schemaOf(grantFields) },
     answer: lease,
-    problems: [...writeProblems, "lease_not_found", "lease_limit_exceeded"],
+    problems: [...writeProblems, "lease_not_found", "lease_exists", "lease_limit_exceeded"],
     async handle(exchange) {
       checkMayAttach(exchange);
-      const ttlMs = Math.ceil(readFields(grantFields, (await exchange.readMessage()).value).ttl);
+      const { value } = await exchange.readMessage();
+      const { ttl, etcdId } = readFields(
+        Object(value).etcdId ? etcdGrantFields : grantFields,
+        value,
+      );
+      const ttlMs = Math.ceil(ttl);
       const identity = identityOf(
         exchange,
-        () => ({ scope: ["POST", "/v1/leases"], content: [String(ttlMs)] }),
+        () => ({
+          scope: ["POST", "/v1/leases"],
+          content: [String(ttlMs), ...etcdId ? [etcdId] : []],
+        }),
       );
-      const id = (identity?.id ?? crypto.getRandomValues(new Uint8Array(16))).toHex();
-      const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id };
-      const { id: token, tenant } = exchange.caller;
-      const done = await run(exchange, {
-        op: "grant",
-        lease: id.slice(0, 8),
-        token,
-        ttlMs,
-        tenant,
-        isShared: exchange.isShared,
-        request,
-      });
+      const chosen = etcdId === undefined ? undefined : BigInt(etcdId);
+      const done = await grantLease(exchange, { ttlMs, etcdId: chosen, identity });
       return exchange.answerObject({ id: done.id, ttlMs });
     },
   }),
@@ -175,8 +189,34 @@ export const leaseRoutes: readonly Route[] = tagged("Leases", [
   }),
 ]);
 
+/** Grants a lease. @throws {RequestError} @throws {ShardError} */
+export function grantLease(
+  exchange: Exchange,
+  { ttlMs, etcdId, identity }: {
+    readonly ttlMs: number;
+    readonly etcdId?: bigint;
+    readonly identity?: RequestIdentity;
+  },
+): Promise<Done> {
+  const id = (identity?.id ?? crypto.getRandomValues(new Uint8Array(16))).toHex();
+  const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id };
+  const { caller: { id: token, tenant }, isShared } = exchange;
+  const lease = etcdId === undefined ? id.slice(0, 8) : leaseIdOfEtcd(etcdId);
+  return run(exchange, { op: "grant", lease, token, ttlMs, tenant, isShared, request });
+}
+
+/** Renews, inspects or revokes a lease. @throws {RequestError} @throws {ShardError} */
+export function runOnLease(
+  exchange: Pick<Exchange, "context" | "caller" | "deadlineMs">,
+  op: "renew" | "inspect" | "revoke",
+  lease: string,
+): Promise<Done> {
+  const { id: token, rights: { isAll: isAdmin } } = exchange.caller;
+  return run(exchange, { op, lease, token, isAdmin });
+}
+
 /** A lease is for a token that can write somewhere. @throws {RequestError} `forbidden`, `quota_exceeded`. */
-function checkMayAttach({ caller, quotas }: Exchange): void {
+export function checkMayAttach({ caller, quotas }: Exchange): void {
   const writable = caller.rights.granted.filter(({ can }) => can !== "read");
   if (writable.length === 0) throw forbidden("write", "some prefix");
   const refusals = writable.map(({ prefix: key }) =>
@@ -186,17 +226,21 @@ function checkMayAttach({ caller, quotas }: Exchange): void {
 }
 
 function summaryOf({ id, ttlMs, owner }: LeaseSummary): object {
-  return { id, ttlMs, token: owner, grantedAt: timeText(grantVersionOf(id)) };
+  return isEtcdLease(id)
+    ? { id, ttlMs, token: owner, etcdId: String(etcdIdOf(id)) }
+    : { id, ttlMs, token: owner, grantedAt: timeText(grantVersionOf(id)) };
 }
 
 function runOnPath(exchange: Exchange, op: "renew" | "inspect" | "revoke"): Promise<Done> {
   const lease = exchange.path.slice(pathPrefix.length);
   if (!isLeaseId(lease)) throw leaseRefusal({ reason: "lease_not_found", lease });
-  const { id: token, rights: { isAll: isAdmin } } = exchange.caller;
-  return run(exchange, { op, lease, token, isAdmin });
+  return runOnLease(exchange, op, lease);
 }
 
-async function run({ context, deadlineMs }: Exchange, request: LeaseRequest): Promise<Done> {
+async function run(
+  { context, deadlineMs }: Pick<Exchange, "context" | "deadlineMs">,
+  request: LeaseRequest,
+): Promise<Done> {
   const result = await context.database.lease(request, { deadlineMs });
   const { outcome } = result;
   if (outcome === "done") return result;

@@ -7,7 +7,7 @@
 /** A request to the leader of a lease's shard. */
 export type LeaseRequest =
   & {
-    /** The ID. Of `grant`, 8 hex digits that select the shard. */
+    /** The ID. Of `grant`, 8 hex digits that select the shard, or a whole ID from `leaseIdOfEtcd`. */
     readonly lease: string;
     /** ID of the client's token; empty without tokens. */
     readonly token: string;
@@ -52,6 +52,7 @@ export type LeaseResult =
     readonly outcome:
       | "lease_not_found"
       | "lease_not_owned"
+      | "lease_exists"
       | "too_many_leases"
       | "share_exceeded"
       | "request_mismatch";

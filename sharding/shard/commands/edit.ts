@@ -1,13 +1,14 @@
 /**
- * Edits: the mutations that change a value and keep its time to live. They need the protocol feature `patches`,
- * and `merge_upsert` needs `upserts`.
+ * Edits: the mutations that change a value and keep its time to live, or its counters. They need the protocol feature
+ * `patches`, except that `merge_upsert` needs `upserts`, and `set_counted` needs `etcd`.
  *
  * ```
- * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max, 6 merge_upsert
+ * u8 12 | u8 0 merge, 1 patch, 2 overwrite, 3 field_add, 4 field_min, 5 field_max, 6 merge_upsert,
+ *         7 set_counted
  *         bit 4: a condition follows the key, bit 5: the new value is returned
  * varint length, tree key | [condition]
  * merge…, patch: varint length, JSON text
- * overwrite:    varint length, value envelope
+ * overwrite, set_counted: varint length, value envelope
  * field_…:      varint count of names: varint length, UTF-8 | varint length, operand as JSON text
  *               | varint time to live, or 0 | varint window, or 0
  * ```
@@ -31,12 +32,15 @@ import { decodeUserKey } from "../model/key_codec.ts";
 import { type ExactNumber, exactNumberOf } from "../model/numbers.ts";
 import {
   contentTypeJson,
+  countersOf,
   encodeHead,
   encodeSizedValue,
   type EnvelopeHead,
   leaseOf,
   valueBodyStart,
   valueContentType,
+  type WriteCounters,
+  writeCountersOf,
 } from "../model/value.ts";
 import { changedField } from "../patches/field_arithmetic.ts";
 import { parseJsonPatch, patched } from "../patches/json_patch.ts";
@@ -66,6 +70,8 @@ export interface EditContext {
   readonly budget: PatchBudget;
   /** The state before the transaction. */
   readonly before: Pick<Commit, "get">;
+  /** The keys that earlier mutations of the transaction have written. */
+  readonly written: Pick<ReadonlySet<string>, "has">;
 }
 
 /** A new envelope, or the result of the whole command. */
@@ -84,6 +90,7 @@ const editForms: Readonly<Record<Edit["op"], number>> = {
   field_min: 4,
   field_max: 5,
   merge_upsert: 6,
+  set_counted: 7,
 };
 const opsByForm: (Edit["op"] | undefined)[] = [];
 for (const [op, form] of Object.entries(editForms)) opsByForm[form] = op as Edit["op"];
@@ -120,7 +127,8 @@ export function encodeEdit(out: ByteWriter, edit: Edit): void {
     case "merge_upsert":
     case "patch":
       return out.bytesPrefixed(edit.patch);
-    case "overwrite": {
+    case "overwrite":
+    case "set_counted": {
       const { bytes, contentType, lease } = edit.value;
       return encodeSizedValue(out, bytes, { contentType, lease });
     }
@@ -153,7 +161,8 @@ export function decodeEdit(reader: ByteReader): Edit<Uint8Array> {
       const isReturned = (form & flagReturned) !== 0;
       return { op, key, condition, patch: reader.bytesPrefixed(), isReturned };
     }
-    case "overwrite": {
+    case "overwrite":
+    case "set_counted": {
       const value = reader.bytesPrefixed();
       // Throws unless it is an envelope.
       valueBodyStart(value, 0, value.length);
@@ -192,6 +201,7 @@ export function* evaluateEdit(
   try {
     switch (edit.op) {
       case "overwrite":
+      case "set_counted":
         return overwritten(edit, current, context);
       case "merge":
       case "merge_upsert":
@@ -222,17 +232,35 @@ export function scanPatch({ op, patch }: Pick<Patch, "op" | "patch">): Span {
 function overwritten(
   { op, key, value }: Overwrite<Uint8Array>,
   current: Uint8Array | undefined,
-  { version, writer, valueSizeBytesMax }: EditContext,
+  context: EditContext,
 ): EditOutcome {
+  const { version, writer, valueSizeBytesMax } = context;
   const bytes = bodyOf(value);
   if (bytes.length > valueSizeBytesMax) {
     return { kind: "failed", result: { outcome: "value_too_large", key } };
   }
   const contentType = valueContentType(value, 0, value.length);
   const { expiry, lease } = lifetimeAfter({ op, lease: leaseOf(value) }, current, version);
-  const envelope = envelopeFor({ contentType, expiry, writer, lease }, bytes.length);
+  const counters = op === "set_counted" && current !== undefined
+    ? nextCounters(key, current, context)
+    : undefined;
+  const envelope = envelopeFor({ contentType, expiry, writer, lease, counters }, bytes.length);
   envelope.set(bytes, envelope.length - bytes.length);
   return { kind: "value", envelope };
+}
+
+/** Returns the counters that follow those of `current`; undefined if this transaction has created the key. */
+function nextCounters(
+  key: string,
+  current: Uint8Array,
+  { before, written }: EditContext,
+): WriteCounters | undefined {
+  const counters = countersOf(current);
+  if (counters === undefined && written.has(key)) return undefined;
+  // An earlier member of a round has no version yet. `round.ts` defers a member that would store the 0.
+  const version = counters === undefined ? Math.max(0, before.get(key)?.version ?? 0) : 0;
+  const { createdAt, writeCount } = writeCountersOf({ counters, version });
+  return { createdAt, writeCount: writeCount + 1 };
 }
 
 function* patchedEnvelope(

@@ -5,6 +5,8 @@
  * | action     | key             | effect                                                    |
  * | ---------- | --------------- | --------------------------------------------------------- |
  * | `grant`    | that of a lease | creates the record                                        |
+ * | `grant_id` | that of a lease | creates the record of a given ID, unless it exists        |
+ * | `expect`   | that of a lease | fails unless the record has the version in its condition  |
  * | `attach`   | that of a lease | adds members, if the lease is open and the token may      |
  * | `detach`   | that of a lease | removes members; checks prove that they are not attached  |
  * | `close`    | that of a lease | ends the lease for clients, and so fixes its members      |
@@ -18,7 +20,7 @@
  * ```
  * after the key:  u8 action | varint length, lease | varint length, UTF-8 token | varint TTL in ms
  *                 | varint count: varint length, key | attach: varint KiB for each key
- *                 | grant: varint length, UTF-8 tenant | require: condition
+ *                 | grant, grant_id: varint length, UTF-8 tenant | require, expect: condition
  * ```
  *
  * @module
@@ -53,7 +55,7 @@ import {
 import { leaseOf } from "../model/value.ts";
 import type { Commit } from "./commit.ts";
 import { liveTreeKeys, noKeys, skippedPerStep } from "./footprint.ts";
-import { type Condition, decodeCondition, encodeCondition, unmetCondition } from "./kind.ts";
+import { type Condition, decodeCondition, encodeCondition, isMet, unmetCondition } from "./kind.ts";
 
 // On disk: the place in the list is the code; never renumber.
 const actions = [
@@ -65,6 +67,8 @@ const actions = [
   "release",
   "require",
   "collapse",
+  "grant_id",
+  "expect",
 ] as const;
 
 /** One change of a lease. A transaction changes the record of a lease at most once. */
@@ -74,17 +78,17 @@ export interface LeaseMutation {
   readonly action: typeof actions[number];
   /** The ID. Of `grant`, its digits that select the shard. */
   readonly lease: string;
-  /** Of `grant` and `attach`. */
+  /** Of the grants and `attach`. */
   readonly token?: string;
-  /** Of `grant`. */
+  /** Of the grants. */
   readonly ttlMs?: number;
-  /** Of `grant`. */
+  /** Of the grants. */
   readonly tenant?: string;
   /** Of `attach` and `detach`, each once. */
   readonly keys?: readonly string[];
   /** Of `attach`: the size of the value of each key. */
   readonly sizesKib?: readonly number[];
-  /** Of `require`. */
+  /** Of `require` and `expect`. */
   readonly condition?: Condition;
 }
 
@@ -116,7 +120,7 @@ export function encodeLeaseMutation(out: ByteWriter, mutation: LeaseMutation): v
   out.varint(keys.length);
   for (const key of keys) out.latin1Prefixed(key);
   if (action === "attach") keys.forEach((_, at) => out.varint(mutation.sizesKib?.[at] ?? 0));
-  if (action === "grant") out.bytesPrefixed(new TextEncoder().encode(mutation.tenant));
+  if (isGrant(action)) out.bytesPrefixed(new TextEncoder().encode(mutation.tenant));
   encodeCondition(out, condition);
 }
 
@@ -134,14 +138,17 @@ export function decodeLeaseMutation(reader: ByteReader, key: string): LeaseMutat
   const keys: string[] = [];
   for (let count = reader.varint(); count > 0; count--) keys.push(reader.latin1Prefixed());
   const sizesKib = action === "attach" ? keys.map(() => reader.varint()) : undefined;
-  const tenant = action === "grant" ? new TextDecoder().decode(reader.bytesPrefixed()) : undefined;
-  const condition = action === "require" ? decodeCondition(reader) : undefined;
+  const tenant = isGrant(action) ? new TextDecoder().decode(reader.bytesPrefixed()) : undefined;
+  const condition = action === "require" || action === "expect"
+    ? decodeCondition(reader)
+    : undefined;
   return { op: "lease", key, action, lease, token, ttlMs, tenant, keys, sizesKib, condition };
 }
 
 /** Tells whether a mutation only helps to delete keys. A full disk lets it pass. */
 export function endsLease({ action }: LeaseMutation): boolean {
-  return action === "close" || action === "end" || action === "release" || action === "collapse";
+  return action === "close" || action === "end" || action === "release" || action === "collapse" ||
+    action === "expect";
 }
 
 /** Returns the tree keys of records and members that a mutation looks up. */
@@ -206,13 +213,18 @@ export function* refusalOfLinking(
 function* writesOf(mutation: LeaseMutation, commit: Commit): Steps<LeaseWrite[] | CommandResult> {
   const { action, lease, token = "", ttlMs = 0, tenant = "" } = mutation;
   const { store, version } = commit;
-  if (action === "grant") {
+  const entry = recordEntryOf(lease);
+  const found = action === "grant" ? undefined : store.get(entry, version);
+  if (isGrant(action)) {
+    if (found !== undefined) return refused("lease_exists", lease);
     const empty = { memberCount: 0, memberSizeBytes: 0, valueSizeKib: 0 };
     const record = { ttlMs, owner: token, tenant, isClosed: false, ...empty };
-    return [recordWrite(leaseIdOf(lease, version), record)];
+    return [recordWrite(action === "grant" ? leaseIdOf(lease, version) : lease, record)];
   }
-  const entry = recordEntryOf(lease);
-  const found = store.get(entry, version);
+  if (action === "expect") {
+    const { condition } = mutation;
+    return condition && isMet(condition, found?.version) ? [] : refused("lease_not_found", lease);
+  }
   // Thousands of leases may end at once, so these two do not decode the record.
   if (action === "close") {
     const bytes = found && closedLeaseRecord(found.bytes);
@@ -261,6 +273,10 @@ function* memberWrites(
   if (isFull) return refused("lease_full", lease);
   if (writes.length === 0) return writes;
   return [recordWrite(lease, { ...record, memberCount, memberSizeBytes, valueSizeKib }), ...writes];
+}
+
+function isGrant(action: LeaseMutation["action"]): boolean {
+  return action === "grant" || action === "grant_id";
 }
 
 function recordWrite(id: string, record: LeaseRecord): LeaseWrite {

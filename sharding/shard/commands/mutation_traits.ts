@@ -26,6 +26,7 @@ export const mutationFeatures = [
   "leases",
   "patches",
   "upserts",
+  "etcd",
 ] as const satisfies readonly Feature[];
 
 /** The properties of one kind of mutation. */
@@ -295,6 +296,18 @@ const mutationTraits: { readonly [Op in MutationOp]: MutationTraits<Op> } = {
     sizeOf: valueSize,
     ttl: "keep",
     lease: "attach",
+    runsOnFullDisk: never,
+    runsOverQuota: false,
+    link: replaces,
+  },
+  set_counted: {
+    feature: "etcd",
+    reads: "value",
+    writes: "value",
+    result: "none",
+    sizeOf: valueSize,
+    ttl: "reset",
+    lease: "reset",
     runsOnFullDisk: never,
     runsOverQuota: false,
     link: replaces,

@@ -66,9 +66,12 @@ export interface Patch extends KeyedCommand {
   readonly isReturned?: boolean;
 }
 
-/** A `set` that keeps the TTL, and the lease unless it names one. */
+/**
+ * A `set` that depends on the old value. `overwrite` keeps the TTL, and the lease unless it names one. `set_counted`
+ * keeps neither, but continues the key's `WriteCounters`. Their values have no TTL of their own.
+ */
 export interface Overwrite<Value = NewValue> extends KeyedCommand {
-  readonly op: "overwrite";
+  readonly op: "overwrite" | "set_counted";
   readonly value: Value;
 }
 

@@ -57,6 +57,7 @@ import {
   requestMemoryMicros,
   requestTreeKey,
 } from "../model/request_memory.ts";
+import { countersOf } from "../model/value.ts";
 import { expiriesOf, lockedKeys, readLockExpiryOf, writeDecided } from "./across.ts";
 import { unclaimed } from "./claim.ts";
 import { Commit } from "./commit.ts";
@@ -413,7 +414,11 @@ function* evaluateMember(
     result.reads.some((read) => read?.expiresAt !== undefined && read.version < 0) &&
     touched.reads.some((key) => overlay.hasPendingExpiry(key));
   const showsVersion = result.outcome === "condition_failed" && (result.current ?? 0) < 0;
-  if (keepsExpiry || showsExpiry || showsVersion || isTooLarge(index, result)) {
+  const keepsVersion = overlay.needs.size > 0 &&
+    keys.some(({ kind, envelope }) =>
+      kind === LockKind.set && envelope !== undefined && countersOf(envelope)?.createdAt === 0
+    );
+  if (keepsExpiry || showsExpiry || showsVersion || keepsVersion || isTooLarge(index, result)) {
     return { result: deferred };
   }
   if (result.outcome === "committed") {

@@ -7,6 +7,8 @@ import { leaseKeyOf } from "../../../storage/mod.ts";
 import type { Command, CommandResult, WriteOptions } from "../api/database.ts";
 import type { LeaseRequest, LeaseResult } from "../api/leases.ts";
 import type { GroupCalls, GroupView } from "../rpc/group_calls.ts";
+import type { CallEffect } from "../rpc/retry.ts";
+import { isEtcdLease } from "../model/lease.ts";
 import { refusalOfAttachments, secondIdentityOf, withAttachments } from "./attachment.ts";
 import { leaseCall } from "./keeper.ts";
 
@@ -14,8 +16,8 @@ import { leaseCall } from "./keeper.ts";
 export interface LeaseGatewayConfig {
   readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce">;
   groupOf(key: string): GroupView;
-  /** Resolves once all members are known to support leases. @throws {ShardError} `upgrading`. */
-  enable(deadlineMs: number): Promise<void> | undefined;
+  /** Resolves once all members are known to support leases, or IDs of etcd. @throws {ShardError} `upgrading`. */
+  enable(deadlineMs: number, feature?: "etcd"): Promise<void> | undefined;
   /** Checks that no member is known to be too old. @throws {ShardError} `upgrading`. */
   checkMembers(): void;
 }
@@ -34,11 +36,13 @@ export class LeaseGateway {
   /** Runs a request. @throws {ShardError} */
   async call(question: LeaseRequest, deadlineMs: number): Promise<LeaseResult> {
     const { calls, groupOf, enable, checkMembers } = this.#config;
-    if (question.op === "grant") await enable(deadlineMs);
-    else checkMembers();
+    if (question.op !== "grant") checkMembers();
+    else {
+      if (isEtcdLease(question.lease)) await enable(deadlineMs, "etcd");
+      await enable(deadlineMs);
+    }
     const key = leaseKeyOf(question.lease);
-    const isWrite = question.op === "grant" || question.op === "revoke";
-    const options = { deadlineMs, effect: isWrite ? "idempotent" : "read" } as const;
+    const options = { deadlineMs, effect: effectOf(question) };
     const isUrgent = question.op === "renew";
     // A split may change the group between two attempts.
     return await calls.retry(
@@ -75,4 +79,10 @@ export class LeaseGateway {
   #sweep(lease: string | undefined, deadlineMs: number): Promise<LeaseResult> {
     return this.call({ op: "sweep", lease: lease ?? "", token: "" }, deadlineMs);
   }
+}
+
+function effectOf({ op, lease }: LeaseRequest): CallEffect {
+  // A repeat could revoke a later lease with the same ID.
+  if (op === "revoke" && isEtcdLease(lease)) return "once";
+  return op === "grant" || op === "revoke" ? "idempotent" : "read";
 }

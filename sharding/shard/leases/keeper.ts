@@ -13,7 +13,13 @@ import { onLease } from "../commands/lease_mutation.ts";
 import { isWriteFenced, readOnlyError } from "../model/write_fence.ts";
 import { ShardError } from "../model/errors.ts";
 import { resharding } from "../model/failures.ts";
-import { leaseIdOf, leaseLimits, type LeaseWrite, mayUseLease } from "../model/lease.ts";
+import {
+  isEtcdLease,
+  leaseIdOf,
+  leaseLimits,
+  type LeaseWrite,
+  mayUseLease,
+} from "../model/lease.ts";
 import { hasCeded } from "../replica/leadership.ts";
 import { type CallKind, jsonKind } from "../rpc/group_calls.ts";
 import { attachedKeys } from "./members.ts";
@@ -160,7 +166,9 @@ export class LeaseKeeper {
     if (freeCount <= 0) return { outcome: "too_many_leases" };
     if (isShared && reaper.countOf(tenant) >= freeCount) return { outcome: "share_exceeded" };
     const { database, counts } = this.#config;
-    const mutations = [onLease({ action: "grant", lease, token, ttlMs, tenant })];
+    const isChosen = isEtcdLease(lease);
+    const action = isChosen ? "grant_id" : "grant";
+    const mutations = [onLease({ action, lease, token, ttlMs, tenant })];
     const result = await database.run({ kind: "transaction", checks: [], mutations, reads: [] }, {
       deadlineMs,
       request: {
@@ -168,9 +176,10 @@ export class LeaseKeeper {
         fingerprint: Uint8Array.fromHex(request.fingerprint),
       },
     });
+    if (result.outcome === "refused") return { outcome: "lease_exists" };
     if (result.outcome !== "committed") return { outcome: "request_mismatch" };
     // The result may be that of an earlier attempt, and the holder counts from this one.
-    const id = leaseIdOf(lease, result.version);
+    const id = isChosen ? lease : leaseIdOf(lease, result.version);
     this.#restart(reaper.leases.get(id), token);
     await this.#confirm(reaper, deadlineMs);
     const granted = reaper.leases.get(id);
@@ -184,7 +193,7 @@ export class LeaseKeeper {
     const { clock } = this.#config;
     const limitMs = Math.max(1, deadlineMs - clock.monotonicMs());
     await withTimeLimit(reaper.revoke(lease), { clock, limitMs });
-    if (!reaper.leases.has(lease.id)) return;
+    if (reaper.leases.get(lease.id) !== lease) return;
     throw new ShardError("outcome_unknown", "The keys of the lease are not deleted yet");
   }
 }

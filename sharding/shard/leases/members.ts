@@ -1,14 +1,21 @@
 /**
  * The work of a shard's leader on the keys of its leases: lists them, sweeps the detached ones, and deletes them.
  *
- * None of it depends on leadership. Each transaction checks what it relies on.
+ * None of it depends on leadership. Each transaction checks what it relies on. An ID of etcd may be granted again, so
+ * its removal names the version of the closed record (`tests/models/lease_expiry/reuse.ts`).
  *
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import type { Check, CommandResult, Database, Mutation } from "../api/database.ts";
 import { type LeaseMutation, onLease } from "../commands/lease_mutation.ts";
-import { keyOfMember, memberRangeOf } from "../model/lease.ts";
+import {
+  isEtcdLease,
+  isOpenLeaseRecord,
+  keyOfMember,
+  memberRangeOf,
+  recordEntryOf,
+} from "../model/lease.ts";
 import type { TreeRange } from "../model/key_codec.ts";
 import { type WalkOptions, walkRange } from "../model/range_walk.ts";
 import { readHolder } from "../reads/range_read.ts";
@@ -77,14 +84,24 @@ export async function removeLeases(
   const next = () => ({ ...context, deadlineMs: context.clock.monotonicMs() + context.limitMs });
   const reading = next();
   const releases: LeaseMutation[] = [];
+  const guards: LeaseMutation[] = [];
+  const ends: LeaseMutation[] = [];
   for (const lease of leases) {
+    if (isEtcdLease(lease)) {
+      const version = await closedVersionOf(lease, reading);
+      if (version === undefined) continue;
+      guards.push(
+        onLease({ action: "expect", lease, condition: { kind: "version", versions: [version] } }),
+      );
+    }
+    ends.push(onLease({ action: "end", lease }));
     for (const key of await membersOf(lease, reading)) {
       releases.push({ op: "lease", action: "release", key, lease });
     }
   }
-  const ends = leases.map((lease) => onLease({ action: "end", lease }));
+  if (ends.length === 0) return;
   const label = leases.length === 1 ? `lease ${leases[0]} ended` : "leases ended";
-  const removal = { mutations: [...ends, ...releases], label };
+  const removal = { mutations: [...guards, ...ends, ...releases], label };
   let { outcome } = await commit(removal, next());
   if (outcome === "invalid" && leases.length === 1) {
     // The index entries of its keys are too many for one commit.
@@ -92,7 +109,7 @@ export async function removeLeases(
       if (context.isStopped()) return;
       await Promise.all(
         releases.slice(start, start + collapseCountMax)
-          .map((one) => commit({ mutations: [{ ...one, action: "collapse" }] }, next())),
+          .map((one) => commit({ mutations: [...guards, { ...one, action: "collapse" }] }, next())),
       );
     }
     ({ outcome } = await commit(removal, next()));
@@ -100,6 +117,18 @@ export async function removeLeases(
   if (outcome !== "committed") {
     throw new Error(`Cannot delete the keys of a lease: the result is ${outcome}`);
   }
+}
+
+/** Returns the version of a lease's record; undefined unless the lease is closed. */
+async function closedVersionOf(lease: string, context: MemberContext): Promise<number | undefined> {
+  const start = recordEntryOf(lease);
+  let closedVersion: number | undefined;
+  await walkRange(walkOfApplied({ start, end: `${start}\0` }, context), (cursor) => {
+    const { source, valueStart, valueEnd, version } = cursor;
+    if (!isOpenLeaseRecord(source.subarray(valueStart, valueEnd))) closedVersion = version;
+    return false;
+  });
+  return closedVersion;
 }
 
 async function membersOf(lease: string, context: MemberContext): Promise<string[]> {

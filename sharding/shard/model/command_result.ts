@@ -173,9 +173,13 @@ const leaseRefusals = [
   "lease_full",
   "lease_linked",
   "leased",
+  "lease_exists",
 ] as const;
 
-/** A reason for which a key cannot be attached to a lease; `leased` is that of a link over an attached key. */
+/**
+ * A reason for which a key cannot be attached to a lease; `leased` is that of a link over an attached key, and
+ * `lease_exists` that of a grant.
+ */
 export type LeaseRefusal = typeof leaseRefusals[number];
 
 const refusalReasons = [
@@ -226,6 +230,7 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
           contentType: read.contentType,
           expiry: read.expiresAt,
           lease: read.lease,
+          counters: read.counters,
         });
       }
       for (const number of result.numbers ?? []) out.latin1Prefixed(String(number));

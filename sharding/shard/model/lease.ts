@@ -4,6 +4,7 @@
  *
  * ```
  * id:     8 hex digits that select the shard | 16 hex digits, the version of the grant
+ *         or, for an ID of etcd: 8 hex digits, the CRC-32 of the rest | 16 hex digits, that ID
  * record: "ml" | id         u8 1 if closed | varint TTL in ms | varint members | varint bytes of their keys
  *                           | varint KiB of their values | varint length, UTF-8 tenant | UTF-8 owner, to the end
  * member: "mk" | id | key   varint KiB of its value when it was last attached
@@ -14,6 +15,7 @@
  *
  * @module
  */
+import { crc32 } from "node:zlib";
 import { ByteReader, ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
 import { endOfPrefix, leaseIdLength, linkSpaces } from "../../../storage/mod.ts";
 import type { TreeRange } from "./key_codec.ts";
@@ -42,6 +44,8 @@ export interface LeaseWrite {
 export const leaseLimits = {
   ttlMsMin: 1_000,
   ttlMsMax: 86_400_000,
+  /** Of a lease with an ID of etcd. */
+  etcdTtlMsMax: 9_000_000_000_000,
   keyCountMax: 10_000,
   keySizeBytesMax: 4_194_304,
   /** As they were attached. Edits do not count. */
@@ -63,12 +67,28 @@ export function isLeaseId(text: string): boolean {
   return idPattern.test(text);
 }
 
-/** Returns the ID of a lease. Versions are never reused, so neither are IDs. */
+/** Returns the ID of a lease. Versions are never reused, so neither are these IDs. */
 export function leaseIdOf(shardDigits: string, version: number): string {
   return shardDigits + version.toString(16).padStart(versionDigitCount, "0");
 }
 
-/** Returns the version at which a lease was granted. */
+/** Returns the ID of the lease that etcd's API calls by a signed 64-bit number. It may be granted again. */
+export function leaseIdOfEtcd(etcdId: bigint): string {
+  const digits = BigInt.asUintN(64, etcdId).toString(16).padStart(versionDigitCount, "0");
+  return checksumOf(digits) + digits;
+}
+
+/** Tells whether an ID is one of `leaseIdOfEtcd`. */
+export function isEtcdLease(id: string): boolean {
+  return id.length === leaseIdLength && id.startsWith(checksumOf(id.slice(-versionDigitCount)));
+}
+
+/** Returns the number by which etcd's API shows any lease. */
+export function etcdIdOf(id: string): bigint {
+  return BigInt.asIntN(64, BigInt(`0x${id.slice(-versionDigitCount)}`));
+}
+
+/** Returns the version at which a lease was granted, unless it has an ID of etcd. */
 export function grantVersionOf(id: string): number {
   return parseInt(id.slice(-versionDigitCount), 16);
 }
@@ -176,6 +196,10 @@ export function decodeLeaseWrites(source: Uint8Array): LeaseWrite[] {
     writes.push({ entry, bytes: reader.u8() === 0 ? undefined : reader.bytesPrefixed() });
   }
   return writes;
+}
+
+function checksumOf(digits: string): string {
+  return crc32(digits).toString(16).padStart(leaseIdLength - versionDigitCount, "0");
 }
 
 function textOf(bytes: Uint8Array): string {

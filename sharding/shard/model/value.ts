@@ -11,8 +11,12 @@
  *              A write that came over a link has the name of its cluster as a third line
  * ```
  *
- * With code 63, more fields follow the writer: `u8 "L" | varint length, lease id | u8 code of the content type`.
- * Another first byte, or a code that is not known, is refused.
+ * With code 63, more fields follow the writer. Another first byte, or a code that is not known, is refused.
+ *
+ * ```
+ * u8 "L" | varint length, lease id | u8 code of the content type
+ * u8 "C" | u64 version of the creation | varint writes | varint length, lease id or nothing | u8 code
+ * ```
  *
  * Common content types cost one byte. The writer is stored with the value, because the
  * history of a key names it as long as the value is kept. On disk since format 1: codes
@@ -63,6 +67,7 @@ const asciiText = /^[\x20-\x7e]*$/;
 const codeMask = 0x3f;
 const codeExtended = 63;
 const fieldLease = 0x4c;
+const fieldCounters = 0x43;
 /** The bit of an envelope that expires. The tree looks for it too. */
 export const expiryFlag = 0x40;
 const flagWriter = 0x80;
@@ -80,6 +85,14 @@ export interface NewValue {
   readonly lease?: string;
 }
 
+/** The creation and the number of writes of a key that `set_counted` has overwritten. Every other write drops it. */
+export interface WriteCounters {
+  /** Version of the commit that created the key. */
+  readonly createdAt: number;
+  /** Writes since then, including the first. */
+  readonly writeCount: number;
+}
+
 /** A value with everything that was stored beside it. */
 export interface StoredValue {
   readonly bytes: Uint8Array;
@@ -90,6 +103,8 @@ export interface StoredValue {
   readonly expiresAt: number | undefined;
   /** ID of the lease with which the key is deleted; absent if it has none. */
   readonly lease?: string;
+  /** Absent unless `set_counted` has replaced an earlier value. See `writeCountersOf`. */
+  readonly counters?: WriteCounters;
 }
 
 /** The part of an envelope in front of the bytes. */
@@ -100,6 +115,7 @@ export interface EnvelopeHead {
   /** One character a byte; empty if there is none. */
   readonly writer?: string;
   readonly lease?: string;
+  readonly counters?: WriteCounters;
 }
 
 /** Appends a command's envelope of a value. The bytes are copied. */
@@ -111,17 +127,22 @@ export function encodeValue(out: ByteWriter, value: NewValue, writer?: string): 
 
 /** Appends the head of an envelope. */
 export function encodeHead(out: ByteWriter, head: EnvelopeHead): void {
-  const { contentType, expiry, writer = "", lease } = head;
+  const { contentType, expiry, writer = "", lease, counters } = head;
   const code = codes.get(contentType) ?? codeExplicit;
+  const isPlain = lease === undefined && counters === undefined;
   out.u8(
-    (lease === undefined ? code : codeExtended) | (expiry === undefined ? 0 : expiryFlag) |
+    (isPlain ? code : codeExtended) | (expiry === undefined ? 0 : expiryFlag) |
       (writer === "" ? 0 : flagWriter),
   );
   if (expiry !== undefined) out.u64(expiry);
   if (writer !== "") out.latin1Prefixed(writer);
-  if (lease !== undefined) {
-    out.u8(fieldLease);
-    out.latin1Prefixed(lease);
+  if (!isPlain) {
+    out.u8(counters === undefined ? fieldLease : fieldCounters);
+    if (counters !== undefined) {
+      out.u64(counters.createdAt);
+      out.varint(counters.writeCount);
+    }
+    out.latin1Prefixed(lease ?? "");
     out.u8(code);
   }
   if (code !== codeExplicit) return;
@@ -192,6 +213,46 @@ export function leaseOf(source: Uint8Array, start = 0, end = source.length): str
   return extendedHead(source, contentTypeStart(source, start, end), end).lease;
 }
 
+/** Returns the counters of the envelope [start, end) of `source`; undefined if it has none. */
+export function countersOf(
+  source: Uint8Array,
+  start = 0,
+  end = source.length,
+): WriteCounters | undefined {
+  if (!isExtended(source[start])) return undefined;
+  return extendedHead(source, contentTypeStart(source, start, end), end).counters;
+}
+
+/** Returns the counters of a value. Without any, its own commit counts as the creation of the key. */
+export function writeCountersOf(
+  { counters, version }: Pick<StoredValue, "counters" | "version">,
+): WriteCounters {
+  return counters ?? { createdAt: version, writeCount: 1 };
+}
+
+/** Returns an envelope without its counters: a copy if it has any, else the same bytes. */
+export function withoutCounters(envelope: Uint8Array): Uint8Array {
+  if (countersOf(envelope) === undefined) return envelope;
+  const { bytes, contentType, expiresAt: expiry, lease } = decodeValue(envelope, 0);
+  const writer = valueWriter(envelope, 0, envelope.length);
+  const out = new ByteWriter(envelope.length);
+  encodeHead(out, { contentType, expiry, writer, lease });
+  out.bytes(bytes);
+  return out.view();
+}
+
+/** Adds the lease and the counters of the envelope [start, end) of `source` to a value. */
+export function withExtendedFields<Value extends StoredValue>(
+  value: Value,
+  source: Uint8Array,
+  start: number,
+  end: number,
+): Value {
+  if (!isExtended(source[start])) return value;
+  const { lease, counters } = extendedHead(source, contentTypeStart(source, start, end), end);
+  return withLease(counters === undefined ? value : { ...value, counters }, lease);
+}
+
 /** Adds a lease to a value. Most have none, and keep their shape. */
 export function withLease<Value extends StoredValue>(
   value: Value,
@@ -213,12 +274,13 @@ export function valueWriter(source: Uint8Array, start: number, end: number): str
  * @throws {MalformedBytesError} if it is no envelope.
  */
 export function decodeValue(envelope: Uint8Array, version: number): StoredValue {
-  return withLease({
+  const value = {
     bytes: envelope.subarray(valueBodyStart(envelope, 0, envelope.length)),
     contentType: valueContentType(envelope, 0, envelope.length),
     version,
     expiresAt: expiresAtOf(envelope, 0, envelope.length),
-  }, leaseOf(envelope));
+  };
+  return withExtendedFields(value, envelope, 0, envelope.length);
 }
 
 /**
@@ -276,17 +338,22 @@ function extendedHead(
   source: Uint8Array,
   position: number,
   end: number,
-): { readonly lease: string; readonly contentType: string; readonly bodyStart: number } {
+): EnvelopeHead & { readonly bodyStart: number } {
   const reader = new ByteReader(source, position, end);
-  if (reader.remaining === 0 || reader.u8() !== fieldLease) {
+  const field = reader.remaining === 0 ? undefined : reader.u8();
+  if (field !== fieldLease && field !== fieldCounters) {
     throw new UnknownFormatError(
       `A value has code ${codeExtended}, which requires a newer release`,
     );
   }
-  const lease = reader.latin1Prefixed();
+  const counters = field === fieldCounters
+    ? { createdAt: reader.u64(), writeCount: reader.varint() }
+    : undefined;
+  const named = reader.latin1Prefixed();
+  const lease = counters !== undefined && named === "" ? undefined : named;
   const code = checkedCode(reader.u8());
   const contentType = code === codeExplicit ? decodeType(reader) : contentTypes[code];
-  return { lease, contentType, bodyStart: reader.position };
+  return { lease, counters, contentType, bodyStart: reader.position };
 }
 
 function checkedCode(first: number): number {

@@ -13,11 +13,10 @@ import { userKeyOf } from "../model/key_codec.ts";
 import { walkRange } from "../model/range_walk.ts";
 import {
   expiresAtOf,
-  leaseOf,
   valueBodyStart,
   valueContentType,
   valueWriter,
-  withLease,
+  withExtendedFields,
 } from "../model/value.ts";
 import type {
   PlacedExecutor,
@@ -88,13 +87,14 @@ async function readPage(request: ScanRequest, context: ReadContext): Promise<Sca
     hasMore = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
     if (hasMore) return false;
     const bodyStart = valueBodyStart(source, valueStart, valueEnd);
-    const entry = withLease({
+    const value = {
       key: userKeyOf(key),
       bytes: keysOnly === true ? noBytes : source.subarray(bodyStart, valueEnd),
       contentType: valueContentType(source, valueStart, valueEnd),
       version: cursor.version,
       expiresAt: expiresAtOf(source, valueStart, valueEnd),
-    }, leaseOf(source, valueStart, valueEnd));
+    };
+    const entry = withExtendedFields(value, source, valueStart, valueEnd);
     const links = withOwners === true ? linksOf(context.replica.catalogOf?.(entry.key)) : undefined;
     const owner = links && ownerOf(entry.key, valueWriter(source, valueStart, valueEnd), links);
     entries.push(owner === undefined ? entry : { ...entry, owner });

@@ -117,6 +117,9 @@ export interface WatchStatistics {
 
 const reviewMsMax = 1_000;
 
+/** The review period while a watch waits for a version that its node has not applied yet. */
+const progressReviewMs = 10;
+
 const holdMsMax = 1_000;
 
 const microsPerMs = 1_000;
@@ -166,6 +169,7 @@ export class WatchHub {
       deliveredEventCount: 0,
       nowMs: () => config.clock.monotonicMs(),
       catchUp: (watch) => this.#read(watch),
+      reportProgress: (watch) => this.#reportProgress(watch),
       ended: (watch) => this.#forget(watch),
     };
   }
@@ -457,7 +461,8 @@ export class WatchHub {
       withConflicts: watch.request.withConflicts,
       after: watch.version,
       isWanted: () => watch.state === "lagging",
-      isProgressDue: () => clock.monotonicMs() - startMs >= watch.progressMs,
+      isProgressDue: () =>
+        watch.isProgressWanted || clock.monotonicMs() - startMs >= watch.progressMs,
       passed: (version) => watch.passedVersion = version,
       take: (piece) => this.#takePiece(watch, piece),
       fail: (error) => {
@@ -513,6 +518,12 @@ export class WatchHub {
     });
   }
 
+  #reportProgress(watch: WatchQueue): void {
+    const quietVersion = this.#findQuietVersion();
+    if (quietVersion > watch.version) watch.tellProgress(quietVersion);
+    if (watch.isProgressWanted) this.#scheduleReview(progressReviewMs);
+  }
+
   #reviewAll(): void {
     const { closedVersion } = this.#config.replica;
     const quietVersion = this.#findQuietVersion();
@@ -523,8 +534,12 @@ export class WatchHub {
       const { untoldVersion } = watch;
       nextReviewMs = Math.min(nextReviewMs, watch.progressMs);
       if (untoldVersion === undefined) {
-        const isDue = watch.isAwaited && nowMs - watch.toldAtMs >= watch.progressMs;
-        if (isDue) watch.tellProgress(Math.max(watch.version, quietVersion));
+        const isDue = nowMs - watch.toldAtMs >= watch.progressMs ||
+          (watch.isProgressWanted && quietVersion > watch.version);
+        if (isDue && watch.isAwaited) watch.tellProgress(Math.max(watch.version, quietVersion));
+        if (watch.isProgressWanted && watch.isAwaited) {
+          nextReviewMs = Math.min(nextReviewMs, progressReviewMs);
+        }
       } else if (this.#isTooSlow(watch, closedVersion - untoldVersion)) {
         this.#reset(watch, "too_slow");
       } else if (watch.state === "live") {

@@ -35,6 +35,8 @@ export interface WatchHome {
   nowMs(): number;
   /** Reads the next piece of the tree for a lagging watch whose consumer waits. */
   catchUp(watch: WatchQueue): void;
+  /** Reports progress soon to a live watch whose consumer has asked for it. */
+  reportProgress(watch: WatchQueue): void;
   /** Forgets a watch that has ended. */
   ended(watch: WatchQueue): void;
 }
@@ -58,6 +60,7 @@ export class WatchQueue implements Watch {
   isFull = false;
   readonly #home: WatchHome;
   #version: number;
+  #wantedVersion = 0;
   #events: SharedEvent[] = [];
   #sizeBytes = 0;
   #consumer: PromiseWithResolvers<WatchBatch | undefined> | undefined;
@@ -97,6 +100,11 @@ export class WatchQueue implements Watch {
     return this.#consumer !== undefined;
   }
 
+  /** True while its consumer waits to hear that it has reached a version. */
+  get isProgressWanted(): boolean {
+    return this.#wantedVersion > this.#version;
+  }
+
   /** The first version that may not be delivered yet; undefined if everything is. */
   get untoldVersion(): number | undefined {
     if (this.state === "lagging") return this.#version + 1;
@@ -114,9 +122,16 @@ export class WatchQueue implements Watch {
       return Promise.resolve(reset);
     }
     if (this.#events.length > 0) return Promise.resolve(this.#takeQueue(this.#home.lastVersion));
-    this.#consumer = Promise.withResolvers();
+    const { promise } = this.#consumer = Promise.withResolvers();
     if (this.state === "lagging") this.#home.catchUp(this);
-    return this.#consumer.promise;
+    else if (this.isProgressWanted) this.#home.reportProgress(this);
+    return promise;
+  }
+
+  requestProgress(version: number): void {
+    this.#wantedVersion = Math.max(this.#wantedVersion, version);
+    const isIdle = this.state === "live" && this.isAwaited && this.#events.length === 0;
+    if (isIdle && this.isProgressWanted) this.#home.reportProgress(this);
   }
 
   close(): void {

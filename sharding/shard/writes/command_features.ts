@@ -8,7 +8,7 @@ import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
 import { featureOfChecks } from "../commands/check.ts";
 import { featureFor, type Mutation } from "../commands/mutation.ts";
-import { traitsOf } from "../commands/mutation_traits.ts";
+import { leaseActionOf, traitsOf } from "../commands/mutation_traits.ts";
 import {
   declaresArrayPaths,
   declaresCompoundUnique,
@@ -26,9 +26,10 @@ export function featureOf(command: Command): Feature | undefined {
     case "retention":
       return undefined;
     case "transaction": {
+      if (command.mutations.some(isForReusableLease)) return "etcd";
       const ofMutations = featureFor(command.mutations);
-      // No check needs a newer protocol than an upsert, or an older one than the other mutations.
-      return ofMutations === "upserts"
+      // No check needs a newer protocol than these two, or an older one than the other mutations.
+      return ofMutations === "upserts" || ofMutations === "etcd"
         ? ofMutations
         : featureOfChecks(command.checks) ?? ofMutations;
     }
@@ -64,6 +65,11 @@ export function enableFeatures(
   if (feature === "patches" || !(isUpdate(command) || bringsDerivedWrites(command))) return own;
   const updates = features.enable("patches", deadlineMs);
   return own && updates ? Promise.all([own, updates]) : own ?? updates;
+}
+
+function isForReusableLease(mutation: Mutation): boolean {
+  const action = leaseActionOf(mutation);
+  return action === "grant_id" || action === "expect";
 }
 
 function isEditing(mutation: Mutation): boolean {
