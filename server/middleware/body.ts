@@ -28,6 +28,8 @@ export interface BodyLimits {
   readonly expansion?: number;
   /** Set if many connections send large bodies. */
   readonly isCrowded?: boolean;
+  /** Set if the protocol declares no length even for small bodies, as in gRPC. */
+  readonly isFramed?: boolean;
 }
 
 /** Used part of an `Exchange`. */
@@ -95,11 +97,11 @@ export class BodyReader {
     const coding = owner.header("content-encoding");
     if (coding !== null) refuseCoding(coding);
     const declared = declaredLength(length, limits);
-    if (declared === undefined || declared > smallSizeBytes || limits.isCrowded === true) {
-      return this.#readChunks(owner, limits);
-    }
+    const isSmall = declared !== undefined && declared <= smallSizeBytes && !limits.isCrowded;
+    if (!isSmall && limits.isFramed !== true) return this.#readChunks(owner, limits);
     const buffered = owner.caller.isEnded === true ? undefined : takeBufferedBody(owner.request);
     if (buffered !== undefined) return receivedWithin(owner, buffered, limits);
+    if (!isSmall) return this.#readChunks(owner, limits);
     return this.#inTime(
       owner,
       readWholeBody(owner.request),

@@ -150,7 +150,7 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
   readBody(limits: BodyLimits): BodyResult {
     const { workload } = this;
     const { bodies } = this.#pools;
-    if (workload === undefined) return bodies.read(this, limits);
+    if (workload === undefined || limits.isFramed === true) return bodies.read(this, limits);
     const length = this.header("content-length");
     const sizeBytes = length === null ? chunkedSizeBytes : parseLength(length);
     const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax &&

@@ -86,6 +86,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/routes/admin"],
   ["server/routes/monitoring"],
   ["server/kv_connect"],
+  ["server/etcd"],
   ["server/threads"],
   ["server"],
   ["server/cli/support", "server/cli/cli_io.ts"],

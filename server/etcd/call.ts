@@ -1,0 +1,209 @@
+/**
+ * One call of etcd's API, over gRPC or the JSON gateway: its framing, deadline, errors and response header.
+ *
+ * @module
+ */
+import { hash } from "node:crypto";
+import type { AppContext } from "../http/context.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import type { Route } from "../middleware/route.ts";
+import { type ProblemBody, RequestError } from "../wire/errors.ts";
+import { timeoutMsMax } from "../wire/limits.ts";
+import { gatewayStatusOf, Grpc, type Status, statusError, statusOf } from "./errors.ts";
+import { decodeMessage, encodeMessage, messageJson, type MessageName } from "./messages.ts";
+
+/** A method of the API. */
+export interface Method extends Pick<Route, "traits" | "workload" | "isNeverShed"> {
+  /** `Service/Method`. The method's name also names it in metrics. */
+  readonly name: string;
+  /** Its paths in the gateway, after the version. */
+  readonly paths: readonly string[];
+  /** Set if it needs no token. */
+  readonly isOpen?: boolean;
+  handle(call: Call): Response | Promise<Response>;
+}
+
+/** A gRPC message follows a flag byte and its length. */
+export const frameHeadSizeBytes = 5;
+
+/** The limit of requests that carry no values. */
+export const smallRequestSizeBytesMax = 65_536;
+
+/** The time for a call without `grpc-timeout`, and the longest for a write: its client may then try another node. */
+export const callMsDefault = 10_000;
+
+const msByUnit: Readonly<Record<string, number>> = {
+  H: 3_600_000,
+  M: 60_000,
+  S: 1_000,
+  m: 1,
+  u: 1e-3,
+  n: 1e-6,
+};
+const grpcType = "application/grpc";
+const jsonType = "application/json";
+const noUser: Status = [Grpc.invalidArgument, "etcdserver: user name is empty"];
+
+/** Makes the response headers of one node. */
+export class HeaderSource {
+  readonly #context: AppContext;
+  #clusterId: bigint | undefined;
+  #revision = 0;
+
+  constructor(context: AppContext) {
+    this.#context = context;
+  }
+
+  /** Returns a header. Without a revision, it has the newest that this node has reported. */
+  of(revision: number = this.#revision): object {
+    const { clusterId, nodeId } = this.#context.cluster.identity;
+    this.#clusterId ??= BigInt(`0x${hash("sha256", clusterId).slice(0, 16)}`);
+    this.#revision = Math.max(this.#revision, revision);
+    // Shards have terms of their own. Patroni distrusts a node whose term is lower than another's.
+    return {
+      clusterId: this.#clusterId,
+      memberId: BigInt(nodeId),
+      revision: BigInt(revision),
+      raftTerm: 1n,
+    };
+  }
+}
+
+/** A request in the pipeline, as a method sees it. */
+export class Call {
+  readonly exchange: Exchange;
+  readonly headers: HeaderSource;
+  /** True for the gateway. */
+  readonly isJson: boolean;
+
+  constructor(exchange: Exchange, headers: HeaderSource) {
+    this.exchange = exchange;
+    this.headers = headers;
+    this.isJson = isGatewayPath(exchange.path);
+    const [, digits, unit] = /^(\d{1,8})([HMSmun])$/.exec(exchange.header("grpc-timeout") ?? "") ??
+      [];
+    const givenMs = digits === undefined ? callMsDefault : Number(digits) * msByUnit[unit];
+    const limitMs = exchange.isRead ? timeoutMsMax : callMsDefault;
+    exchange.deadlineMs = exchange.startedAtMs + Math.min(givenMs, limitMs);
+    exchange.hasDefaultTimeout = digits === undefined;
+    exchange.resources.isPostedRead = exchange.isRead;
+  }
+
+  get contentType(): string {
+    return this.isJson ? jsonType : grpcType;
+  }
+
+  /** Reads the only message of the request, and waits for admission. @throws {RequestError} */
+  async read<Message>(
+    name: MessageName,
+    sizeBytesMax: number = smallRequestSizeBytesMax,
+  ): Promise<Message> {
+    const { isJson } = this;
+    const body = await this.exchange.resources.readBody({
+      // Base64 takes a third more.
+      sizeBytesMax: isJson ? Math.ceil(sizeBytesMax * 4 / 3) : sizeBytesMax,
+      code: "request_too_large",
+      isFramed: !isJson,
+    });
+    if (isJson) return this.decode(name, body);
+    if (frameSizeOf(body) !== body.length) {
+      throw statusError("invalid_request", [Grpc.internal, "Expected exactly one gRPC message"]);
+    }
+    return this.decode(name, body.subarray(frameHeadSizeBytes));
+  }
+
+  /** Decodes a message without its frame. @throws {RequestError} */
+  decode<Message>(name: MessageName, bytes: Uint8Array): Message {
+    try {
+      return decodeMessage(name, bytes, this.isJson);
+    } catch (error) {
+      const code = this.isJson ? Grpc.invalidArgument : Grpc.internal;
+      const cause = error instanceof Error ? error.message : String(error);
+      throw statusError("invalid_request", [code, `Cannot decode ${name}: ${cause}`]);
+    }
+  }
+
+  /** Returns a response with one message. */
+  answer(name: MessageName, fields: object): Response {
+    const body = this.isJson ? messageJson(name, fields) : framed([encodeMessage(name, fields)]);
+    return this.exchange.answer(200, this.contentType, body);
+  }
+}
+
+/** Returns the size of the gRPC frame at the start of some bytes; undefined if its head is incomplete. @throws {RequestError} */
+export function frameSizeOf(bytes: Uint8Array): number | undefined {
+  if (bytes.length < frameHeadSizeBytes) return undefined;
+  if (bytes[0] !== 0) {
+    throw statusError("invalid_request", [Grpc.unimplemented, "Compression is not supported"]);
+  }
+  return frameHeadSizeBytes + bytes[1] * 2 ** 24 + (bytes[2] << 16 | bytes[3] << 8 | bytes[4]);
+}
+
+/** Returns the gRPC frame of a message in parts. */
+export function framed(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const sizeBytes = parts.reduce((sum, part) => sum + part.length, 0);
+  const frame = new Uint8Array(frameHeadSizeBytes + sizeBytes);
+  for (let at = 1; at < frameHeadSizeBytes; at++) frame[at] = sizeBytes >>> 8 * (4 - at);
+  let at = frameHeadSizeBytes;
+  for (const part of parts) {
+    frame.set(part, at);
+    at += part.length;
+  }
+  return frame;
+}
+
+/** Returns the `Authorization` that a request's token stands for. etcd's clients send it without a scheme. */
+export function authorizationOf({ headers }: Request): string | null {
+  const token = headers.get("token") || headers.get("authorization") ||
+    headers.get("grpc-metadata-token");
+  if (!token) return null;
+  return /^bearer /i.test(token) ? token : `Bearer ${token}`;
+}
+
+/** Returns the error for a method that Ankylo lacks. */
+export function unimplemented(what: string, advice: string): RequestError {
+  return new RequestError("not_found", `Ankylo does not implement ${what}; ${advice}`);
+}
+
+/** Returns an error with Ankylo's own HTTP status, which metrics and the audit log record. `toWireError` follows. */
+export function answerProblem(exchange: Exchange, problem: ProblemBody): Response {
+  const isAnonymous = problem.code === "unauthorized" && problem.grpcStatus === undefined &&
+    authorizationOf(exchange.request) === null && exchange.connection?.certifiedName === undefined;
+  const [code, text] = isAnonymous ? noUser : statusOf(problem);
+  const response = exchange.response.empty(problem.status);
+  response.headers.set("grpc-status", String(code));
+  response.headers.set("grpc-message", percentEncoded(text));
+  // etcd's text may not name the cause, such as the key that is forbidden or the quota that is exceeded.
+  if (text !== problem.detail) {
+    response.headers.set("ankylo-detail", percentEncoded(problem.detail));
+  }
+  return response;
+}
+
+/** Converts a response of `answerProblem` to the form of the protocol. Returns any other unchanged. */
+export function toWireError(response: Response, path: string): Response {
+  if (response.status === 200) return response;
+  const headers = new Headers(response.headers);
+  const code = Number(headers.get("grpc-status") ?? NaN);
+  if (Number.isNaN(code)) return response;
+  if (!isGatewayPath(path)) {
+    headers.set("content-type", grpcType);
+    return new Response(null, { headers });
+  }
+  const message = decodeURIComponent(headers.get("grpc-message") ?? "");
+  headers.delete("grpc-status");
+  headers.delete("grpc-message");
+  return Response.json({ error: message, code, message }, {
+    status: gatewayStatusOf(code),
+    headers,
+  });
+}
+
+/** The path of a gRPC method is `/package.Service/Method`. */
+function isGatewayPath(path: string): boolean {
+  return !/^\/\w+\.[\w.]+\/\w+$/.test(path);
+}
+
+function percentEncoded(text: string): string {
+  return text.slice(0, 1_000).toWellFormed().replace(/[^ -$&-~]+/g, encodeURIComponent);
+}

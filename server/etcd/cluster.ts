@@ -1,0 +1,99 @@
+/**
+ * The methods with which clients find a node, check it and log in.
+ *
+ * @module
+ */
+import type { Exchange } from "../middleware/exchange.ts";
+import { traits } from "../middleware/route_traits.ts";
+import type { RequestServer } from "../pipeline/serve.ts";
+import { diskFigures } from "../routes/monitoring/overview_figures.ts";
+import { problemOf, RequestError } from "../wire/errors.ts";
+import { type Method, unimplemented } from "./call.ts";
+import { etcdError, Grpc, statusError, statusOf } from "./errors.ts";
+
+/** From this version on, Kubernetes serves lists from its cache and relies on progress requests. */
+export const etcdVersion = "3.5.13";
+
+const probeMs = 2_000;
+
+/** Returns the methods of the Cluster, Maintenance and Auth services. */
+export function clusterMethods({ authenticator }: RequestServer): readonly Method[] {
+  return [{
+    name: "Cluster/MemberList",
+    paths: ["cluster/member/list"],
+    traits: traits.localRead,
+    // Patroni lists the members before it logs in.
+    isOpen: true,
+    async handle(call) {
+      await call.read("Empty");
+      const { cluster, config } = call.exchange.context;
+      const members = cluster.members().flatMap(({ nodeId, name, role, etcdUrl }) => {
+        const url = nodeId === cluster.identity.nodeId ? config.etcdUrl : etcdUrl;
+        const isLearner = role === "learner";
+        return url ? [{ ID: BigInt(nodeId), name, clientURLs: [url], isLearner }] : [];
+      });
+      return call.answer("MemberListResponse", { header: call.headers.of(), members });
+    },
+  }, {
+    name: "Maintenance/Status",
+    paths: ["maintenance/status"],
+    traits: traits.localRead,
+    async handle(call) {
+      await call.read("Empty");
+      const { cluster, node } = call.exchange.context;
+      const { revision, failure } = await probe(call.exchange);
+      const { liveBytes = 0, historyBytes = 0 } = diskFigures(node.statistics()) ?? {};
+      return call.answer("StatusResponse", {
+        header: call.headers.of(revision),
+        version: etcdVersion,
+        dbSize: BigInt(Math.round(liveBytes + historyBytes)),
+        dbSizeInUse: BigInt(Math.round(liveBytes)),
+        leader: BigInt(cluster.leader.leaderId ?? 0),
+        raftTerm: 1n,
+        raftIndex: BigInt(revision ?? 0),
+        raftAppliedIndex: BigInt(revision ?? 0),
+        errors: [failure, node.shortage].filter((text) => text !== undefined),
+      });
+    },
+  }, {
+    name: "Maintenance/Alarm",
+    paths: ["maintenance/alarm"],
+    traits: traits.localRead,
+    async handle(call) {
+      const { action } = await call.read<{ action: number }>("AlarmRequest");
+      if (action === 1) throw unimplemented("raising alarms", "see `ankylo status` for problems");
+      return call.answer("HeaderResponse", { header: call.headers.of() });
+    },
+  }, {
+    name: "Auth/Authenticate",
+    paths: ["auth/authenticate"],
+    traits: traits.localRead,
+    isOpen: true,
+    async handle(call) {
+      const { password: token } = await call.read<{ password: string }>("AuthenticateRequest");
+      await authenticator.whenKnown(`Bearer ${token}`);
+      if (authenticator.isOpen) throw etcdError("authNotEnabled");
+      try {
+        call.exchange.caller = authenticator.callerOf(`Bearer ${token}`);
+      } catch (error) {
+        if (!(error instanceof RequestError) || error.code !== "unauthorized") throw error;
+        const message = "etcdserver: authentication failed, invalid user ID or password";
+        throw statusError("unauthorized", [Grpc.invalidArgument, message]);
+      }
+      return call.answer("AuthenticateResponse", { header: call.headers.of(), token });
+    },
+  }];
+}
+
+/** Returns the current revision, or why this node cannot read it. */
+export async function probe(
+  { context, startedAtMs }: Exchange,
+): Promise<{ revision?: number; failure?: string }> {
+  try {
+    return { revision: await context.database.fresh({ deadlineMs: startedAtMs + probeMs }) };
+  } catch (error) {
+    const { problem, isOurs } = problemOf(error);
+    if (isOurs) throw error;
+    return { failure: statusOf(problem)[1] };
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * The KV service. Range and Put are transactions of one operation.
+ *
+ * @module
+ */
+import { submit } from "../access/gate.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import { traits } from "../middleware/route_traits.ts";
+import { runCommand } from "../routes/keys/commands.ts";
+import { transactionSizeBytesMax } from "../wire/limits.ts";
+import type { Call, Method } from "./call.ts";
+import { etcdError } from "./errors.ts";
+import type {
+  DeleteRangeRequest,
+  PutRequest,
+  RangeRequest,
+  RequestOp,
+  TxnRequest,
+} from "./requests.ts";
+import {
+  compactedRevision,
+  compactionField,
+  compactionKey,
+  isOneKey,
+  type Span,
+  spanOf,
+  type Store,
+} from "./snapshot.ts";
+import { deleteRange, runTxn, type TxnResponse } from "./txn.ts";
+import { validateTxn } from "./validation.ts";
+
+/** A value just above the limit gets etcd's error for that, rather than gRPC's for a large message. */
+const requestSlackBytes = 524_288;
+/** Smaller results are not counted as query memory. */
+const uncountedSizeBytesMax = 65_536;
+
+const reading = { ...traits.dataRead, latencySeries: ["read"] } as const;
+const writing = { ...traits.dataWrite, latencySeries: ["write"] } as const;
+
+/** The methods of the KV service. */
+export const kvMethods: readonly Method[] = [{
+  name: "KV/Range",
+  paths: ["kv/range"],
+  traits: reading,
+  workload: "kvRead",
+  async handle(call) {
+    const requestRange = await call.read<RangeRequest>("RangeRequest");
+    using store = new RequestStore(call.exchange);
+    const { responses } = await run(call, txnOf({ requestRange }), store);
+    return call.answer("RangeResponse", responses[0].responseRange ?? {});
+  },
+}, {
+  name: "KV/Put",
+  paths: ["kv/put"],
+  traits: writing,
+  workload: "write",
+  async handle(call) {
+    const requestPut = await call.read<PutRequest>("PutRequest", putSizeBytesMax(call));
+    using store = new RequestStore(call.exchange);
+    const { responses } = await run(call, txnOf({ requestPut }), store);
+    return call.answer("PutResponse", responses[0].responsePut ?? {});
+  },
+}, {
+  name: "KV/DeleteRange",
+  paths: ["kv/deleterange"],
+  traits: writing,
+  workload: "transaction",
+  async handle(call) {
+    const requestDeleteRange = await call.read<DeleteRangeRequest>("DeleteRangeRequest");
+    using store = new RequestStore(call.exchange);
+    validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
+    const { revision, ...result } = await deleteRange(requestDeleteRange, store);
+    return call.answer("DeleteRangeResponse", { header: call.headers.of(revision), ...result });
+  },
+}, {
+  name: "KV/Txn",
+  paths: ["kv/txn"],
+  traits: writing,
+  workload: "transaction",
+  async handle(call) {
+    const sizeBytesMax = Math.max(transactionSizeBytesMax, putSizeBytesMax(call));
+    const txn = await call.read<TxnRequest>("TxnRequest", sizeBytesMax);
+    using store = new RequestStore(call.exchange);
+    return call.answer("TxnResponse", await run(call, txn, store));
+  },
+}, {
+  name: "KV/Compact",
+  paths: ["kv/compaction"],
+  traits: traits.dataWrite,
+  workload: "write",
+  async handle(call) {
+    const { revision } = await call.read<{ revision: bigint }>("CompactionRequest");
+    const { exchange } = call;
+    const { context: { database }, deadlineMs } = exchange;
+    // It affects the clients of all keys.
+    exchange.caller.rights.checkPrefix("write", "");
+    if (revision > await database.fresh({ deadlineMs })) throw etcdError("futureRevision");
+    const compacted = await compactedRevision({ database, deadlineMs });
+    if (revision < compacted || (revision > 0n && revision <= compacted)) {
+      throw etcdError("compacted");
+    }
+    const raise = { key: compactionKey, field: [compactionField], digits: String(revision) };
+    const { version } = await runCommand(exchange, {
+      kind: "transaction",
+      checks: [],
+      mutations: [{ op: "field_max", ...raise }],
+      reads: [],
+    });
+    return call.answer("HeaderResponse", { header: call.headers.of(version) });
+  },
+}];
+
+/** The database, with the permissions, quotas and memory limits of one request. */
+class RequestStore implements Store {
+  readonly database: Store["database"];
+  readonly clock: Store["clock"];
+  /** The version of its commit, if any. */
+  committedAt: number | undefined;
+  readonly #exchange: Exchange;
+  #memory: ReturnType<Exchange["resources"]["queryMemory"]> | undefined;
+  #keptBytes = 0;
+
+  constructor(exchange: Exchange) {
+    this.#exchange = exchange;
+    ({ database: this.database, clock: this.clock } = exchange.context);
+  }
+
+  get deadlineMs(): number {
+    return this.#exchange.deadlineMs;
+  }
+
+  get owner(): string {
+    return this.#exchange.owner;
+  }
+
+  async submit(command: Parameters<Store["submit"]>[0]): ReturnType<Store["submit"]> {
+    const result = await submit(this.#exchange, command);
+    if (result.outcome === "committed") {
+      this.#exchange.sawVersion(this.committedAt = result.version, command);
+    } else this.#keptBytes = 0;
+    return result;
+  }
+
+  keep(sizeBytes: number): void {
+    this.#keptBytes += sizeBytes;
+    if (this.#keptBytes <= uncountedSizeBytesMax) return;
+    (this.#memory ??= this.#exchange.resources.queryMemory()).need(this.#keptBytes);
+  }
+
+  [Symbol.dispose](): void {
+    this.#memory?.end();
+  }
+}
+
+async function run(
+  { exchange, headers }: Call,
+  txn: TxnRequest,
+  store: RequestStore,
+): Promise<TxnResponse> {
+  const reads = readsOf(txn);
+  exchange.touched = reads;
+  exchange.resources.countOperations(validateTxn(txn, exchange.caller.rights));
+  return await runTxn(txn, store, (revision) => {
+    if (store.committedAt === undefined) exchange.sawVersion(revision, reads.at(0) ?? {});
+    return headers.of(revision);
+  });
+}
+
+/** Returns the keys and ranges that a transaction may read, for the audit log. */
+function readsOf({ compare, success, failure }: TxnRequest): (string | Span)[] {
+  const operations = [...success, ...failure];
+  const spans = [...compare, ...operations.flatMap(({ requestRange }) => requestRange ?? [])];
+  return [
+    ...spans.map(spanOf).map((span) => isOneKey(span) ? span.start : span),
+    ...operations.flatMap(({ requestTxn }) => requestTxn === undefined ? [] : readsOf(requestTxn)),
+  ];
+}
+
+function txnOf(operation: RequestOp): TxnRequest {
+  return { compare: [], success: [operation], failure: [] };
+}
+
+function putSizeBytesMax({ exchange }: Call): number {
+  return exchange.context.config.valueSizeBytesMax + requestSlackBytes;
+}

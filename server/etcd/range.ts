@@ -1,0 +1,110 @@
+/**
+ * Evaluates a range request: its filters, order, limit and count.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { writeCountersOf } from "../node/mod.ts";
+import { type KeyValue, type RangeRequest, sortFields, SortOrder } from "./requests.ts";
+import { contains, type Entry, keyValueOf, type Snapshot, type Span, spanOf } from "./snapshot.ts";
+
+/** A `RangeResponse` without its header. */
+export interface RangeResult {
+  readonly kvs: readonly KeyValue[];
+  readonly more: boolean;
+  /** The keys in the range, regardless of the filters and the limit. */
+  readonly count: bigint;
+}
+
+/** The earlier writes of a transaction, by key; undefined for a deleted one. */
+export type Overlay = ReadonlyMap<string, Entry | undefined>;
+
+/** The memory of an entry in a response, besides its key and value. */
+const entryOverheadBytes = 256;
+const noBytes = new Uint8Array(0);
+
+/** Returns the result of a request at a snapshot, whatever revision the request names. */
+export async function readRange(
+  request: RangeRequest,
+  snapshot: Snapshot,
+  overlay?: Overlay,
+): Promise<RangeResult> {
+  const span = spanOf(request);
+  const isOverlaid = overlay?.keys().some((key) => contains(span, key)) === true;
+  if (request.countOnly && !isOverlaid) {
+    return { kvs: [], more: false, count: BigInt(await snapshot.count(span)) };
+  }
+  const limit = request.limit > 0n ? Number(request.limit) : Infinity;
+  const field = sortFields[request.sortTarget];
+  const reverse = request.sortOrder === SortOrder.descend;
+  const isInOrder = field === "key" && !isOverlaid;
+  const keysOnly = request.countOnly || (request.keysOnly && field !== "value");
+  const options = isInOrder ? { keysOnly, reverse, wanted: limit + 1 } : { keysOnly };
+  let kvs: KeyValue[] = [];
+  let count = 0;
+  const take = (entries: readonly Entry[]): void => {
+    count += entries.length;
+    if (request.countOnly) return;
+    const matching = entries.filter((entry) => matches(request, entry));
+    snapshot.store.keep(sizeOf(matching));
+    for (const entry of matching) kvs.push(keyValueOf(entry.key, entry));
+  };
+  for await (const page of snapshot.pages(span, options)) {
+    take(isOverlaid ? page.filter(({ key }) => overlay?.has(key) !== true) : page);
+    if (!isInOrder || kvs.length <= limit) continue;
+    count = await snapshot.count(span);
+    break;
+  }
+  if (isOverlaid && overlay !== undefined) take(writtenIn(span, overlay));
+  if (!isInOrder) {
+    const sign = reverse ? -1 : 1;
+    kvs.sort((a, b) => sign * order(a[field], b[field]) || order(a.key, b.key));
+  }
+  const more = kvs.length > limit;
+  if (more) kvs.length = limit;
+  if (request.keysOnly) kvs = kvs.map((kv) => ({ ...kv, value: noBytes }));
+  return { kvs, more, count: BigInt(count) };
+}
+
+/** Returns all entries of a span. */
+export async function readAll(span: Span, snapshot: Snapshot, keysOnly: boolean): Promise<Entry[]> {
+  const entries: Entry[] = [];
+  for await (const page of snapshot.pages(span, { keysOnly })) {
+    snapshot.store.keep(sizeOf(page));
+    entries.push(...page);
+  }
+  return entries;
+}
+
+/** Compares two numbers, or two byte strings. */
+export function order(left: bigint | Uint8Array, right: bigint | Uint8Array): number {
+  if (left instanceof Uint8Array && right instanceof Uint8Array) return Buffer.compare(left, right);
+  return left < right ? -1 : Number(left > right);
+}
+
+function matches(request: RangeRequest, entry: Entry): boolean {
+  return isBetween(entry.version, request.minModRevision, request.maxModRevision) &&
+    isBetween(
+      writeCountersOf(entry).createdAt,
+      request.minCreateRevision,
+      request.maxCreateRevision,
+    );
+}
+
+/** A bound of 0 is none. */
+function isBetween(revision: number, min: bigint, max: bigint): boolean {
+  return revision >= min && (max === 0n || revision <= max);
+}
+
+function writtenIn(span: Span, overlay: Overlay): Entry[] {
+  return [...overlay.values()].flatMap((entry) =>
+    entry && contains(span, entry.key) ? [entry] : []
+  );
+}
+
+function sizeOf(entries: readonly Entry[]): number {
+  return entries.reduce(
+    (sum, { key, bytes }) => sum + entryOverheadBytes + key.length + bytes.length,
+    0,
+  );
+}

@@ -1,0 +1,164 @@
+/**
+ * Reads keys at one revision, and converts between etcd's keys and Ankylo's.
+ *
+ * A revision is a version. The smallest key, one zero byte, records the last compaction and is hidden from etcd's
+ * clients. They send it as the start of all keys, so hiding it only moves the start of a range.
+ *
+ * @module
+ */
+import { type Clock, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
+import type { AppDatabase } from "../http/context.ts";
+import {
+  type Command,
+  type CommandResult,
+  etcdIdOf,
+  type KeyRange,
+  type SnapshotHold,
+  type StoredValue,
+  writeCountersOf,
+} from "../node/mod.ts";
+import { etcdError } from "./errors.ts";
+import type { KeySpan, KeyValue } from "./requests.ts";
+
+/** The database as one request uses it. */
+export interface Store {
+  readonly database: AppDatabase;
+  readonly clock: Clock;
+  readonly deadlineMs: number;
+  /** Owner of its snapshots, for operators. */
+  readonly owner: string;
+  /** Runs a command with the permissions and quotas of the request. */
+  submit(command: Command): Promise<CommandResult>;
+  /** Accounts for entries that the request keeps in memory. @throws {RequestError} `overloaded`. */
+  keep(sizeBytes: number): void;
+}
+
+/** A value with its key. */
+export type Entry = StoredValue & { readonly key: string };
+
+/** A range with a first key. It is empty if its end is not above that. */
+export type Span = KeyRange & { readonly start: string };
+
+/** The key that records the last compaction. Stored: never change. */
+export const compactionKey = "\0";
+
+/** The field of its JSON document. Stored: never change. */
+export const compactionField = "etcdCompactedRevision";
+
+const firstKey = `${compactionKey}\0`;
+const pageCountMax = 2_000;
+const pageSizeBytesMax = 4_194_304;
+
+/** The state of the database at one version. */
+export class Snapshot {
+  readonly store: Store;
+  readonly version: number;
+  #hold: SnapshotHold | undefined;
+
+  constructor(store: Store, version: number) {
+    this.store = store;
+    this.version = version;
+  }
+
+  /** Keeps this version and all later ones readable until disposal. */
+  async hold(): Promise<void> {
+    const { database, owner } = this.store;
+    this.#hold ??= await database.hold({ kind: "read", owner }, { version: this.version });
+  }
+
+  async get(key: string): Promise<Entry | undefined> {
+    if (key === compactionKey) return undefined;
+    const { database, deadlineMs } = this.store;
+    const { value } = await database.get(key, { at: this.version, deadlineMs });
+    return value && { key, ...value };
+  }
+
+  async count(span: Span): Promise<number> {
+    const { database, deadlineMs } = this.store;
+    if (isEmpty(span)) return 0;
+    return (await database.count(span, { at: this.version, deadlineMs })).count;
+  }
+
+  /** Yields the entries of a span in pages. @param options.wanted The number that the caller expects to need. */
+  async *pages(
+    span: Span,
+    { keysOnly = false, reverse = false, wanted = Infinity } = {},
+  ): AsyncGenerator<readonly Entry[]> {
+    if (isOneKey(span)) {
+      const entry = await this.get(span.start);
+      return yield entry === undefined ? [] : [entry];
+    }
+    const { database, deadlineMs } = this.store;
+    const options = { at: this.version, deadlineMs, keysOnly, reverse };
+    for (
+      let rest = span, limit = Math.min(wanted, pageCountMax);
+      !isEmpty(rest);
+      limit = pageCountMax
+    ) {
+      const page = await database.scan(rest, { ...options, limit, sizeBytesMax: pageSizeBytesMax });
+      yield page.entries;
+      if (!page.hasMore) return;
+      await this.hold();
+      const { key } = page.entries[page.entries.length - 1];
+      rest = reverse ? { ...rest, end: key } : { ...rest, start: `${key}\0` };
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#hold?.release();
+  }
+}
+
+/** Returns the revision of the last compaction, or 0. */
+export async function compactedRevision(
+  { database, deadlineMs }: Pick<Store, "database" | "deadlineMs">,
+): Promise<number> {
+  const { value } = await database.get(compactionKey, { deadlineMs });
+  const [, digits = 0] = new RegExp(`"${compactionField}":\\s*(\\d+)`)
+    .exec(value === undefined ? "" : keyOf(value.bytes)) ?? [];
+  return Number(digits);
+}
+
+/** Checks that a revision can be read by a request at the `current` one. @throws {RequestError} */
+export async function checkRevision(revision: bigint, current: Snapshot): Promise<void> {
+  if (revision > current.version) throw etcdError("futureRevision");
+  if (revision < await compactedRevision(current.store)) throw etcdError("compacted");
+}
+
+/** Returns bytes as a key. */
+export function keyOf(bytes: Uint8Array): string {
+  return latin1Decode(bytes, 0, bytes.length);
+}
+
+/** Returns the visible keys of a request. */
+export function spanOf({ key, rangeEnd }: KeySpan): Span {
+  const given = keyOf(key);
+  const start = given < firstKey ? firstKey : given;
+  const end = rangeEnd.length === 0 ? `${given}\0` : keyOf(rangeEnd);
+  return rangeEnd.length === 1 && rangeEnd[0] === 0 ? { start } : { start, end };
+}
+
+export function isEmpty({ start, end }: Span): boolean {
+  return end !== undefined && end <= start;
+}
+
+export function isOneKey({ start, end }: Span): boolean {
+  return end?.length === start.length + 1 && end === `${start}\0`;
+}
+
+export function contains({ start, end }: Span, key: string): boolean {
+  return start <= key && (end === undefined || key < end);
+}
+
+/** Returns a value as etcd's clients see it. */
+export function keyValueOf(key: string, value: StoredValue): KeyValue {
+  const { createdAt, writeCount } = writeCountersOf(value);
+  return {
+    key: latin1Bytes(key),
+    createRevision: BigInt(createdAt),
+    modRevision: BigInt(value.version),
+    version: BigInt(writeCount),
+    value: value.bytes,
+    lease: value.lease === undefined ? 0n : etcdIdOf(value.lease),
+  };
+}

@@ -1,0 +1,122 @@
+/**
+ * Validates a transaction before anything is read: its form, and the permissions for both branches.
+ *
+ * @module
+ */
+import type { Rights } from "../access/rights.ts";
+import { RequestError } from "../wire/errors.ts";
+import { checkKey } from "../wire/keys.ts";
+import { boundSizeBytesMax } from "../wire/limits.ts";
+import { etcdError } from "./errors.ts";
+import {
+  compareFields,
+  CompareResult,
+  type KeySpan,
+  type PutRequest,
+  type RequestOp,
+  sortFields,
+  SortOrder,
+  type TxnRequest,
+} from "./requests.ts";
+import { compactionKey, contains, isEmpty, keyOf, type Span, spanOf } from "./snapshot.ts";
+
+/** What a list of operations may write. */
+interface Writes {
+  readonly puts: string[];
+  readonly deletes: Span[];
+}
+
+interface Survey {
+  /** Compares and operations, including nested ones. */
+  count: number;
+  hasDuplicate: boolean;
+  readonly accesses: ["read" | "write", Span][];
+}
+
+/** etcd's default limit is 128 in each list. */
+const operationCountMax = 1_024;
+
+/** Returns the number of compares and operations. @throws {RequestError} */
+export function validateTxn(txn: TxnRequest, rights: Rights): number {
+  const survey: Survey = { count: 0, hasDuplicate: false, accesses: [] };
+  surveyTxn(txn, survey);
+  if (survey.hasDuplicate) throw etcdError("duplicateKey");
+  for (const [level, span] of rights.isAll ? [] : survey.accesses) {
+    if (!isEmpty(span)) rights.checkRange(level, span);
+  }
+  return survey.count;
+}
+
+/** Returns the keys of a request. @throws {RequestError} */
+export function checkedSpan(request: KeySpan): Span {
+  if (request.key.length === 0) throw etcdError("emptyKey");
+  if (Math.max(request.key.length, request.rangeEnd.length) <= boundSizeBytesMax) {
+    return spanOf(request);
+  }
+  const message = `Cannot use a key or a range end of more than ${boundSizeBytesMax} bytes`;
+  throw new RequestError("key_too_large", message, { limit: boundSizeBytesMax });
+}
+
+function surveyTxn({ compare, success, failure }: TxnRequest, survey: Survey): Writes {
+  survey.count += compare.length + success.length + failure.length;
+  if (survey.count > operationCountMax) throw etcdError("tooManyOperations");
+  for (const one of compare) {
+    survey.accesses.push(["read", checkedSpan(one)]);
+    if (one.target in compareFields && one.result >= 0 && one.result <= CompareResult.notEqual) {
+      continue;
+    }
+    throw new RequestError("invalid_request", "A compare has an unknown target or result");
+  }
+  // Only one branch runs, so the two may write the same keys.
+  const [first, second] = [surveyBranch(success, survey), surveyBranch(failure, survey)];
+  return { puts: [...first.puts, ...second.puts], deletes: [...first.deletes, ...second.deletes] };
+}
+
+function surveyBranch(operations: readonly RequestOp[], survey: Survey): Writes {
+  const all: Writes = { puts: [], deletes: [] };
+  for (const operation of operations) {
+    const own = surveyOperation(operation, survey);
+    survey.hasDuplicate ||= own.puts.some((key) => all.puts.includes(key)) ||
+      deletesPut(all, own) || deletesPut(own, all);
+    all.puts.push(...own.puts);
+    all.deletes.push(...own.deletes);
+  }
+  return all;
+}
+
+function surveyOperation(operation: RequestOp, survey: Survey): Writes {
+  const { requestRange: range, requestPut: put, requestDeleteRange: deletion, requestTxn: txn } =
+    operation;
+  if ([range, put, deletion, txn].filter((one) => one !== undefined).length !== 1) {
+    throw new RequestError("invalid_request", "An operation needs exactly one request");
+  }
+  if (txn !== undefined) return surveyTxn(txn, survey);
+  const writes: Writes = { puts: [], deletes: [] };
+  if (range !== undefined) {
+    survey.accesses.push(["read", checkedSpan(range)]);
+    const isKnown = range.sortOrder >= 0 && range.sortOrder <= SortOrder.descend;
+    if (!isKnown || !(range.sortTarget in sortFields)) throw etcdError("invalidSort");
+  } else if (put !== undefined) {
+    const key = checkedPut(put);
+    survey.accesses.push(["write", { start: key, end: `${key}\0` }]);
+    writes.puts.push(key);
+  } else if (deletion !== undefined) {
+    writes.deletes.push(checkedSpan(deletion));
+    survey.accesses.push(["write", writes.deletes[0]]);
+  }
+  return writes;
+}
+
+/** Returns the key. */
+function checkedPut(put: PutRequest): string {
+  if (put.key.length === 0) throw etcdError("emptyKey");
+  if (put.ignoreValue && put.value.length > 0) throw etcdError("valueProvided");
+  if (put.ignoreLease && put.lease !== 0n) throw etcdError("leaseProvided");
+  const key = checkKey(keyOf(put.key));
+  if (key !== compactionKey) return key;
+  throw new RequestError("invalid_request", "The key of one zero byte is reserved for compactions");
+}
+
+function deletesPut({ deletes }: Writes, { puts }: Writes): boolean {
+  return deletes.some((span) => puts.some((key) => contains(span, key)));
+}

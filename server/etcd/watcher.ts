@@ -1,0 +1,123 @@
+/**
+ * Follows the changes of one range for an etcd watch, across resets and leader changes.
+ *
+ * Invariant: the sink gets every commit of the range once, whole and in order, until `follow` returns.
+ *
+ * @module
+ */
+import type { AppContext } from "../http/context.ts";
+import { ShardError, type Watch, type WatchEvent, type WatchRequest } from "../node/mod.ts";
+import { callMsDefault } from "./call.ts";
+
+/** Receives the changes of a {@linkcode Watcher}. */
+export interface WatchSink {
+  /** Takes the events up to a version. There may be none. */
+  deliver(events: readonly WatchEvent[], through: number): Promise<void>;
+  /** Is told of an error after which the watcher tries again. It may throw to prevent that. */
+  interrupted(error: ShardError): void;
+}
+
+const retryMs = 200;
+const transientCodes: ReadonlySet<string> = new Set([
+  "no_leader",
+  "deadline_exceeded",
+  "contended",
+  "repairing",
+  "overloaded",
+]);
+
+/** Tells whether an error may be over soon. */
+export function isTransient(error: unknown): error is ShardError {
+  return error instanceof ShardError && transientCodes.has(error.code);
+}
+
+/** One watch of the database, reopened as often as needed. */
+export class Watcher {
+  /** The sink has got everything up to this version. */
+  position: number;
+  readonly #context: Pick<AppContext, "database" | "clock">;
+  readonly #request: WatchRequest;
+  #watch: Watch | undefined;
+  #wantedVersion = 0;
+  #isClosed = false;
+
+  /** @param request.from A version that is not in the future. */
+  constructor(
+    context: Pick<AppContext, "database" | "clock">,
+    request: WatchRequest & { readonly from: number },
+  ) {
+    this.#context = context;
+    this.#request = request;
+    this.position = request.from;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** Asks for a delivery as soon as the watch has reached a version. */
+  requestProgress(version: number): void {
+    this.#wantedVersion = version;
+    this.#watch?.requestProgress?.(version);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#watch?.close();
+  }
+
+  /**
+   * Delivers changes until it is closed, or cannot continue without a gap.
+   *
+   * @returns In the second case, the first revision from which a new watch may succeed.
+   * @throws {ShardError}
+   */
+  async follow(sink: WatchSink): Promise<number | undefined> {
+    const { database, clock } = this.#context;
+    while (!this.#isClosed) {
+      try {
+        const oldest = await this.#followOnce(sink);
+        if (oldest !== undefined) return oldest + 1;
+      } catch (error) {
+        if (!(error instanceof ShardError)) throw error;
+        if (error.code === "version_vacuumed" || error.code === "version_abandoned") {
+          const restored = error.code === "version_abandoned" ? database.abandoned?.before : 0;
+          return Math.max(this.position + 1, error.oldestVersion ?? 0, restored ?? 0) + 1;
+        }
+        if (!isTransient(error)) throw error;
+        sink.interrupted(error);
+      } finally {
+        this.#watch?.close();
+      }
+      if (!this.#isClosed) await clock.sleep(retryMs);
+    }
+    return undefined;
+  }
+
+  /** Returns the oldest version after which a watch may start, if this one has lost changes. */
+  async #followOnce(sink: WatchSink): Promise<number | undefined> {
+    const { database, clock } = this.#context;
+    const { position: from } = this;
+    const deadlineMs = clock.monotonicMs() + callMsDefault;
+    await database.reach(from, { deadlineMs, range: this.#request.range });
+    const watch = this.#watch = await database.watch({ ...this.#request, from });
+    watch.requestProgress?.(this.#wantedVersion);
+    while (!this.#isClosed) {
+      const batch = await watch.next();
+      if (batch === undefined) break;
+      if (batch.kind === "reset") {
+        return batch.reason === "vacuumed" ? batch.oldestVersion : undefined;
+      }
+      const events = batch.kind === "events" ? batch.events : [];
+      // A drop does not list its keys, so the client has to list the range again.
+      const dropped = events.find(({ kind }) => kind === "drop")?.version;
+      const through = dropped !== undefined ? dropped - 1 : watch.version;
+      await sink.deliver(
+        dropped ? events.filter(({ version }) => version <= through) : events,
+        through,
+      );
+      if (dropped !== undefined) return dropped;
+    }
+    return undefined;
+  }
+}
