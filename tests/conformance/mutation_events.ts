@@ -8,10 +8,10 @@ import type { Client } from "../../client/mod.ts";
 import type { Mutation } from "../../server/node/mod.ts";
 import { MutationType, ValueEncoding } from "../../server/wire/kv_messages.ts";
 import { message } from "../server/kv_connect/kv_client.ts";
-import { escaped } from "./caller.ts";
+import { Caller, escaped } from "./caller.ts";
 import { type NotApplicable, notApplicable } from "./cells.ts";
 import { type Fixture, newTtl, u64Bytes } from "./fixture.ts";
-import { type Event, onEach, type Way } from "./scene.ts";
+import { type Event, on, onEach, type Way } from "./scene.ts";
 
 type WritePath = "request" | "batch" | "transaction" | "kvConnect" | "client" | "cli";
 
@@ -23,6 +23,7 @@ export interface WriteEvent extends Event {
 const noRoute = notApplicable("no route for a single key has this operation");
 const notInDenoKv = notApplicable("Deno KV has no such operation");
 const onlyInDenoKv = notApplicable("only Deno KV has this operation");
+const onlyInEtcd = notApplicable("only etcd's API has this operation");
 
 const seven = { n: 7 };
 const sevenText = JSON.stringify(seven);
@@ -49,6 +50,21 @@ export const mutationEvents: Readonly<Record<Mutation["op"], WriteEvent>> = {
       kvConnect: notInDenoKv,
       client: client((db, key) => db.set(key, seven, { keepTtl: true })),
       cli: command("put", [sevenText, "-t", "json", "--keep-ttl"]),
+    },
+  },
+  set_counted: {
+    title: "etcd's `Put`",
+    ways: {
+      request: on("etcd", (scene) =>
+        scene.each(({ key }) => {
+          const body = { key: new TextEncoder().encode(key).toBase64(), value: btoa(sevenText) };
+          return new Caller(scene.node.etcdUrl).http("POST /v3/kv/put", { body });
+        })),
+      batch: onlyInEtcd,
+      transaction: onlyInEtcd,
+      kvConnect: onlyInEtcd,
+      client: onlyInEtcd,
+      cli: onlyInEtcd,
     },
   },
   lease: {

@@ -23,6 +23,8 @@ class FillableDisk extends DenoDisk {
 export interface TestNode {
   /** Calls it with the root token. */
   readonly root: Caller;
+  /** Empty without the flag `etcdListen`. */
+  readonly etcdUrl: string;
   readonly disk: { isFull: boolean };
   /** Its settings, with which another node can take its place. */
   readonly flags: Flags;
@@ -58,7 +60,7 @@ export class Nodes {
     if (given.archive !== undefined) {
       await until(async () => (await root.http("GET /v1/admin/archive")).archives[0]?.protected);
     }
-    return { root, disk, flags, stop: () => this.#stop(server) };
+    return { root, etcdUrl: server.etcdUrl, disk, flags, stop: () => this.#stop(server) };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

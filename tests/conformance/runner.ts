@@ -76,6 +76,7 @@ export class Runner {
     const nodes = isPrivate ? own : this.#nodes;
     const node = this.#shared.get(source) ?? await nodes.start({
       shards: String(isPrivate ? 1 : this.#shardCount),
+      ...source === "etcd" && { etcdListen: "127.0.0.1:0" },
       ...source.endsWith("archived") && { archive: `file://${nodes.newPath()}` },
     });
     if (!isPrivate) this.#shared.set(source, node);

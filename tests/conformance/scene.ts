@@ -28,8 +28,8 @@ export interface Way {
   readonly isKvConnect?: true;
 }
 
-/** A `private` node is used for nothing else. An `archived` one has an archive. */
-export type Source = "shared" | "archived" | "private" | "private archived";
+/** A `private` node is used for nothing else. An `archived` one has an archive, and an `etcd` one that port. */
+export type Source = "shared" | "archived" | "etcd" | "private" | "private archived";
 
 /** An operation on one stored thing. */
 export type Step = (item: Item, caller: Caller, fixture: Fixture) => Promise<unknown>;

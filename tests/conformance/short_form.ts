@@ -35,6 +35,7 @@ const omitted: readonly string[] = [
   "upsertOfGone",
   "linkedUpsert",
   "set_stamped",
+  "set_counted",
   "undeleteWithTtl",
   "undeleteWithoutTtl",
   "transactionAckInUse",

@@ -138,6 +138,7 @@ const restoredInUse: Row = {
 
 export const table: Readonly<Record<EventName, Row>> = {
   set: replacement({}),
+  set_counted: replacement({}),
   setWithTtl: replacement({ ttl: "new" }),
   lease: replacement({ lease: "new" }),
   overwrite: {

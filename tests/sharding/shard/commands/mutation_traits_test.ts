@@ -43,6 +43,7 @@ const samples: { readonly [Op in MutationOp]: readonly [Mutation & { op: Op }, s
   merge_upsert: [{ op: "merge_upsert", key, patch }, "0c06026b6b027b7d"],
   patch: [{ op: "patch", key, patch, condition: { kind: "exists" } }, "0c11026b6b01027b7d"],
   overwrite: [{ op: "overwrite", key, value }, "0c02026b6b0403313233"],
+  set_counted: [{ op: "set_counted", key, value }, "0c07026b6b0403313233"],
   field_add: [{ op: "field_add", ...field, ttlMicros: 5 }, "0c03026b6b01016e01320500"],
   field_min: [{ op: "field_min", ...field, windowMicros: 5 }, "0c04026b6b01016e01320005"],
   field_max: [{ op: "field_max", ...field }, "0c05026b6b01016e01320000"],
@@ -92,7 +93,7 @@ Deno.test("only deletions run on a full disk or over a quota", () => {
 Deno.test("payloadSizeOf() counts values and patches", () => {
   deepEqual(
     opsWhere((one) => payloadSizeOf(one) === value.bytes.length),
-    ["set", "append", "kv_sum", "kv_min", "kv_max", "set_stamped", "overwrite"],
+    ["set", "append", "kv_sum", "kv_min", "kv_max", "set_stamped", "overwrite", "set_counted"],
   );
   deepEqual(opsWhere((one) => payloadSizeOf(one) === patch.length), [
     "merge",
@@ -111,6 +112,7 @@ Deno.test("lifetimeAfter() keeps or replaces the expiry and the lease as the row
     [{ op: "set", ttlMicros: 5, lease: "new" }, 105, "new"],
     [{ op: "append" }, 900, "old"],
     [{ op: "overwrite", lease: "new" }, 900, "new"],
+    [{ op: "set_counted" }, undefined, undefined],
     [{ op: "add", windowMicros: 5 }, 900, "old"],
     [{ op: "touch", ttlMicros: 5 }, 105, "old"],
     [{ op: "kv_sum", lease: "new" }, undefined, "old"],

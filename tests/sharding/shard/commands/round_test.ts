@@ -198,6 +198,23 @@ Deno.test("A member whose edit fails in one shard writes nothing in the other", 
   }
 });
 
+Deno.test("A counted set waits for the version of a key that an earlier member creates", () => {
+  const shards = new Shards();
+  const mutations = ["a", "b"].map((
+    key,
+  ) => ({ op: "set_counted", key, value: text("v") } as const));
+  deepEqual(shards.prepare({ mutations }, { mutations }), ["prepared", "deferred"]);
+  const { version: createdAt } = shards.commit(0);
+  shards.settle();
+  shards.hasRequests = false;
+  deepEqual(shards.prepare({ mutations }, { mutations }), ["prepared", "prepared"]);
+  shards.commit(0);
+  const { version } = shards.commit(1);
+  shards.settle();
+  const stored = shards.shards[1].engine.get(treeKeyOf("b"), version);
+  deepEqual(stored && decodeValue(stored.bytes, version).counters, { createdAt, writeCount: 3 });
+});
+
 Deno.test("No check matches the write of an earlier member", () => {
   const shards = new Shards();
   const mutations = [add("a"), add("b")];

@@ -1,0 +1,345 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { framed } from "../../../server/etcd/call.ts";
+import { decodeMessage, encodeMessage } from "../../../server/etcd/messages.ts";
+import { type Json, rootToken, until } from "../../conformance/caller.ts";
+import { Nodes } from "../../conformance/nodes.ts";
+import { Gateway, prefix } from "./gateway_client.ts";
+
+const compacted = { code: 11, message: "etcdserver: mvcc: required revision has been compacted" };
+const denied = { code: 7, message: "etcdserver: permission denied" };
+const noSpace = { code: 8, message: "etcdserver: mvcc: database space exceeded" };
+
+async function start(nodes: Nodes, flags = {}) {
+  const node = await nodes.start({ etcdListen: "127.0.0.1:0", shards: "2", ...flags });
+  return { node, root: node.root, etcd: new Gateway(node.etcdUrl, rootToken) };
+}
+
+Deno.test("etcd: both APIs share keys, and queries see JSON values", async () => {
+  await using nodes = new Nodes();
+  const { root, etcd } = await start(nodes);
+  const created = await etcd.put("doc/1", '{"n":1}');
+  await etcd.put("doc/1", '{"n":2}');
+  await etcd.put("doc/2", "{not json");
+  deepEqual(await etcd.counters("doc/1"), [created, 2]);
+  const { entries } = await root.http("GET /v1/kv?prefix=doc/&where=n=2");
+  deepEqual(entries.map(({ key, value }: Json) => [key, value]), [["doc/1", { n: 2 }]]);
+  equal((await root.http("GET /v1/history/doc/1")).versions.length, 2);
+
+  await root.http("PUT /v1/kv/doc/1", { body: { n: 3 } });
+  const [kv] = (await etcd.call("kv/range", { key: "doc/1" })).kvs;
+  deepEqual([kv.value, kv.version, kv.create_revision], ['{"n":3}', "1", kv.mod_revision]);
+  const metrics = await (await fetch(`${root.url}/metrics`, {
+    headers: { authorization: `Bearer ${rootToken}` },
+  })).text();
+  match(metrics, /operation="etcdPut"/);
+});
+
+Deno.test("etcd: a compaction is hidden, and survives the deletion of all keys", async () => {
+  await using nodes = new Nodes();
+  const { etcd } = await start(nodes);
+  const all = { key: "\0", range_end: "\0" };
+  const [first, second] = [await etcd.put("a"), await etcd.put("a")];
+  await etcd.call("kv/compaction", { revision: second });
+  equal((await etcd.call("kv/range", all)).count, "1");
+  equal((await etcd.call("kv/deleterange", all)).deleted, "1");
+  deepEqual(await etcd.call("kv/range", { key: "a", revision: first }), compacted);
+  equal((await etcd.call("kv/range", { key: "a", revision: second })).count, "1");
+  match((await etcd.call("kv/put", { key: "\0" })).message, /reserved/);
+});
+
+Deno.test("etcd: long ranges are read in pages, and are never deleted in part", async () => {
+  await using nodes = new Nodes();
+  const { root, etcd } = await start(nodes);
+  const keys = Array.from({ length: 10_001 }, (_, at) => `k/${String(at).padStart(5, "0")}`);
+  const mutations = keys.slice(1).map((key) => ({ op: "set", key, value: 0 }));
+  await root.http("POST /v1/txn", { body: { mutations } });
+  const newest = await etcd.put(keys[0]);
+  const keysOf = async (fields: object) => {
+    const { kvs, count, more } = await etcd.call("kv/range", {
+      ...prefix("k/"),
+      keys_only: true,
+      ...fields,
+    });
+    equal(count, "10001");
+    return [kvs.map(({ key }: Json) => key), more];
+  };
+  deepEqual(await keysOf({ limit: 4_500 }), [keys.slice(0, 4_500), true]);
+  deepEqual(await keysOf({ sort_order: "DESCEND", min_mod_revision: newest }), [
+    [keys[0]],
+    undefined,
+  ]);
+  match((await etcd.call("kv/deleterange", prefix("k/"))).message, /more than 10000 keys/);
+  const txn = { success: [{ request_delete_range: prefix("k/") }] };
+  match((await etcd.call("kv/txn", txn)).message, /more than 10000 keys/);
+  deepEqual(await keysOf({ limit: 1 }), [[keys[0]], true]);
+});
+
+Deno.test("etcd: concurrent puts across shards all count, and keep the creation", async () => {
+  await using nodes = new Nodes();
+  const { etcd } = await start(nodes);
+  const revisions = await Promise.all(Array.from({ length: 24 }, async (_, at) => {
+    const success = ["one", "two", `own/${at}`].map((key) => ({ request_put: { key } }));
+    return Number((await etcd.call("kv/txn", { success })).header.revision);
+  }));
+  for (const key of ["one", "two"]) {
+    deepEqual(await etcd.counters(key), [Math.min(...revisions), 24]);
+  }
+});
+
+Deno.test("etcd: a malformed or oversized message gets its status, and disturbs no other call", async () => {
+  await using nodes = new Nodes();
+  const { node, etcd } = await start(nodes);
+  using client = Deno.createHttpClient({ http1: false, http2: true });
+  const grpc = async (method: string, body: Uint8Array<ArrayBuffer>) => {
+    const headers = { "content-type": "application/grpc", token: rootToken };
+    const response = await fetch(`${node.etcdUrl}/etcdserverpb.${method}`, {
+      method: "POST",
+      body,
+      headers,
+      client,
+    });
+    const bytes = await response.bytes();
+    equal(response.status, 200);
+    return {
+      status: response.headers.get("grpc-status"),
+      message: response.headers.get("grpc-message"),
+      bytes,
+    };
+  };
+  const key = Uint8Array.of(107);
+  const put = (sizeBytes: number) =>
+    framed([encodeMessage("PutRequest", { key, value: new Uint8Array(sizeBytes) })]);
+  let nested: Uint8Array = new Uint8Array(0);
+  for (let depth = 0; depth < 1_100; depth++) {
+    const wrap = (tag: number, inner: Uint8Array) =>
+      Uint8Array.of(
+        tag,
+        inner.length & 127 | 128,
+        inner.length >> 7 & 127 | 128,
+        inner.length >> 14,
+        ...inner,
+      );
+    nested = wrap(0x12, wrap(0x22, nested));
+  }
+  const cases = [
+    ["KV/Put", new Uint8Array(0), "13"],
+    ["KV/Put", put(1).slice(0, -1), "13"],
+    ["KV/Put", Uint8Array.of(...put(1), ...put(1)), "13"],
+    ["KV/Put", framed([Uint8Array.of(0x0a, 0x7f)]), "13"],
+    ["KV/Put", Uint8Array.of(1, 0, 0, 0, 0), "12"],
+    ["KV/Put", put(1_572_865), "3"],
+    ["KV/Put", put(2_200_000), "8"],
+    ["KV/Put", framed([encodeMessage("PutRequest", { key: new Uint8Array(2_049) })]), "3"],
+    ["KV/Range", framed([encodeMessage("RangeRequest", { key, sortTarget: 9 })]), "3"],
+    ["Maintenance/Snapshot", framed([]), "12"],
+    ["KV/Put", put(1_572_864), null],
+  ] as const;
+  const results = await Promise.all(cases.map(([method, body]) => grpc(method, body)));
+  deepEqual(results.map(({ status }) => status), cases.map(([, , status]) => status));
+  match(results[9].message ?? "", /ankylo backup/);
+  ok(["3", "13"].includes((await grpc("KV/Txn", framed([nested]))).status ?? ""));
+  const { bytes } = await grpc("KV/Range", framed([encodeMessage("RangeRequest", { key })]));
+  equal(
+    decodeMessage<Json>("RangeResponse", bytes.subarray(5), false).kvs[0].value.length,
+    1_572_864,
+  );
+
+  for (const body of ["{", "[]", '{"key":"!"}', '{"key":"aw==","sort_order":"UP"}']) {
+    equal((await etcd.call("kv/range", body)).code, 3, body);
+  }
+  equal((await etcd.call("kv/txn", { success: [{}] })).code, 3);
+  const many = Array.from({ length: 1_025 }, () => ({ request_range: { key: "k" } }));
+  match((await etcd.call("kv/txn", { success: many })).message, /too many operations/);
+});
+
+Deno.test("etcd: a token is limited to its prefixes and leases, and revocation ends its watch", async () => {
+  await using nodes = new Nodes();
+  const { node, root, etcd } = await start(nodes);
+  const body = { name: "app", rights: [{ prefix: "app/", can: "write" }] };
+  const { token: password, id } = await root.http("POST /v1/admin/tokens", { body });
+  const stranger = new Gateway(node.etcdUrl);
+  match((await stranger.call("kv/range", { key: "app/a" })).message, /user name is empty/);
+  match(
+    (await stranger.call("auth/authenticate", { password: "wrong" })).message,
+    /authentication failed/,
+  );
+  deepEqual((await stranger.call("cluster/member/list")).members[0].clientURLs, [node.etcdUrl]);
+  const app = new Gateway(
+    node.etcdUrl,
+    (await stranger.call("auth/authenticate", { password })).token,
+  );
+  const revision = await app.put("app/a");
+  const { ID } = await etcd.call("lease/grant", { TTL: 60 });
+  for (
+    const [path, request] of [
+      ["kv/range", { key: "app/", range_end: "\0" }],
+      ["kv/deleterange", prefix("a")],
+      ["kv/txn", { compare: [{ key: "other" }] }],
+      ["kv/txn", { failure: [{ request_txn: { failure: [{ request_put: { key: "other" } }] } }] }],
+      ["kv/compaction", { revision }],
+      ["kv/put", { key: "app/b", lease: ID }],
+      ["lease/revoke", { ID }],
+    ] as const
+  ) deepEqual(await app.call(path, request), denied, path);
+  equal((await app.call("lease/leases")).leases, undefined);
+
+  await using watch = await app.stream("watch", { create_request: { key: "other" } }, {
+    create_request: prefix("app/"),
+  });
+  match((await watch.next()).cancel_reason, /permission denied/);
+  equal((await watch.next()).created, true);
+  await root.http(`DELETE /v1/admin/tokens/${id}`);
+  await rejects(watch.next());
+  equal((await app.call("kv/range", { key: "app/a" })).code, 16);
+});
+
+Deno.test("etcd: over a quota or on a full disk, puts fail, while deletes and leases can end", async () => {
+  await using nodes = new Nodes();
+  const { node, root, etcd } = await start(nodes, { shards: "1" });
+  const { ID } = await etcd.call("lease/grant", { TTL: 60 });
+  for (const key of ["q/a", "q/b"]) await etcd.put(key);
+  await etcd.put("leased", "v", { lease: ID });
+  const untilRefused = (key: string) =>
+    until(async () => (await etcd.call("kv/put", { key })).message === noSpace.message);
+  await root.http("PUT /v1/admin/quotas?prefix=q/", { body: { bytes: "1B" } });
+  await untilRefused("q/a");
+  equal((await etcd.call("kv/deleterange", { key: "q/a" })).deleted, "1");
+
+  node.disk.isFull = true;
+  await untilRefused("other");
+  deepEqual(await etcd.call("lease/grant", { TTL: 60 }), noSpace);
+  await using renewal = await etcd.stream("lease/keepalive", { ID });
+  equal((await renewal.next()).TTL, "60");
+  const txn = {
+    compare: [{ key: "q/b", target: "VALUE", value: "v" }],
+    success: [{ request_delete_range: { key: "q/b" } }],
+  };
+  equal((await etcd.call("kv/txn", txn)).succeeded, true);
+  ok((await etcd.call("lease/revoke", { ID })).header);
+  deepEqual([await etcd.counters("leased"), await etcd.counters("q/b")], [[], []]);
+});
+
+Deno.test("etcd: a watch sees expiries and prefix deletes, and must list again after a drop", async () => {
+  await using nodes = new Nodes();
+  const { root, etcd } = await start(nodes);
+  await root.cli(["partition", "set", "p/", "--by", "segment"]);
+  await using watch = await etcd.stream("watch", { create_request: prefix("p/") });
+  await watch.next();
+  const events: string[] = [];
+  const take = async (count: number) => {
+    while (events.length < count) {
+      for (const { type = "PUT", kv } of (await watch.next()).events) {
+        events.push(`${type} ${kv.key}`);
+      }
+    }
+    return events.splice(0);
+  };
+  await root.http("PUT /v1/kv/p/a/ttl?ttl=50ms", { body: 1 });
+  deepEqual(await take(2), ["PUT p/a/ttl", "DELETE p/a/ttl"]);
+  await etcd.put("p/a/1");
+  await root.cli(["del", "--prefix", "p/a/", "--yes"]);
+  await etcd.put("p/b/1");
+  deepEqual(await take(3), ["PUT p/a/1", "DELETE p/a/1", "PUT p/b/1"]);
+  await root.cli(["partition", "drop", "p/", "b", "--yes"]);
+  const { canceled, compact_revision } = await watch.next();
+  deepEqual([canceled, await watch.next()], [true, undefined]);
+
+  await using again = await etcd.stream("watch", {
+    create_request: { ...prefix("p/"), start_revision: compact_revision },
+  });
+  await again.next();
+  await etcd.put("p/c/1");
+  equal((await again.next()).events[0].kv.key, "p/c/1");
+});
+
+Deno.test("etcd: a progress report follows all earlier events of the stream's watches", async () => {
+  await using nodes = new Nodes();
+  const { etcd } = await start(nodes);
+  const start_revision = await etcd.put("w/0");
+  for (let at = 1; at < 5; at++) await etcd.put(`w/${at}`);
+  const last = await etcd.put("elsewhere");
+  const watches = [{ ...prefix("w/"), start_revision }, { key: "quiet" }].map((create_request) => ({
+    create_request,
+  }));
+  await using stream = await etcd.stream("watch", ...watches, { progress_request: {} });
+  let [count, response] = [0, await stream.next()];
+  for (; response.watch_id !== "-1"; response = await stream.next()) {
+    count += response.events?.length ?? 0;
+  }
+  ok(Number(response.header.revision) >= last);
+  equal(count, 5);
+});
+
+Deno.test("etcd: a lease can be granted again, and the native API shows and grants it", async () => {
+  await using nodes = new Nodes();
+  const { root, etcd } = await start(nodes);
+  const grant = () => root.http("POST /v1/leases", { body: { ttl: "48h", etcdId: "-5" } });
+  const { id } = await grant();
+  await rejects(grant(), /lease_exists/);
+  await rejects(root.http("POST /v1/leases", { body: { ttl: "48h" } }), /invalid_request/);
+  await rejects(
+    root.http("POST /v1/leases", { body: { ttl: "1h", etcdId: "9223372036854775808" } }),
+    /invalid_request/,
+  );
+  await etcd.put("old", "v", { lease: "-5" });
+  const { etcdId, keys, grantedAt } = await root.http(`GET /v1/leases/${id}`);
+  deepEqual([etcdId, keys, grantedAt], ["-5", ["old"], undefined]);
+  await etcd.call("lease/revoke", { ID: "-5" });
+  equal((await etcd.call("lease/grant", { ID: "-5", TTL: 1 })).ID, "-5");
+  deepEqual(await etcd.counters("old"), []);
+  await until(async () => (await etcd.call("lease/timetolive", { ID: "-5" })).TTL === "-1");
+});
+
+Deno.test("etcd: a restore keeps counters and leases, raises revisions, and cancels later watches", async () => {
+  await using nodes = new Nodes();
+  const archive = `file://${nodes.newPath()}`;
+  const { root, etcd } = await start(nodes, { archive });
+  await etcd.call("lease/grant", { ID: 7, TTL: 60 });
+  const created = await etcd.put("a");
+  await etcd.put("a", "v", { lease: 7 });
+  await root.cli(["restore-point", "create", "kept"]);
+  const lost = await etcd.put("a");
+  const dataDir = nodes.newPath();
+  await root.cli(["restore", "--from", archive, "--to", "kept", "--data-dir", dataDir]);
+
+  const { etcd: restored } = await start(nodes, { dataDir });
+  deepEqual(await restored.counters("a"), [created, 2]);
+  ok(Number((await restored.call("kv/range", { key: "a" })).header.revision) > lost);
+  deepEqual(await restored.call("kv/range", { key: "a", revision: lost }), compacted);
+  await using watch = await restored.stream("watch", {
+    create_request: { key: "a", start_revision: lost + 1 },
+  });
+  await watch.next();
+  ok(Number((await watch.next()).compact_revision) > lost + 1);
+  await restored.call("lease/revoke", { ID: 7 });
+  deepEqual(await restored.counters("a"), []);
+  ok(await restored.put("a") > lost);
+});
+
+Deno.test("etcd: a link carries values without their counters, and refuses leases", async () => {
+  await using nodes = new Nodes();
+  const [east, west] = [await start(nodes, { shards: "1" }), await start(nodes, { shards: "1" })];
+  const created = await east.etcd.put("l/a", "1");
+  await east.etcd.put("l/a", "2");
+  const body = { url: west.root.url, as: "east", token: rootToken, prefixes: ["l/"] };
+  await east.root.http("PUT /v1/admin/links/west", { body });
+  for (const value of ["2", "3"]) {
+    await until(async () =>
+      (await west.etcd.call("kv/range", { key: "l/a" })).kvs?.[0].value === value
+    );
+    equal((await west.etcd.counters("l/a"))[1], 1);
+    await east.etcd.put("l/a", "3");
+  }
+  deepEqual(await east.etcd.counters("l/a"), [created, 4]);
+  const { ID } = await east.etcd.call("lease/grant", { TTL: 60 });
+  match((await east.etcd.call("kv/put", { key: "l/b", lease: ID })).message, /do not cross links/);
+});
+
+Deno.test("etcd: writes wait until every member has peer protocol 16", async () => {
+  await using nodes = new Nodes();
+  const { root, etcd } = await start(nodes, { shards: "1", peerProtocol: "15" });
+  await root.http("PUT /v1/kv/a", { body: 1 });
+  equal((await etcd.call("kv/range", { key: "a" })).count, "1");
+  match((await etcd.call("kv/put", { key: "a" })).message, /until all members support it/);
+  match((await etcd.call("lease/grant", { TTL: 60 })).message, /until all members support it/);
+});
