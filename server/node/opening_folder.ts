@@ -5,7 +5,7 @@
  */
 import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
 import { foundOrJoin } from "../../sharding/cluster/bootstrap/founding.ts";
-import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
+import { type MemberIntroduction, withoutEtcdUrl } from "../../sharding/cluster/state/member.ts";
 import {
   addressesToReturnTo,
   checkNote,
@@ -120,14 +120,14 @@ async function openHeld(
 
 async function openMembership(config: NodeConfig, channel: PeerChannel): Promise<Membered> {
   const { cluster, nodeName: name } = config;
-  const said = cluster?.introduction() ??
-    { role: "data" as const, zone: "", peerAddress: "", apiUrl: "" };
+  const said: Omit<MemberIntroduction, "name" | "nonce"> = cluster?.introduction() ??
+    { role: "data", zone: "", peerAddress: "", apiUrl: "" };
   const former = addressesToReturnTo(config);
   const identity = await foundOrJoin({
     ...config,
     directory: config.dataDirectory,
     channel,
-    who: { ...said, name },
+    who: withoutEtcdUrl({ ...said, name }),
     founders: cluster?.founders,
     join: cluster?.join,
     returnTo: former && [...new Set([...former, ...configuredAddresses(cluster)])],

@@ -4,6 +4,9 @@
  * The leader of the meta group writes it there. One that cannot be reached from the new address finds this
  * node first: that is the business of `peer_book.ts`.
  *
+ * An older replica ignores an etcd URL, so the first one is withheld until all members support it. Announcing it does
+ * not record the feature: no decision depends on the URL, so it prevents neither a downgrade nor an older node's join.
+ *
  * @module
  */
 import type { JobState } from "../../storage/env/mod.ts";
@@ -11,7 +14,8 @@ import { pause } from "../shard/model/pause.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import type { AdminOutcome } from "./state/member.ts";
+import { whyUnavailable } from "./feature_gate.ts";
+import { type AdminOutcome, type MemberIntroduction, withoutEtcdUrl } from "./state/member.ts";
 import { memberOfId, type MetaCommand } from "./state/meta_state.ts";
 
 /** Dependencies of an announcer. */
@@ -45,10 +49,12 @@ export class Announcer {
   async run(): Promise<void> {
     const { parts } = this.#config;
     const { signal } = this.#stopping;
-    while (!signal.aborted && !this.#isAnnounced()) {
+    while (!signal.aborted && !this.#isAnnounced(parts.who)) {
       // The table is empty until the cluster is created.
-      const isRefused = parts.machine.state.clusterId !== "" && !await this.#announce();
-      if (!this.#isAnnounced()) {
+      const isDue = parts.machine.state.clusterId !== "" && !this.#isAnnounced(this.#allowed());
+      const isRefused = isDue && !await this.#announce(this.#allowed());
+      if (!isDue) this.#refusal = undefined;
+      if (!this.#isAnnounced(parts.who)) {
         await pause(isRefused ? refusedRetryMs : retryMs, { clock: parts.clock, signal });
       }
     }
@@ -60,10 +66,21 @@ export class Announcer {
     this.#stopping.abort();
   }
 
+  /** Returns what may be announced now. */
+  #allowed(): MemberIntroduction {
+    const { parts } = this.#config;
+    const { who, machine, identity } = parts;
+    // A restart while a member is down must not withdraw the URL.
+    const isAllowed = who.etcdUrl === undefined ||
+      memberOfId(machine.state, identity.nodeId)?.etcdUrl !== undefined ||
+      whyUnavailable(parts, "etcd") === undefined;
+    return isAllowed ? who : withoutEtcdUrl(who);
+  }
+
   /** @returns `true` if the leader has accepted the addresses. */
-  async #announce(): Promise<boolean> {
+  async #announce(who: MemberIntroduction): Promise<boolean> {
     const { parts, post } = this.#config;
-    const { identity: { nodeId }, who, clock, logger, logEnds: { atStart: logEnd } } = parts;
+    const { identity: { nodeId }, clock, logger, logEnds: { atStart: logEnd } } = parts;
     const deadlineMs = clock.monotonicMs() + postMsMax;
     try {
       const outcome = await post({ kind: "announce", nodeId, who, logEnd }, deadlineMs);
@@ -79,10 +96,11 @@ export class Announcer {
     }
   }
 
-  #isAnnounced(): boolean {
-    const { identity, who, machine, logEnds } = this.#config.parts;
+  #isAnnounced(who: MemberIntroduction): boolean {
+    const { identity, machine, logEnds } = this.#config.parts;
     const known = memberOfId(machine.state, identity.nodeId);
     return known !== undefined && known.peerAddress === who.peerAddress &&
-      known.apiUrl === who.apiUrl && known.zone === who.zone && known.logEnd === logEnds.atStart;
+      known.apiUrl === who.apiUrl && known.etcdUrl === who.etcdUrl && known.zone === who.zone &&
+      known.logEnd === logEnds.atStart;
   }
 }

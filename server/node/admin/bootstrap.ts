@@ -6,6 +6,7 @@
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { isConfirmed } from "../../../sharding/cluster/features.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "../../../sharding/cluster/parts.ts";
+import { withoutEtcdUrl } from "../../../sharding/cluster/state/member.ts";
 import type { StaleShard } from "../../../sharding/cluster/state/reconciliation_state.ts";
 import { recoveredShards } from "../../../sharding/cluster/state/shards_state.ts";
 import { isStandby } from "../../../sharding/cluster/state/standby_state.ts";
@@ -44,7 +45,7 @@ export async function writeMembersTable(
     return;
   }
   const members = identity.founders.map((member) =>
-    member.nodeId === identity.nodeId ? { ...member, ...who } : member
+    member.nodeId === identity.nodeId ? { ...member, ...withoutEtcdUrl(who) } : member
   );
   const { replicaCount } = parts;
   const command = { kind: "create", clusterId, members, replicaCount } as const;

@@ -37,10 +37,19 @@ export interface MemberIntroduction {
   readonly peerAddress: string;
   /** The URL of its API, as clients reach it. */
   readonly apiUrl: string;
+  /** The URL of its etcd port, if it has one. Only an announcement writes it to the table: see `announcer.ts`. */
+  readonly etcdUrl?: string;
   /** A random number of its data folder. A node with another nonce has lost its data. */
   readonly nonce: string;
   /** Set on a further data thread: the name of the member that is the first thread. See `machines.ts`. */
   readonly machine?: string;
+}
+
+/** Returns a member or an introduction without its etcd URL. */
+export function withoutEtcdUrl<T extends Pick<MemberIntroduction, "etcdUrl">>(
+  { etcdUrl: _, ...rest }: T,
+): Omit<T, "etcdUrl"> {
+  return rest;
 }
 
 /** A member in the state of the meta group. */
@@ -68,7 +77,8 @@ export type MemberState =
   | "removed";
 
 /** The operators' view of a member. */
-export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd"> {
+export interface MemberView
+  extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd" | "etcdUrl"> {
   readonly state: MemberState;
   /** Set if it has no vote in the meta group or in unplaced shards, until another node gives one up. */
   readonly isReserve?: boolean;

@@ -29,6 +29,7 @@ import {
   type LeaderChoice,
   type Member,
   type MemberIntroduction,
+  withoutEtcdUrl,
 } from "./member.ts";
 import {
   type PlacementChange,
@@ -572,8 +573,12 @@ function announce(
     refused("unknown_member", `Node ${nodeId} is not a member`);
   }
   refuseTaken(state, { who: { ...who, name: known.name }, goneIds });
-  const { zone, peerAddress, apiUrl } = who;
-  const announced = { ...known, zone, peerAddress, apiUrl, logEnd: logEnd ?? known.logEnd };
+  const { zone, peerAddress, apiUrl, etcdUrl } = who;
+  const announced = {
+    ...withoutEtcdUrl(known),
+    ...{ zone, peerAddress, apiUrl, logEnd: logEnd ?? known.logEnd },
+    ...etcdUrl !== undefined && { etcdUrl },
+  };
   return done(withMember(state, announced), nodeId);
 }
 

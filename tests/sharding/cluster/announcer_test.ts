@@ -42,3 +42,41 @@ Deno.test("Announcer says what is refused, and does not fill the log with it", a
   announcer.stop();
   await running;
 });
+
+/** Runs an announcer for a node with an etcd URL, beside a member that has not been seen. */
+async function announcingEtcd(known: { etcdUrl?: string }, etcdUrl: string | undefined) {
+  const cluster = await FakeCluster.open([member(1, { apiUrl: "old", ...known }), member(2)]);
+  cluster.channel.connected.delete(2);
+  const posted: (string | undefined)[] = [];
+  const running = new Announcer({
+    parts: { ...cluster.parts, who: { ...cluster.parts.who, etcdUrl } },
+    post: (command) => {
+      if (command.kind === "announce") posted.push(command.who.etcdUrl);
+      cluster.apply(command);
+      return Promise.resolve({ isDone: true });
+    },
+  }).run();
+  return { cluster, posted, running, own: () => cluster.parts.machine.state.members[0] };
+}
+
+Deno.test("Announcer withholds an etcd URL until all members support it", async () => {
+  const { cluster, posted, running, own } = await announcingEtcd({}, "http://a:2379");
+  await cluster.pass(3_000);
+  cluster.channel.connected.add(2);
+  cluster.channel.protocols.set(2, 15);
+  await cluster.pass(3_000);
+  deepEqual([posted, own().apiUrl], [[undefined], cluster.parts.who.apiUrl]);
+  cluster.channel.protocols.set(2, 16);
+  await cluster.pass(1_000);
+  await running;
+  deepEqual([posted, own().etcdUrl], [[undefined, "http://a:2379"], "http://a:2379"]);
+  equal(cluster.parts.machine.state.features, undefined);
+});
+
+Deno.test("Announcer keeps, changes or removes an etcd URL while a member is down", async () => {
+  for (const url of ["http://a:2379", "http://b:2379", undefined]) {
+    const { posted, running, own } = await announcingEtcd({ etcdUrl: "http://a:2379" }, url);
+    await running;
+    deepEqual([posted, own().etcdUrl, "etcdUrl" in own()], [[url], url, url !== undefined]);
+  }
+});
