@@ -95,6 +95,8 @@ export interface AssembleOptions {
   readonly closing: AbortSignal;
   /** Returns the API's URL for other nodes. Called once peers are served. */
   advertisedUrl(): string;
+  /** Set if this thread serves etcd's API: the URL for clients. */
+  readonly etcdUrl?: string;
   /** Called now and then while a new node waits for others. */
   onWaiting(why: string): void;
   /** Called when the process must end. */
@@ -169,11 +171,8 @@ function warnOfJoiners({ credentials, setup }: AssembleOptions, logger: Logger):
 export interface Assembly {
   readonly logger: Logger;
   readonly clock: Clock;
-  /** Counts the requests in work. */
-  readonly requests: Pick<
-    RequestServer,
-    "inWorkCount" | "idle" | "bodies" | "context" | "admission"
-  >;
+  /** Serves routes, and counts the requests in work. */
+  readonly requests: RequestServer;
   /** Set if there are to be fronts. */
   readonly frontHost: FrontHost | undefined;
   /** Answers a request. Every request enters here, before the router. Never rejects. */
@@ -353,7 +352,9 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     config: appConfig({
       nodeName: config.word("name"),
       tokens: withNames(credentials.tokens, namingKey),
-      advertisedHost: advertisedHost(config),
+      advertisedHost: hostOf(config.word("advertise")),
+      etcdUrl: options.etcdUrl ?? "",
+      etcdHost: hostOf(config.word("etcdAdvertise")),
       pageOrigin: config.word("corsOrigin"),
       queryPlus: config.word("queryPlus"),
       isMetricsOpen: !config.isOn("metricsAuth"),
@@ -494,8 +495,8 @@ function makeConfinedFolder(path: string): void {
   }
 }
 
-function advertisedHost(config: ServerConfig): string {
-  const url = URL.parse(config.word("advertise"));
+function hostOf(text: string): string {
+  const url = URL.parse(text);
   return url === null ? "" : url.hostname.replace(/^\[(.*)\]$/, "$1");
 }
 
@@ -504,7 +505,7 @@ function clusterConfig(
   transport: TcpTransport,
   hasOwnSecret: boolean,
 ): NodeClusterConfig {
-  const { setup, closing, advertisedUrl, onWaiting } = options;
+  const { setup, closing, advertisedUrl, etcdUrl, onWaiting } = options;
   const { founders, join, role, zone, peerAdvertise, machine } = setup;
   return {
     transport,
@@ -519,6 +520,7 @@ function clusterConfig(
       peerAddress: peerAdvertise ?? transport.address,
       apiUrl: advertisedUrl(),
       ...machine !== undefined && { machine },
+      ...etcdUrl !== undefined && { etcdUrl },
     }),
   };
 }

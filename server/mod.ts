@@ -25,6 +25,7 @@ import { followCertificateFiles } from "./config/certificate_files.ts";
 import { CertificateHealth } from "./config/certificate_health.ts";
 import { type Credentials, readCredentials } from "./config/credentials.ts";
 import { CredentialReloader } from "./credential_reloader.ts";
+import type { EtcdPort } from "./etcd/port.ts";
 import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./wire/errors.ts";
@@ -44,6 +45,7 @@ export type { HostParts } from "./assemble.ts";
 const readMsMax = 2_000;
 /** The end of `stopTimeout` that requests leave to the archives, but at most half of it. */
 const archiveReserveMs = 3_000;
+const outOfMemory = "the process is near its memory limit";
 /** Health checks by which load balancers choose a node. */
 const healthPaths: readonly string[] = ["/readyz", "/readyz/replicas", "/leader", "/replica"];
 
@@ -85,6 +87,8 @@ export interface Server {
   fetch(request: Request): Promise<Response>;
   /** URL of the API, with the port that was chosen. @throws {TypeError} before the start, and if it listens nowhere. */
   readonly url: string;
+  /** Advertised URL of the etcd port. Empty before the start, and if the node has no such port. */
+  readonly etcdUrl: string;
 }
 
 /**
@@ -117,6 +121,7 @@ class NodeServer implements Server {
   );
   #assembly: Assembly | undefined;
   #listener: ApiListener | Fronts | undefined;
+  #etcd: EtcdPort | undefined;
   /** Reason why the node does not answer yet. */
   #waiting = "opening the data directory";
   /** Set once the listeners are those that stay. */
@@ -142,6 +147,10 @@ class NodeServer implements Server {
     const { hostname, port } = this.#listener.address;
     const scheme = this.#options.config.text("tlsCert") === undefined ? "http" : "https";
     return `${scheme}://${formatHostPort({ host: hostname, port })}`;
+  }
+
+  get etcdUrl(): string {
+    return this.#etcd?.url ?? "";
   }
 
   start(): Promise<void> {
@@ -178,6 +187,9 @@ class NodeServer implements Server {
     const listener = isAlone === true ? undefined : this.#listen(credentials.tls ?? {}, frontCount);
     this.#listener = listener;
     try {
+      if (listener !== undefined && config.text("etcdListen") !== undefined) {
+        this.#etcd = await this.#listenForEtcd(credentials);
+      }
       await preloadChain([...archives.map(({ url }) => url), config.text("follow") ?? ""]);
       this.#assembly = await assemble({
         config,
@@ -191,16 +203,23 @@ class NodeServer implements Server {
         frontCount,
         closing: this.#closing.signal,
         advertisedUrl: () => config.text("advertise") ?? this.url,
+        etcdUrl: this.#etcd?.url,
         onWaiting: (why) => {
           this.#waiting = why;
         },
         onFatal: (error) => this.#fail(error),
       });
     } catch (error) {
-      await listener?.shutdown();
+      await Promise.all([listener?.shutdown(), this.#etcd?.relay.shutdown()]);
       throw error;
     }
     const { logger, requests: server, frontHost: host, threads } = this.#assembly;
+    // The stored role applies, whatever --role says.
+    if (this.#etcd !== undefined && !server.context.cluster.holdsData) {
+      this.#closing.abort();
+      await this.#close();
+      throw new Error("Cannot use --etcd-listen: this member is a witness or a router");
+    }
     const isAuto = config.word("httpWorkers") === "auto";
     // A router or a witness would pass all requests to its main thread.
     const isUseless = isAuto && !server.context.cluster.holdsData;
@@ -230,11 +249,13 @@ class NodeServer implements Server {
     // The listener's first look may be a tenth of a second away, and the clients of a restarted node come at once.
     if (listener !== undefined) this.#reserve.fill(config.word("dataDir"));
     this.#handle = this.#assembly.handle;
+    this.#etcd?.open(server);
     this.#followCredentials(this.#assembly, { credentials, health: certificates });
     logger.log("info", "server_started", {
       url: listener && this.url,
       node: config.word("name"),
       ...fronts > 0 && { fronts },
+      ...this.#etcd && { etcdUrl: this.#etcd.url },
     });
   }
 
@@ -253,6 +274,7 @@ class NodeServer implements Server {
         bodies.listenerClosedAtMs = Infinity;
         try {
           await this.#listener?.renew(tls);
+          this.#etcd?.relay.renew(tls);
         } finally {
           bodies.listenerClosedAtMs = clock.monotonicMs();
         }
@@ -287,8 +309,11 @@ class NodeServer implements Server {
         reserve: this.#reserve,
         directory: config.word("dataDir"),
         handle: (request, info) => this.#answer(request, info),
-        isOutOfMemory: () =>
-          this.#assembly?.requests.admission.memory.mustDropConnections() === true,
+        isOutOfMemory: () => {
+          const isOut = this.#isOutOfMemory();
+          if (isOut) this.#etcd?.relay.dropConnections(outOfMemory);
+          return isOut;
+        },
         logger: () => this.#assembly?.logger,
       });
     } catch (error) {
@@ -296,6 +321,27 @@ class NodeServer implements Server {
       const found = error instanceof Deno.errors.AddrInUse ? "the port is in use" : message;
       throw new Error(`Cannot listen on ${listen}: ${found}`, { cause: error });
     }
+  }
+
+  async #listenForEtcd({ tls }: Credentials): Promise<EtcdPort> {
+    const { config } = this.#options;
+    const { listenForEtcd } = await import("./etcd/port.ts");
+    return await listenForEtcd(config, {
+      tls,
+      logger: () => this.#assembly?.logger,
+      whyOverloaded: () => {
+        if (!this.#reserve.fill(config.word("dataDir"))) {
+          return "connections had exhausted the file descriptors";
+        }
+        // Without HTTP workers, the API's listener asks for both ports.
+        return this.#listener instanceof Fronts && this.#isOutOfMemory() ? outOfMemory : undefined;
+      },
+    });
+  }
+
+  /** Returns true only once for each shortage. */
+  #isOutOfMemory(): boolean {
+    return this.#assembly?.requests.admission.memory.mustDropConnections() === true;
   }
 
   async #stop(): Promise<void> {
@@ -338,7 +384,8 @@ class NodeServer implements Server {
         if (!isOver) timers.add(clock.setTimer(delayMs, () => resolve(true)));
       });
     const isCut = await Promise.race([
-      (listener?.shutdown() ?? requests.idle()).then(() => false),
+      Promise.all([listener?.shutdown() ?? requests.idle(), this.#etcd?.relay.shutdown()])
+        .then(() => false),
       cutAfter(limitMs),
       Promise.all([requests.idle(), fronts?.idle()]).then(() => cutAfter(readMsMax)),
     ]);
@@ -348,6 +395,7 @@ class NodeServer implements Server {
     const inWork = (frontHost?.gauges ?? [])
       .reduce((sum, { requestsInWork }) => sum + requestsInWork, requests.inWorkCount);
     fronts?.close();
+    this.#etcd?.relay.dropConnections();
     if (isCut) logger.log("warn", "requests_cut_off", { inWork });
   }
 

@@ -7,6 +7,8 @@
  *
  * A given token named `db.NAME` opens the database NAME of Deno KV, and nothing else.
  *
+ * A verified client certificate stands for the token that has its common name. A given token takes precedence.
+ *
  * Invariants:
  *
  *  1. A secret has one {@linkcode Caller} for as long as it counts. Then that is ended, with all it has open.
@@ -42,6 +44,8 @@ export class Authenticator {
   readonly #context: AuthenticatorContext;
   readonly #onEnded: () => void;
   readonly #byHeader = new Map<string, Caller>();
+  /** By the common name of a certificate. */
+  readonly #byName = new Map<string, Caller>();
   /** By digest. */
   #given = new Map<string, Holder>();
   #made = new Map<string, Holder>();
@@ -60,7 +64,7 @@ export class Authenticator {
   constructor(context: AuthenticatorContext, onEnded: () => void = () => {}) {
     this.#context = context;
     this.#onEnded = onEnded;
-    this.uses = new TokenUses(context, () => this.#byHeader.clear());
+    this.uses = new TokenUses(context, () => this.#clearCaches());
     this.renew(context.config.tokens);
     context.cluster.onAccess(() => this.look());
     context.closing.addEventListener("abort", () => this.#endWait(), { once: true });
@@ -102,19 +106,28 @@ export class Authenticator {
    * Returns the holder of the token in an `Authorization` header.
    *
    * @param nowMs On the monotonic clock.
+   * @param certifiedName The name in the client's certificate, which counts if there is no header.
    * @throws {RequestError} `unauthorized` without a known token; `no_leader` while the node cannot tell.
    */
-  callerOf(authorization: string | null, nowMs = this.#context.clock.monotonicMs()): Caller {
+  callerOf(
+    authorization: string | null,
+    nowMs = this.#context.clock.monotonicMs(),
+    certifiedName?: string,
+  ): Caller {
     if (nowMs >= this.#lookAtMs || this.#context.cluster.access !== this.#access) this.look();
-    return this.#anybody ?? this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
+    if (this.#anybody !== undefined) return this.#anybody;
+    return authorization === null && certifiedName !== undefined
+      ? this.#byName.get(certifiedName) ?? this.#findNamed(certifiedName)
+      : this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
   }
 
   /** Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short. */
-  whenKnown(authorization: string | null): Promise<void> | undefined {
+  whenKnown(authorization: string | null, certifiedName?: string): Promise<void> | undefined {
     const { clock, closing, cluster } = this.#context;
-    if (closing.aborted || cluster.removal !== undefined || !this.#isUnknown(authorization)) {
-      return undefined;
-    }
+    const isUnknown = authorization === null && certifiedName !== undefined
+      ? this.#isBehind && this.#givenNamed(certifiedName) === undefined
+      : this.#isUnknown(authorization);
+    if (closing.aborted || cluster.removal !== undefined || !isUnknown) return undefined;
     this.#waiting ??= {
       ...Promise.withResolvers<void>(),
       timer: clock.setTimer(waitMsMax, () => this.#endWait()),
@@ -159,14 +172,41 @@ export class Authenticator {
     return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
   }
 
-  #find(authorization: string | null): Caller {
-    if (this.#isUnknown(authorization)) {
-      const { removal } = this.#context.cluster;
-      const found = removal ??
-        "the node has not received the current access tokens from its cluster";
-      const code = removal === undefined ? "no_leader" : "removed";
-      throw new RequestError(code, `Cannot authenticate: ${found}`);
+  #behindError(): RequestError {
+    const { removal } = this.#context.cluster;
+    const found = removal ?? "the node has not received the current access tokens from its cluster";
+    const code = removal === undefined ? "no_leader" : "removed";
+    return new RequestError(code, `Cannot authenticate: ${found}`);
+  }
+
+  #givenNamed(name: string): Caller | undefined {
+    return this.#given.values().find(({ id }) => id === name);
+  }
+
+  #findNamed(name: string): Caller {
+    let caller = this.#givenNamed(name);
+    if (caller === undefined) {
+      if (this.#isBehind) throw this.#behindError();
+      const made = this.#access?.tokens.find((token) => token.name === name);
+      caller = made && this.#made.get(made.digest);
     }
+    if (caller === undefined) {
+      const message = "Authentication failed: the common name of the client certificate names no " +
+        "access token, or one that has expired or was revoked";
+      throw new RequestError("unauthorized", message);
+    }
+    if (caller.made !== undefined) this.uses.note(caller.id);
+    this.#byName.set(name, caller);
+    return caller;
+  }
+
+  #clearCaches(): void {
+    this.#byHeader.clear();
+    this.#byName.clear();
+  }
+
+  #find(authorization: string | null): Caller {
+    if (this.#isUnknown(authorization)) throw this.#behindError();
     if (authorization === null) {
       throw new RequestError(
         "unauthorized",
@@ -215,7 +255,7 @@ export class Authenticator {
 
   /** Ends the callers that are gone. */
   #changed(before: ReadonlyMap<string, Holder>, now: ReadonlyMap<string, Holder>): void {
-    this.#byHeader.clear();
+    this.#clearCaches();
     const callers = [...this.#given.values(), ...this.#made.values()];
     this.#isShared = callers.some(({ tenant }) => tenant !== callers[0].tenant);
     const gone = [...before].filter(([digest, caller]) => now.get(digest) !== caller);

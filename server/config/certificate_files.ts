@@ -18,7 +18,7 @@ import type { SettingName } from "./settings.ts";
 
 const pollMs = 1_000;
 const settingsOf: Readonly<Record<CertificatePart, readonly SettingName[]>> = {
-  tls: ["tlsCert", "tlsKey"],
+  tls: ["tlsCert", "tlsKey", "etcdClientCa"],
   peerTls: ["peerTlsCert", "peerTlsKey", "peerTlsCa"],
 };
 

@@ -52,6 +52,9 @@ export function readClusterSetup(config: ServerConfig): ClusterSetup {
   if (role !== "data" && founders?.length === 1) {
     throw refuse(config, "role", "the only initial member must have the data role");
   }
+  if ((role === "witness" || role === "router") && config.text("etcdListen") !== undefined) {
+    throw refuse(config, "etcdListen", `a ${role} holds no data`);
+  }
   const heartbeatMs = config.number("heartbeat");
   if (heartbeatMs * 2 > config.number("electionTimeout")) {
     throw refuse(config, "heartbeat", "it must be at most half of electionTimeout");

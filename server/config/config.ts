@@ -19,7 +19,7 @@ import { durationHint, durationText, parseDurationMs } from "../wire/durations.t
 import { archiveUrls } from "./archive_url.ts";
 import { correctionOf } from "./corrections.ts";
 import { type ConfigField, type ConfigValue, environmentNameOf, flagOf, namesOf } from "./field.ts";
-import { configFields } from "./fields.ts";
+import { configFields, etcdValueSizeBytesDefault } from "./fields.ts";
 import { memorySettings } from "./memory_settings.ts";
 import {
   isSetting,
@@ -31,6 +31,8 @@ import {
 } from "./settings.ts";
 import {
   addressHint,
+  defaultPort,
+  etcdPort,
   formatHostPort,
   formatSize,
   isLoopback,
@@ -41,7 +43,7 @@ import {
   sizeHint,
 } from "./values.ts";
 
-const listenNames = ["listen", "peerListen"] as const;
+const listenNames = ["listen", "peerListen", "etcdListen"] as const;
 const secretNames: readonly SettingName[] = ["accessToken", "accessTokenFile", "clusterSecretFile"];
 
 /** The codes of a {@linkcode ConfigError}. */
@@ -158,6 +160,11 @@ export function readConfig(sources: ConfigSources): ServerConfig {
     settings.set(name, { ...setting, value: `127.0.0.1${given}`, notice });
   }
   completeMemory(settings);
+  const valueSize = settings.get("valueSizeMax" satisfies SettingName) as Setting;
+  const hasEtcd = settings.get("etcdListen" satisfies SettingName)?.value !== undefined;
+  if (hasEtcd && valueSize.source === "default") {
+    settings.set(valueSize.field.name, { ...valueSize, value: etcdValueSizeBytesDefault });
+  }
   const config = new ServerConfig(settings);
   refuseExposure(config);
   refuseHalfPairs(config);
@@ -276,8 +283,8 @@ function readField(
   const found = findField(field, sources, file);
   if (found === undefined) return { field, value: field.default, source: "default" };
   const { name, raw, source } = found;
-  const value = isSetting(field, "advertise") && typeof raw === "string"
-    ? parseValue(field, serverUrl(raw, hasTls(sources, file) ? "https" : "http"))
+  const value = isSetting(field, "advertise", "etcdAdvertise") && typeof raw === "string"
+    ? parseValue(field, serverUrl(raw, hasTls(sources, file) ? "https" : "http", usualPort(field)))
     : parseValue(field, raw);
   if (value === undefined) {
     throw new ConfigError(
@@ -293,6 +300,11 @@ function readField(
     return { field, value: archiveUrls(value, resolvePath), source };
   }
   return { field, value: isPath({ field, value }) ? resolvePath(value) : value, source };
+}
+
+function usualPort(field: ConfigField): number {
+  if (isSetting(field, "etcdListen", "etcdAdvertise")) return etcdPort;
+  return isSetting(field, "listen", "advertise") ? defaultPort : defaultPort + 1;
 }
 
 function hasTls(sources: ConfigSources, file: Readonly<Record<string, unknown>>): boolean {
@@ -373,7 +385,7 @@ function describe(field: ConfigField): string {
     case "text":
       return field.format === undefined ? "a non-empty string" : formatBounds(field);
     case "address":
-      return `HOST:PORT, such as 127.0.0.1:${isSetting(field, "listen") ? 4512 : 4513}`;
+      return `HOST:PORT, such as 127.0.0.1:${usualPort(field)}`;
     default:
       return formatBounds(field);
   }
@@ -445,6 +457,9 @@ function refuseHalfPairs(config: ServerConfig): void {
     ["peerTlsCert", "peerTlsKey"],
     ["peerTlsKey", "peerTlsCa"],
     ["peerTlsCa", "peerTlsCert"],
+    ["etcdAdvertise", "etcdListen"],
+    ["etcdClientCa", "etcdListen"],
+    ["etcdClientCa", "tlsCert"],
   ] as const;
   for (const [given, missing] of pairs) {
     if (config.text(given) === undefined || config.text(missing) !== undefined) continue;

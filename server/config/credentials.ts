@@ -28,8 +28,10 @@ export interface AccessToken {
 export interface Credentials {
   /** Without tokens the API is open. */
   readonly tokens: readonly AccessToken[];
-  /** Set if the API uses TLS. */
-  readonly tls: { readonly cert: string; readonly key: string } | undefined;
+  /** Set if the API uses TLS. With `etcdClientCa`, the etcd port requires client certificates. */
+  readonly tls:
+    | { readonly cert: string; readonly key: string; readonly etcdClientCa?: string }
+    | undefined;
   /** Shared by all members of the cluster; may be empty. */
   readonly clusterSecret: string;
   /** Set if earlier releases read another secret from the file, because they decoded it as UTF-8 and kept CRLF. */
@@ -112,7 +114,13 @@ function readClusterSecret(
 }
 
 function readTls(config: ServerConfig): Credentials["tls"] {
-  return config.text("tlsCert") === undefined ? undefined : readPair(config, "tlsCert", "tlsKey");
+  if (config.text("tlsCert") === undefined) return undefined;
+  const pair = readPair(config, "tlsCert", "tlsKey");
+  if (config.text("etcdClientCa") === undefined) return pair;
+  const etcdClientCa = readPem(config, "etcdClientCa");
+  readCertificate(config, "etcdClientCa", etcdClientCa);
+  if (hasDamagedCertificate(etcdClientCa)) throw refuse(config, "etcdClientCa", damaged);
+  return { ...pair, etcdClientCa };
 }
 
 function readPeerTls(config: ServerConfig): Credentials["peerTls"] {

@@ -572,6 +572,44 @@ const securityFields = [
   },
 ] as const satisfies FieldGroup;
 
+/** The default of `valueSizeMax` with `etcdListen`. It is etcd's request limit, which a full ConfigMap needs. */
+export const etcdValueSizeBytesDefault = 1.5 * mebibyte;
+
+const etcdFields = [
+  {
+    name: "etcdListen",
+    kind: "address",
+    description:
+      "listen address of etcd's v3 API, which is off without it. It uses the tokens and " +
+      "the TLS certificate of the HTTP API, and raises the default of --value-size-max to 1.5MiB",
+  },
+  {
+    name: "etcdAdvertise",
+    kind: "text",
+    shape: "URL",
+    description:
+      "URL advertised to etcd clients in the member list (default: derived from --etcd-listen)",
+    pattern: /^https?:\/\/\S{1,1000}$/,
+    format: { rule: "an HTTP or HTTPS URL", example: "https://db1.example:2379" },
+  },
+  {
+    name: "etcdClientCa",
+    kind: "text",
+    shape: "FILE",
+    description: "CA certificates (PEM) that must have signed the certificate of every etcd " +
+      "client, whose common name then names its access token; requires --tls-cert, and is " +
+      "reloaded when it changes",
+  },
+  {
+    name: "etcdConnectionsMax",
+    kind: "integer",
+    description: "maximum number of connections to the etcd port, each of which takes three file " +
+      "descriptors; further ones are closed",
+    default: 4_096,
+    bounds: [1, 1_000_000],
+  },
+] as const satisfies FieldGroup;
+
 const limitFields = [
   {
     name: "requestsMax",
@@ -760,6 +798,7 @@ const declaredGroups = {
   "Cluster": clusterFields,
   "Shards and threads": scalingFields,
   "Security": securityFields,
+  "etcd API": etcdFields,
   "Backup and archiving": archiveFields,
   "Standby": standbyFields,
   "Cross-cluster replication": linkFields,

@@ -20,6 +20,9 @@ const printedSizeUnits: readonly (readonly [string, number])[] = [
 /** The default port of the HTTP API. */
 export const defaultPort = 4512;
 
+/** The port that etcd clients expect. */
+export const etcdPort = 2379;
+
 /** A host and a port. */
 export interface HostPort {
   /** A name or an address; IPv6 without its brackets. */
@@ -87,8 +90,12 @@ export function parseListenAddress(text: string): HostPort | undefined {
 }
 
 /** Completes `HOST:PORT`, `:PORT` or a loopback host to a URL. Other text is returned for the caller to validate. */
-export function serverUrl(text: string, scheme: "http" | "https" = "http"): string {
-  if (isLoopback(text)) return `${scheme}://${formatHostPort({ host: text, port: defaultPort })}`;
+export function serverUrl(
+  text: string,
+  scheme: "http" | "https" = "http",
+  port: number = defaultPort,
+): string {
+  if (isLoopback(text)) return `${scheme}://${formatHostPort({ host: text, port })}`;
   const address = text.replace(/^:(?=\d)/, "127.0.0.1:");
   if (parseHostPort(address.split("/")[0]) !== undefined) return `${scheme}://${address}`;
   return text.replace(/^https?:/i, (given) => given.toLowerCase());

@@ -154,6 +154,10 @@ const configDefault = {
   tokens: [] as readonly AccessToken[],
   /** Host that clients without tokens may use beside loopback; empty for none. */
   advertisedHost: "",
+  /** The advertised URL of this node's etcd port; empty without one. */
+  etcdUrl: "",
+  /** Like `advertisedHost`, for `--etcd-advertise`. */
+  etcdHost: "",
   /** Origin whose web pages may use the API; empty for none but the node's own. */
   pageOrigin: "",
   /** True if `/metrics` needs no token. */

@@ -61,6 +61,10 @@ export interface ExchangeHost extends ResourcePools {
 /** The runtime's word on the client of a request. Each look at the address is a call into it. */
 export interface Connection {
   readonly remoteAddr: { readonly hostname: string };
+  /** The common name of a verified client certificate. It names the token of a request without a secret. */
+  readonly certifiedName?: string;
+  /** Known only on the etcd port. */
+  readonly isHttp2?: boolean;
 }
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;

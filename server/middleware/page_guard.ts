@@ -9,16 +9,18 @@
  *    browser, node and page are then one site. The name stands in `Host`.
  *
  * Other programs send neither a site nor an origin. They reach the node by any loopback address, or by
- * the name that it advertises, for example behind a proxy.
+ * the name that it advertises, for example behind a proxy. A gRPC client may name any host: it sends whatever it was
+ * configured with.
  *
  * @module
  */
 import { isLoopback } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
+import type { Connection } from "./exchange.ts";
 
 /** Refuses the requests of web pages. */
 export class PageGuard {
-  readonly #advertisedHost: string;
+  readonly #advertisedHosts: readonly string[];
   readonly #pageOrigin: string;
   /** Scheme, host and port of the last request that was let in: most have the same. */
   #knownOrigin = "";
@@ -26,9 +28,10 @@ export class PageGuard {
   /**
    * @param advertisedHost Host that clients may use beside loopback; empty for none.
    * @param pageOrigin Other origin whose pages are let in; empty for none.
+   * @param etcdHost Like `advertisedHost`, for the etcd port.
    */
-  constructor(advertisedHost: string, pageOrigin = "") {
-    this.#advertisedHost = advertisedHost.toLowerCase();
+  constructor(advertisedHost: string, pageOrigin = "", etcdHost = "") {
+    this.#advertisedHosts = [advertisedHost.toLowerCase(), etcdHost.toLowerCase()];
     this.#pageOrigin = pageOrigin;
   }
 
@@ -38,11 +41,20 @@ export class PageGuard {
    * @param origin That of its URL: the host of an absolute target overrides `Host`, and HTTP/2 has no `Host`.
    * @throws {RequestError} `forbidden` for another host, or a page of another site.
    */
-  check(origin: string, headers: Pick<Headers, "get">): void {
-    if (origin !== this.#knownOrigin) {
+  check(origin: string, headers: Pick<Headers, "get">, connection?: Connection): void {
+    if (origin !== this.#knownOrigin && !isGrpcCall(headers, connection)) {
       this.#checkHost(hostOf(origin));
       this.#knownOrigin = origin;
     }
+    this.#checkSite(origin, headers, "this node has no access tokens");
+  }
+
+  /** Checks a request that is authenticated by a client certificate, which a browser presents for any page. */
+  checkCertified(origin: string, headers: Pick<Headers, "get">): void {
+    this.#checkSite(origin, headers, "they have no access token");
+  }
+
+  #checkSite(origin: string, headers: Pick<Headers, "get">, reason: string): void {
     const site = headers.get("sec-fetch-site");
     const page = headers.get("origin");
     const isOwn = site === null
@@ -51,18 +63,24 @@ export class PageGuard {
     if (isOwn || (page !== "" && page === this.#pageOrigin)) return;
     throw new RequestError(
       "forbidden",
-      "Cross-site requests and links are rejected because this node has no access tokens",
+      `Cross-site requests and links are rejected because ${reason}`,
     );
   }
 
   #checkHost(host: string): void {
-    if (isLoopback(host) || (host !== "" && host === this.#advertisedHost)) return;
+    if (isLoopback(host) || (host !== "" && this.#advertisedHosts.includes(host))) return;
     throw new RequestError(
       "forbidden",
       `The host ${host.slice(0, 255)} is not allowed: without access tokens this node ` +
         "accepts only loopback addresses and the host of --advertise",
     );
   }
+}
+
+/** After DNS rebinding a page needs no preflight for gRPC's content type, but its POST still has an `Origin`. */
+function isGrpcCall(headers: Pick<Headers, "get">, connection?: Connection): boolean {
+  return connection?.isHttp2 === true && headers.get("origin") === null &&
+    headers.get("content-type")?.startsWith("application/grpc") === true;
 }
 
 /** Returns the host of `http://host:port`, without the brackets of IPv6. */

@@ -62,6 +62,8 @@ export interface Route<Query extends Fields = Fields> {
   readonly others?: Readonly<Record<number, JsonSchema | string>>;
   /** Errors beside those that follow from the rest of the declaration. */
   readonly problems?: readonly ProblemCode[];
+  /** Returns what replaces the `Authorization` header: `Bearer SECRET`, or null for none. Must not throw. */
+  authorizationOf?(request: Request): string | null;
   handle(exchange: Exchange, query: ValuesOf<Query>): Response | Promise<Response>;
   /** Answers a problem in the form of another protocol. */
   answerProblem?(exchange: Exchange, problem: ProblemBody): Response;

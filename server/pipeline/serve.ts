@@ -145,7 +145,7 @@ export class RequestServer implements ExchangeHost {
     });
     this.proxy = new Proxy({ context, requests });
     this.#forwarder = this.proxy.isNeeded ? this.proxy : undefined;
-    this.#guard = new PageGuard(config.advertisedHost, config.pageOrigin);
+    this.#guard = new PageGuard(config.advertisedHost, config.pageOrigin, config.etcdHost);
   }
 
   /** Answers a request that another node passes on. Set by the application. */
@@ -182,7 +182,10 @@ export class RequestServer implements ExchangeHost {
     hasWaited = false,
   ): Response | Promise<Response> {
     if (this.authenticator.isBehind && !hasWaited && this.#needsToken(route)) {
-      const waiting = this.authenticator.whenKnown(request.headers.get("authorization"));
+      const authorization = route.authorizationOf === undefined
+        ? request.headers.get("authorization")
+        : route.authorizationOf(request);
+      const waiting = this.authenticator.whenKnown(authorization, connection?.certifiedName);
       if (waiting !== undefined) {
         return waiting.then(() => this.serve(route, request, connection, true));
       }
@@ -372,13 +375,10 @@ export class RequestServer implements ExchangeHost {
     const { cluster } = this.context;
     const { authenticator } = this;
     const isFree = !this.#needsToken(route);
-    if (!isFree || authenticator.isOpen) {
-      const authorization = authenticator.isOpen ? null : exchange.header("authorization");
-      exchange.caller = authenticator.callerOf(authorization, exchange.startedAtMs);
-    }
+    if (!isFree || authenticator.isOpen) this.#authenticate(route, exchange);
     if (authenticator.isOpen) {
       if (!(exchange.request instanceof PassedRequest)) {
-        this.#guard.check(exchange.origin, exchange.headers);
+        this.#guard.check(exchange.origin, exchange.headers, exchange.connection);
       }
     } else if (!isFree) {
       checkReach(exchange.caller.id, exchange.path);
@@ -406,6 +406,20 @@ export class RequestServer implements ExchangeHost {
       (made?.requestsPerSecond ?? made?.makerRates) !== undefined &&
         !(exchange.request instanceof PassedRequest) && route.traits.isRateLimited,
     );
+  }
+
+  #authenticate(route: Route, exchange: Exchange): void {
+    const { authenticator } = this;
+    let authorization: string | null = null;
+    let name: string | undefined;
+    if (!authenticator.isOpen) {
+      authorization = route.authorizationOf === undefined
+        ? exchange.header("authorization")
+        : route.authorizationOf(exchange.request);
+      if (authorization === null) name = exchange.connection?.certifiedName;
+      if (name !== undefined) this.#guard.checkCertified(exchange.origin, exchange.headers);
+    }
+    exchange.caller = authenticator.callerOf(authorization, exchange.startedAtMs, name);
   }
 
   #needsToken({ access }: Route): boolean {

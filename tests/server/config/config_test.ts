@@ -24,11 +24,15 @@ function sample(field: ConfigField): string {
   if (["archive", "follow"].includes(field.name)) return "file:///backup";
   if (field.name === "httpWorkers") return "2";
   if (field.name === "cluster") return "node1=h:1,node2=h:2";
-  return ["advertise", "corsOrigin"].includes(field.name) ? "http://a:1" : "sample";
+  return ["advertise", "etcdAdvertise", "corsOrigin"].includes(field.name)
+    ? "http://a:1"
+    : "sample";
 }
 
 /** Returns the other fields without which one is refused. */
 function togetherWith(name: string): readonly string[] {
+  if (name === "etcdAdvertise") return ["etcdListen"];
+  if (name === "etcdClientCa") return ["etcdListen", "tlsCert", "tlsKey"];
   const groups = [["tlsCert", "tlsKey"], ["peerTlsCert", "peerTlsKey", "peerTlsCa"]];
   return groups.find((group) => group.includes(name))?.filter((other) => other !== name) ?? [];
 }
@@ -47,7 +51,9 @@ function refusal(sources: ConfigSources): ConfigError {
 for (const field of configFields) {
   Deno.test(`readConfig() takes ${field.name} from each source, the nearest first`, () => {
     const more = Object.fromEntries(
-      togetherWith(field.name).map((name) => [name, "other"]),
+      togetherWith(field.name).map((
+        name,
+      ) => [name, name === "etcdListen" ? "127.0.0.1:0" : "other"]),
     );
     const text = sample(field);
     const file = { path: "a.json", text: JSON.stringify({ ...more, [field.name]: text }) };

@@ -49,7 +49,7 @@ Deno.test("narrowestCommand() lets a node read the file of each field, and write
   );
   ok(files.length >= 8);
   const { allowed } = await printed(
-    files.flatMap((field) => [flagOf(field), `keys/${field.name}`]),
+    ["--etcd-listen", "2379", ...files.flatMap((field) => [flagOf(field), `keys/${field.name}`])],
   );
   deepEqual(
     allowed("read").slice(1, -rooms.length),
@@ -68,7 +68,8 @@ Deno.test("narrowestCommand() knows each field that may name a place", () => {
   // A new one needs a line in `narrowestCommand`, or a reason for none.
   deepEqual(
     others.map(({ name }) => name).join(" "),
-    "listen peerListen advertise peerAdvertise cluster join partitionKey httpWorkers archive follow",
+    "listen peerListen advertise peerAdvertise cluster join partitionKey httpWorkers " +
+      "etcdListen etcdAdvertise archive follow",
   );
 });
 

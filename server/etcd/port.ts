@@ -1,0 +1,56 @@
+/**
+ * The etcd port of a node. This is the entry point of the folder, and is loaded only with `--etcd-listen`.
+ *
+ * @module
+ */
+import type { ServerConfig } from "../config/config.ts";
+import { formatHostPort, parseHostPort } from "../config/values.ts";
+import type { Handler } from "../middleware/page_access.ts";
+import type { RequestServer } from "../pipeline/serve.ts";
+import { Relay, type RelayOptions } from "./relay.ts";
+import { etcdHandler } from "./service.ts";
+
+/** A bound port. It answers 503 until `open` is called. */
+export interface EtcdPort {
+  /** The URL that is advertised to clients. */
+  readonly url: string;
+  readonly relay: Relay;
+  /** Begins to serve requests. */
+  open(server: RequestServer): void;
+}
+
+/** Binds the port. @throws {Error} with a message of one line. */
+export async function listenForEtcd(
+  config: ServerConfig,
+  parts: Pick<RelayOptions, "tls" | "logger" | "whyOverloaded">,
+): Promise<EtcdPort> {
+  const listen = config.word("etcdListen");
+  const address = parseHostPort(listen);
+  if (address === undefined) throw new TypeError(`Invalid listen address ${listen}`);
+  let handle: Handler = answerStarting;
+  const relay = new Relay({
+    ...parts,
+    connectionCountMax: config.number("etcdConnectionsMax"),
+    handle: (request, connection) => handle(request, connection),
+  });
+  await relay.listen(address).catch((error: NodeJS.ErrnoException) => {
+    const reason = error.code === "EADDRINUSE" ? "the port is in use" : error.message;
+    throw new Error(`Cannot listen for etcd clients on ${listen}: ${reason}`, { cause: error });
+  });
+  const scheme = parts.tls === undefined ? "http" : "https";
+  return {
+    url: config.text("etcdAdvertise") ?? `${scheme}://${formatHostPort(relay.address)}`,
+    relay,
+    open: (server) => void (handle = etcdHandler(server)),
+  };
+}
+
+/** gRPC clients read this as UNAVAILABLE, by the HTTP status or by the header. */
+function answerStarting(): Response {
+  const headers = {
+    "grpc-status": "14",
+    "grpc-message": "the node is starting",
+    "retry-after": "1",
+  };
+  return new Response(null, { status: 503, headers });
+}
