@@ -9,8 +9,14 @@ import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
-import { gatewayStatusOf, Grpc, type Status, statusError, statusOf } from "./errors.ts";
-import { decodeMessage, encodeMessage, messageJson, type MessageName } from "./messages.ts";
+import { etcdError, gatewayStatusOf, Grpc, type Status, statusError, statusOf } from "./errors.ts";
+import {
+  decodeMessage,
+  encodeMessage,
+  isTooComplexRequest,
+  messageJson,
+  type MessageName,
+} from "./messages.ts";
 
 /** A method of the API. */
 export interface Method extends Pick<Route, "traits" | "workload" | "isNeverShed"> {
@@ -48,7 +54,8 @@ const noUser: Status = [Grpc.invalidArgument, "etcdserver: user name is empty"];
 export class HeaderSource {
   readonly #context: AppContext;
   #clusterId: bigint | undefined;
-  #revision = 0;
+  /** etcd's revisions start at 1. */
+  #revision = 1;
 
   constructor(context: AppContext) {
     this.#context = context;
@@ -115,12 +122,15 @@ export class Call {
   /** Decodes a message without its frame. @throws {RequestError} */
   decode<Message>(name: MessageName, bytes: Uint8Array): Message {
     try {
-      return decodeMessage(name, bytes, this.isJson);
+      if (!isTooComplexRequest(name, bytes, this.isJson)) {
+        return decodeMessage(name, bytes, this.isJson);
+      }
     } catch (error) {
       const code = this.isJson ? Grpc.invalidArgument : Grpc.internal;
       const cause = error instanceof Error ? error.message : String(error);
       throw statusError("invalid_request", [code, `Cannot decode ${name}: ${cause}`]);
     }
+    throw etcdError("tooManyOperations");
   }
 
   /** Returns a response with one message. */
@@ -167,9 +177,13 @@ export function unimplemented(what: string, advice: string): RequestError {
 
 /** Returns an error with Ankylo's own HTTP status, which metrics and the audit log record. `toWireError` follows. */
 export function answerProblem(exchange: Exchange, problem: ProblemBody): Response {
-  const isAnonymous = problem.code === "unauthorized" && problem.grpcStatus === undefined &&
-    authorizationOf(exchange.request) === null && exchange.connection?.certifiedName === undefined;
-  const [code, text] = isAnonymous ? noUser : statusOf(problem);
+  const hasNoToken = problem.code === "unauthorized" && problem.grpcStatus === undefined &&
+    authorizationOf(exchange.request) === null;
+  // A client with only a certificate would retry "invalid auth token" until its deadline.
+  const tokenless: Status = exchange.connection?.certifiedName === undefined
+    ? noUser
+    : [Grpc.permissionDenied, problem.detail];
+  const [code, text] = hasNoToken ? tokenless : statusOf(problem);
   const response = exchange.response.empty(problem.status);
   response.headers.set("grpc-status", String(code));
   response.headers.set("grpc-message", percentEncoded(text));

@@ -10,6 +10,7 @@ import { diskFigures } from "../routes/monitoring/overview_figures.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { type Method, unimplemented } from "./call.ts";
 import { etcdError, Grpc, statusError, statusOf } from "./errors.ts";
+import { currentRevision } from "./snapshot.ts";
 
 /** From this version on, Kubernetes serves lists from its cache and relies on progress requests. */
 export const etcdVersion = "3.5.13";
@@ -90,7 +91,8 @@ export async function probe(
   { context, startedAtMs }: Exchange,
 ): Promise<{ revision?: number; failure?: string }> {
   try {
-    return { revision: await context.database.fresh({ deadlineMs: startedAtMs + probeMs }) };
+    const { database } = context;
+    return { revision: await currentRevision({ database, deadlineMs: startedAtMs + probeMs }) };
   } catch (error) {
     const { problem, isOurs } = problemOf(error);
     if (isOurs) throw error;

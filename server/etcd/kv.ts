@@ -21,6 +21,7 @@ import {
   compactedRevision,
   compactionField,
   compactionKey,
+  currentRevision,
   isOneKey,
   type Span,
   spanOf,
@@ -94,7 +95,9 @@ export const kvMethods: readonly Method[] = [{
     const { context: { database }, deadlineMs } = exchange;
     // It affects the clients of all keys.
     exchange.caller.rights.checkPrefix("write", "");
-    if (revision > await database.fresh({ deadlineMs })) throw etcdError("futureRevision");
+    if (revision > await currentRevision({ database, deadlineMs })) {
+      throw etcdError("futureRevision");
+    }
     const compacted = await compactedRevision({ database, deadlineMs });
     if (revision < compacted || (revision > 0n && revision <= compacted)) {
       throw etcdError("compacted");

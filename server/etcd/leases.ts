@@ -59,6 +59,8 @@ export const leaseMethods: readonly Method[] = [{
       const deadlineMs = context.clock.monotonicMs() + callMsDefault;
       const lease = await unlessMissing(
         runOnLease({ context, caller, deadlineMs }, "renew", leaseIdOfEtcd(ID)),
+        // A reset for another token's lease would cost the client its other renewals.
+        ["lease_not_found", "forbidden"],
       );
       const TTL = secondsOf(lease?.ttlMs ?? 0);
       stream.send("LeaseResponse", { header: call.headers.of(), ID, TTL });
@@ -117,11 +119,14 @@ function secondsOf(durationMs: number): bigint {
   return BigInt(Math.floor(durationMs / 1_000));
 }
 
-async function unlessMissing<Result>(running: Promise<Result>): Promise<Result | undefined> {
+async function unlessMissing<Result>(
+  running: Promise<Result>,
+  codes: readonly string[] = ["lease_not_found"],
+): Promise<Result | undefined> {
   try {
     return await running;
   } catch (error) {
-    if (error instanceof RequestError && error.code === "lease_not_found") return undefined;
+    if (error instanceof RequestError && codes.includes(error.code)) return undefined;
     throw error;
   }
 }

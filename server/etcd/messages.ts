@@ -21,6 +21,7 @@ import {
 } from "npm:@bufbuild/protobuf@2.17.0";
 import { FileDescriptorProtoSchema } from "npm:@bufbuild/protobuf@2.17.0/wkt";
 import { invariant } from "../../storage/env/mod.ts";
+import { isTooComplex } from "./complexity.ts";
 
 /** The values of each enumeration, numbered from 0. */
 const enumerations = {
@@ -121,6 +122,15 @@ const registry = createFileRegistry(
   }),
   () => undefined,
 );
+
+/** Tells whether a request would take too long to decode. @throws if it is malformed. */
+export function isTooComplexRequest(
+  name: MessageName,
+  bytes: Uint8Array,
+  isJson: boolean,
+): boolean {
+  return isTooComplex(schemaOf(name), bytes, isJson);
+}
 
 /** Decodes a message. Its bytes are views, and its 64-bit numbers are bigints. @throws if it is malformed. */
 export function decodeMessage<Message>(

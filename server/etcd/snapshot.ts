@@ -53,17 +53,18 @@ const pageSizeBytesMax = 4_194_304;
 export class Snapshot {
   readonly store: Store;
   readonly version: number;
-  #hold: SnapshotHold | undefined;
+  readonly #holds = new Map<KeyRange | undefined, SnapshotHold>();
 
   constructor(store: Store, version: number) {
     this.store = store;
     this.version = version;
   }
 
-  /** Keeps this version and all later ones readable until disposal. */
-  async hold(): Promise<void> {
-    const { database, owner } = this.store;
-    this.#hold ??= await database.hold({ kind: "read", owner }, { version: this.version });
+  /** Keeps this version and all later ones readable until disposal. Other ranges may have a shorter retention. */
+  async hold(range?: KeyRange): Promise<void> {
+    const { store: { database, owner }, version } = this;
+    if (this.#holds.has(range)) return;
+    this.#holds.set(range, await database.hold({ kind: "read", owner }, { version, range }));
   }
 
   async get(key: string): Promise<Entry | undefined> {
@@ -98,15 +99,22 @@ export class Snapshot {
       const page = await database.scan(rest, { ...options, limit, sizeBytesMax: pageSizeBytesMax });
       yield page.entries;
       if (!page.hasMore) return;
-      await this.hold();
+      await this.hold(span);
       const { key } = page.entries[page.entries.length - 1];
       rest = reverse ? { ...rest, end: key } : { ...rest, start: `${key}\0` };
     }
   }
 
   [Symbol.dispose](): void {
-    this.#hold?.release();
+    for (const hold of this.#holds.values()) hold.release();
   }
+}
+
+/** Returns the revision that a linearizable read of all keys sees. Naming the range keeps it above 0. */
+export function currentRevision(
+  { database, deadlineMs }: Pick<Store, "database" | "deadlineMs">,
+): number | Promise<number> {
+  return database.fresh({ deadlineMs, range: {} });
 }
 
 /** Returns the revision of the last compaction, or 0. */

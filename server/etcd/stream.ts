@@ -70,6 +70,7 @@ export class MessageStream {
     const { request, timeouts, caller } = exchange;
     this.#input = request.body?.getReader();
     request.signal.addEventListener("abort", () => this.#end(), { signal: this.ended });
+    this.ended.addEventListener("abort", exchange.resources.countStream("watches"));
     timeouts.add(this.#limit, caller);
     this.run(this.#receiveAll(name, receive).then(onInputEnd));
     const body = new ReadableStream<Uint8Array>({

@@ -35,6 +35,7 @@ import {
 } from "./requests.ts";
 import {
   checkRevision,
+  currentRevision,
   type Entry,
   isEmpty,
   isOneKey,
@@ -90,11 +91,11 @@ export async function runTxn(
   store: Store,
   headerOf: (revision: number) => object,
 ): Promise<TxnResponse> {
-  const { database, clock, deadlineMs } = store;
+  const { clock, deadlineMs } = store;
   const isBlind = txn.compare.length === 0 && txn.success.length > 0 &&
     txn.success.every(isBlindPut);
   for (let failureCount = 0;; failureCount++) {
-    using snapshot = new Snapshot(store, isBlind ? 0 : await database.fresh({ deadlineMs }));
+    using snapshot = new Snapshot(store, isBlind ? 0 : await currentRevision(store));
     const attempt = new Attempt(snapshot);
     const respond = await attempt.plan(txn);
     const { checks, mutations } = attempt;
@@ -128,12 +129,11 @@ export async function deleteRange(
   request: DeleteRangeRequest,
   store: Store,
 ): Promise<{ revision: number; deleted: bigint; prevKvs: KeyValue[] }> {
-  const { database, deadlineMs } = store;
   const range = spanOf(request);
   const isKey = isOneKey(range);
   const isNothing = isEmpty(range) || (isKey && range.start.length > keySizeBytesMax);
   const needsSnapshot = isNothing || request.prevKv;
-  using snapshot = new Snapshot(store, needsSnapshot ? await database.fresh({ deadlineMs }) : 0);
+  using snapshot = new Snapshot(store, needsSnapshot ? await currentRevision(store) : 0);
   if (isNothing) return { revision: snapshot.version, deleted: 0n, prevKvs: [] };
   if (request.prevKv) await snapshot.hold();
   const result = await store.submit(

@@ -15,7 +15,14 @@ import { type Call, callMsDefault, type Method } from "./call.ts";
 import { statusOf } from "./errors.ts";
 import { encodeMessage } from "./messages.ts";
 import type { WatchCreateRequest, WatchRequest } from "./requests.ts";
-import { compactedRevision, compactionKey, isEmpty, keyValueOf, type Span } from "./snapshot.ts";
+import {
+  compactedRevision,
+  compactionKey,
+  currentRevision,
+  isEmpty,
+  keyValueOf,
+  type Span,
+} from "./snapshot.ts";
 import { MessageStream } from "./stream.ts";
 import { checkedSpan } from "./validation.ts";
 import { isTransient, Watcher } from "./watcher.ts";
@@ -157,7 +164,7 @@ class WatchStream {
       const deadlineMs = clock.monotonicMs() + callMsDefault;
       try {
         const compacted = withCompacted ? await compactedRevision({ database, deadlineMs }) : 0;
-        return { revision: await database.fresh({ deadlineMs }), compacted };
+        return { revision: await currentRevision({ database, deadlineMs }), compacted };
       } catch (error) {
         if (!isTransient(error) || this.#requiresLeader || this.#stream.ended.aborted) throw error;
       }
@@ -178,9 +185,9 @@ class WatchStream {
 
   async #deliver(watch: OpenWatch, all: readonly WatchEvent[], through: number): Promise<void> {
     const { watcher, request, start } = watch;
+    const [noPut, noDelete] = [0, typeDelete].map((type) => request.filters.includes(type));
     let events = all.filter(({ key, kind, version }) =>
-      version >= start && key !== compactionKey &&
-      !request.filters.includes(kind === "set" ? 0 : typeDelete)
+      version >= start && key !== compactionKey && !(kind === "set" ? noPut : noDelete)
     );
     while (!watcher.isClosed) {
       if (this.#stream.isCongested) {
@@ -285,6 +292,7 @@ class WatchStream {
   }
 
   #endReport(): void {
+    for (const { watcher } of this.#report?.lagging ?? []) watcher.requestProgress(0);
     this.#report?.over.resolve();
     this.#report = undefined;
   }

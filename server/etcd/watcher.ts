@@ -55,7 +55,7 @@ export class Watcher {
     return this.#isClosed;
   }
 
-  /** Asks for a delivery as soon as the watch has reached a version. */
+  /** Asks for a delivery as soon as the watch has reached a version. 0 withdraws the request. */
   requestProgress(version: number): void {
     this.#wantedVersion = version;
     this.#watch?.requestProgress?.(version);

@@ -139,6 +139,7 @@ export function readReport(reader: ByteReader, received: Recent<number, WatchEve
   return { batch: { kind: "events", events }, through };
 }
 
+/** Leaves out `counters`. Only the etcd port reads them, and it runs on the main thread. */
 export function writeValue(out: ByteWriter, value: StoredValue | undefined): void {
   writeData(out, value?.bytes);
   if (value === undefined) return;

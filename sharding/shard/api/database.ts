@@ -437,7 +437,10 @@ export interface Watch {
    * not be called again before it has resolved.
    */
   next(): Promise<WatchBatch | undefined>;
-  /** Asks for a report of progress as soon as the watch has reached a closed version. Absent in HTTP workers. */
+  /**
+   * Asks for a report of progress as soon as the watch has reached a closed version; 0 withdraws the request. Absent in
+   * HTTP workers.
+   */
   requestProgress?(version: number): void;
   /** Closes the watch. A second call does nothing. */
   close(): void;

@@ -15,7 +15,7 @@
  */
 import { Buffer } from "node:buffer";
 import { crc32 } from "node:zlib";
-import { valueBodyStart } from "../model/value.ts";
+import { valueBodyStart, withoutCounters } from "../model/value.ts";
 import {
   documentSizeBytesMax,
   type Field,
@@ -238,7 +238,9 @@ function pathOf(parent: string, name: string): string {
 }
 
 /** Returns an envelope with another body; undefined if that is too large. */
-function withText(envelope: Uint8Array, { text }: Field): Uint8Array | undefined {
+function withText(given: Uint8Array, { text }: Field): Uint8Array | undefined {
+  // The counters belong to the write, not to a value that is merged from it.
+  const envelope = withoutCounters(given);
   const head = envelope.subarray(0, valueBodyStart(envelope, 0, envelope.length));
   const body = new TextEncoder().encode(hasByteOrderMark(envelope) ? `\ufeff${text}` : text);
   if (body.length > documentSizeBytesMax) return undefined;

@@ -479,7 +479,9 @@ export class WatchHub {
       watch.hold?.release();
       watch.hold = undefined;
       watch.state = "live";
-      return this.#addLive(watch);
+      this.#addLive(watch);
+      if (watch.isProgressWanted && watch.isAwaited) this.#reportProgress(watch);
+      return;
     }
     if (events.length === 0) watch.tellProgress(through);
     if (this.#config.clock.monotonicMs() - watch.heldAtMs >= holdMsMax) this.#protect(watch);
@@ -519,8 +521,7 @@ export class WatchHub {
   }
 
   #reportProgress(watch: WatchQueue): void {
-    const quietVersion = this.#findQuietVersion();
-    if (quietVersion > watch.version) watch.tellProgress(quietVersion);
+    watch.offerProgress(this.#findQuietVersion());
     if (watch.isProgressWanted) this.#scheduleReview(progressReviewMs);
   }
 
@@ -534,9 +535,9 @@ export class WatchHub {
       const { untoldVersion } = watch;
       nextReviewMs = Math.min(nextReviewMs, watch.progressMs);
       if (untoldVersion === undefined) {
-        const isDue = nowMs - watch.toldAtMs >= watch.progressMs ||
-          (watch.isProgressWanted && quietVersion > watch.version);
-        if (isDue && watch.isAwaited) watch.tellProgress(Math.max(watch.version, quietVersion));
+        const isDue = watch.isAwaited && nowMs - watch.toldAtMs >= watch.progressMs;
+        if (isDue) watch.tellProgress(Math.max(watch.version, quietVersion));
+        else watch.offerProgress(quietVersion);
         if (watch.isProgressWanted && watch.isAwaited) {
           nextReviewMs = Math.min(nextReviewMs, progressReviewMs);
         }

@@ -60,6 +60,8 @@ export class WatchQueue implements Watch {
   isFull = false;
   readonly #home: WatchHome;
   #version: number;
+  /** Its position when it last answered its consumer. */
+  #reportedVersion: number;
   #wantedVersion = 0;
   #events: SharedEvent[] = [];
   #sizeBytes = 0;
@@ -82,7 +84,7 @@ export class WatchQueue implements Watch {
     this.progressMs = Math.max(1, options.request.progressMs ?? progressMsDefault);
     this.startLag = options.startLag;
     this.state = options.state;
-    this.#version = options.from;
+    this.#version = this.#reportedVersion = options.from;
     this.toldAtMs = home.nowMs();
   }
 
@@ -102,7 +104,14 @@ export class WatchQueue implements Watch {
 
   /** True while its consumer waits to hear that it has reached a version. */
   get isProgressWanted(): boolean {
-    return this.#wantedVersion > this.#version;
+    return this.#wantedVersion > this.#reportedVersion;
+  }
+
+  /** Answers a request for progress, if its consumer waits and has not heard of a version yet. */
+  offerProgress(quietVersion: number): void {
+    const version = Math.max(this.#version, quietVersion);
+    const isNew = this.isProgressWanted && version > this.#reportedVersion;
+    if (isNew && this.isAwaited) this.tellProgress(version);
   }
 
   /** The first version that may not be delivered yet; undefined if everything is. */
@@ -129,7 +138,7 @@ export class WatchQueue implements Watch {
   }
 
   requestProgress(version: number): void {
-    this.#wantedVersion = Math.max(this.#wantedVersion, version);
+    this.#wantedVersion = version;
     const isIdle = this.state === "live" && this.isAwaited && this.#events.length === 0;
     if (isIdle && this.isProgressWanted) this.#home.reportProgress(this);
   }
@@ -213,6 +222,7 @@ export class WatchQueue implements Watch {
     const consumer = this.#consumer;
     invariant(consumer !== undefined, "The consumer waits for an answer");
     this.#consumer = undefined;
+    this.#reportedVersion = this.#version;
     this.toldAtMs = this.#home.nowMs();
     consumer.resolve(batch);
   }
@@ -225,7 +235,7 @@ export class WatchQueue implements Watch {
 
   #takeQueue(through: number): WatchBatch {
     const events = this.#events;
-    this.#version = through;
+    this.#version = this.#reportedVersion = through;
     this.toldAtMs = this.#home.nowMs();
     this.#dropQueue();
     this.#home.deliveredEventCount += events.length;

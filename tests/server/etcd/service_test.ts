@@ -148,6 +148,13 @@ Deno.test("etcd: a malformed or oversized message gets its status, and disturbs 
     equal((await etcd.call("kv/range", body)).code, 3, body);
   }
   equal((await etcd.call("kv/txn", { success: [{}] })).code, 3);
+  // These are refused before they are decoded: the last compare of each is malformed.
+  const compares = new Uint8Array(1_000_001).map((_, at) => at % 2 === 0 ? 0x0a : 0);
+  match((await grpc("KV/Txn", framed([compares]))).message ?? "", /too many operations/);
+  match(
+    (await etcd.call("kv/txn", `{"compare":[${"{},".repeat(300_000)}`)).message,
+    /too many operations/,
+  );
   const many = Array.from({ length: 1_025 }, () => ({ request_range: { key: "k" } }));
   match((await etcd.call("kv/txn", { success: many })).message, /too many operations/);
 });
@@ -182,6 +189,9 @@ Deno.test("etcd: a token is limited to its prefixes and leases, and revocation e
     ] as const
   ) deepEqual(await app.call(path, request), denied, path);
   equal((await app.call("lease/leases")).leases, undefined);
+  const own = await app.call("lease/grant", { TTL: 60 });
+  await using renewals = await app.stream("lease/keepalive", { ID }, { ID: own.ID });
+  deepEqual([(await renewals.next()).TTL, (await renewals.next()).TTL].sort(), ["60", undefined]);
 
   await using watch = await app.stream("watch", { create_request: { key: "other" } }, {
     create_request: prefix("app/"),
@@ -342,4 +352,15 @@ Deno.test("etcd: writes wait until every member has peer protocol 16", async () 
   equal((await etcd.call("kv/range", { key: "a" })).count, "1");
   match((await etcd.call("kv/put", { key: "a" })).message, /until all members support it/);
   match((await etcd.call("lease/grant", { TTL: 60 })).message, /until all members support it/);
+});
+
+Deno.test("etcd: a watch can follow the list of a new, empty database", async () => {
+  await using nodes = new Nodes();
+  const { etcd } = await start(nodes, { shards: "1" });
+  const revision = Number((await etcd.call("kv/range", prefix("k/"))).header.revision);
+  await etcd.put("k/1");
+  const create_request = { ...prefix("k/"), start_revision: revision + 1 };
+  await using watch = await etcd.stream("watch", { create_request });
+  await watch.next();
+  equal((await watch.next()).events[0].kv.key, "k/1");
 });

@@ -297,6 +297,28 @@ Deno.test("progress is told while nothing happens, as often as the watch asks fo
   equal(seldom.length, 1);
 });
 
+Deno.test("requested progress comes without a timer, also after a catch-up without events", async () => {
+  for (const isRequestedEarly of [true, false]) {
+    const fixture = new WatchFixture();
+    fixture.apply([["other", "1"]]);
+    fixture.apply([["other", "2"]]);
+    const watch = fixture.watch({ range: prefixRange("a/"), from: first });
+    if (isRequestedEarly) watch.requestProgress?.(fixture.lastVersion);
+    const batches = listening(watch);
+    await settle();
+    watch.requestProgress?.(fixture.lastVersion);
+    await settle();
+    deepEqual(batches, [{ kind: "progress", version: fixture.lastVersion }]);
+
+    // A version that this node has not applied yet is reported soon after it has.
+    watch.requestProgress?.(fixture.lastVersion + 10);
+    fixture.apply([["other", "3"]]);
+    fixture.clock.advance(10);
+    await settle();
+    deepEqual(batches.slice(1), [{ kind: "progress", version: fixture.lastVersion }]);
+  }
+});
+
 Deno.test("progress is not told past a key that has expired before a watch heard of it", async () => {
   const fixture = new WatchFixture();
   const watch = fixture.watch({ progressMs: 100 });
