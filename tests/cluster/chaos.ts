@@ -17,6 +17,7 @@ import {
   sumAccounts,
   useRegister,
 } from "./chaos_clients.ts";
+import { etcdRegisterWorkload, unusedEtcdParts } from "./chaos_etcd.ts";
 import { featureWorkloads } from "./chaos_feature_clients.ts";
 import { featureRules } from "./chaos_feature_rules.ts";
 import { Features } from "./chaos_features.ts";
@@ -57,7 +58,7 @@ export interface ChaosOptions extends
 
 /** The work of clients, each kind as often as it stands here. */
 const workloads: readonly ((stage: ChaosStage, step: Step) => Promise<void>)[] = [
-  ...Array.from({ length: 7 }, () => useRegister),
+  ...[useRegister, useRegister, useRegister],
   ...[addToSet, addToSet, addToCounter, moveBetweenAccounts, sumAccounts],
   ...[appendToLists, appendToLists, useRing, readOwnWrite],
 ];
@@ -72,10 +73,18 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
   const momentCount = hasArchive ? options.momentCount ?? 0 : 0;
   const features = options.hasAllFeatures ? new Features(directory) : undefined;
   const others = features?.nodes ?? [];
-  const mix = [...workloads, ...features ? featureWorkloads(features) : []];
+  // Another checkout may not know `--etcd-listen`.
+  const hasEtcd = options.sourceDirectory === undefined;
+  const mix = [
+    ...workloads,
+    ...(["gRPC", "gRPC", "JSON", "JSON"] as const)
+      .map((transport) => hasEtcd ? etcdRegisterWorkload(transport) : useRegister),
+    ...features ? featureWorkloads(features) : [],
+  ];
   const cluster = await ClusterProcesses.start({
     ...options,
     hasShim: true,
+    hasEtcd,
     token: features?.rootToken,
     arguments: [
       ...features?.arguments ?? [],
@@ -101,7 +110,11 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
   const watching = new AbortController();
   let watch: Promise<void> | undefined;
   let step = "start";
-  const requestCount = () => [...notes.statuses.values()].reduce((sum, count) => sum + count, 0);
+  const requestCount = () =>
+    [...notes.statuses.values(), ...notes.etcdCalls.values()].reduce(
+      (sum, count) => sum + count,
+      0,
+    );
   const timer = setInterval(() => options.onProgress?.(step, requestCount()), 100);
   try {
     let from = "";
@@ -127,7 +140,11 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
       // However slow the machine is, the faults find every kind of work under way.
       await until(
         "the clients to begin",
-        () => Promise.resolve(hasBegun(notes) && features?.isInUse !== false),
+        () =>
+          Promise.resolve(
+            hasBegun(notes) && features?.isInUse !== false &&
+              (!hasEtcd || unusedEtcdParts(notes).length === 0),
+          ),
         { waitMsMax: 120_000 },
       );
       if (momentCount > 0) {
@@ -146,7 +163,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     const durationMs = nowMs();
     await Promise.all(clients);
     const verdicts = await judgeChaos({
-      ...{ cluster, notes, hasArchive, momentCount, directory },
+      ...{ cluster, notes, hasArchive, hasEtcd, momentCount, directory },
       random: random.fork("moments"),
       progress: nemesis.progress,
       encryptionKeyFile: features?.keyFile,
@@ -156,6 +173,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
       ...{ seed, nodeCount, shardCount, durationMs, faults, verdicts },
       progress: nemesis.progress.map(({ text }) => text),
       statuses: Object.fromEntries(notes.statuses),
+      etcdCalls: Object.fromEntries(notes.etcdCalls),
       windows: windowsOf(servedMs, { faults, durationMs }),
       logs: hasFailed
         ? Object.fromEntries(

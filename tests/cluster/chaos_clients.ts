@@ -39,6 +39,7 @@ export type Subject =
   | "progress"
   | "answers"
   | "registers"
+  | "etcd"
   | "set"
   | "counter"
   | "accounts"
@@ -81,6 +82,8 @@ export interface ChaosNotes {
   perhapsCounted: number;
   /** Count of each status; 0 is a broken connection. */
   readonly statuses: Map<number, number>;
+  /** Calls of etcd's API, by transport, method and result, such as `gRPC Put: OK`. */
+  readonly etcdCalls: Map<string, number>;
   /** Answers that no cluster should give. */
   readonly wrongs: [Subject | FeatureSubject, string][];
   /** Answers that clients have judged by themselves. */
@@ -112,12 +115,13 @@ const accountCount = 8;
 const registerCount = 6;
 
 const timeoutText = "4s";
-const requestMsMax = 6_000;
+/** The time after which a client gives up a request. */
+export const requestMsMax = 6_000;
 /**
  * `fetch` sends a request again if a connection of its pool closes without an answer. A node whose front has ended
  * takes it, and the client would hear only of the second one. So each write has a new connection.
  */
-const unpooled = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
+export const unpooled: Deno.HttpClient = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
 
 /** Notes without anything in them. */
 export function noNotes(): ChaosNotes {
@@ -128,6 +132,7 @@ export function noNotes(): ChaosNotes {
     counted: 0,
     perhapsCounted: 0,
     statuses: new Map(),
+    etcdCalls: new Map(),
     wrongs: [],
     looks: { accounts: 0, ring: 0, sessions: 0 },
     appends: [],
@@ -149,8 +154,13 @@ export interface Step {
   readonly count: number;
 }
 
+/** Returns the key of a random register. */
+export function anyRegister({ random }: ChaosStage): string {
+  return `chaos/register/${random.below(registerCount)}`;
+}
+
 export async function useRegister(stage: ChaosStage, { client, count }: Step): Promise<void> {
-  const key = `chaos/register/${stage.random.below(registerCount)}`;
+  const key = anyRegister(stage);
   const choice = stage.random.below(10);
   const value = `${client}.${count}`;
   if (choice < 4) {

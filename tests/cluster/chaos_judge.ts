@@ -10,6 +10,7 @@ import { runCommand } from "../support/command_process.ts";
 import { type Lists, whyNotSerializable } from "../sim/shards/list_append.ts";
 import { whyNotWatched } from "../sim/shards/watch_order.ts";
 import { type ChaosNotes, counterKey, setPrefix, type Subject } from "./chaos_clients.ts";
+import { unusedEtcdParts } from "./chaos_etcd.ts";
 import { listPrefix, type Page, versionOf } from "./chaos_lists.ts";
 import { checkRestore, drawMoments } from "./chaos_moments.ts";
 import type { Progress } from "./chaos_progress.ts";
@@ -24,6 +25,7 @@ interface Run {
   readonly cluster: ClusterProcesses;
   readonly notes: ChaosNotes;
   readonly hasArchive: boolean;
+  readonly hasEtcd: boolean;
   /** Moments to restore. */
   readonly momentCount: number;
   readonly directory: string;
@@ -47,6 +49,7 @@ const rules: Readonly<Record<Subject, Rule>> = {
   ],
   answers: ["no answer is an error of the server, but for 503, 504 and 507", countAnswers],
   registers: ["reads and writes of a key are linearizable", judgeRegisters],
+  etcd: ["etcd's API serves part of that history, without an internal error", judgeEtcd],
   set: ["each acknowledged key is on every node, and none that was refused", judgeSet],
   counter: ["each acknowledged addition counts once", judgeCounter],
   accounts: ["accounts have the same sum in every list", ({ notes }) => notes.looks.accounts],
@@ -67,6 +70,7 @@ export async function judgeChaos(
   const verdicts: Verdict[] = [];
   for (const [subject, [rule, check]] of Object.entries({ ...rules, ...more })) {
     if (subject === "progress" && run.progress.length === 0) continue;
+    if (subject === "etcd" && !run.hasEtcd) continue;
     if (subject === "archive" && !run.hasArchive) continue;
     if (subject === "moments" && run.momentCount === 0) continue;
     const failures = [];
@@ -109,6 +113,16 @@ function judgeRegisters({ notes: { registers } }: Run): number {
   const enough = done > 0 && done * doneShare >= registers.length;
   ok(enough, `Only ${done} of ${registers.length} operations were done`);
   return done;
+}
+
+/** `judgeRegisters` checks the results of these calls. */
+function judgeEtcd({ notes }: Run): number {
+  const unused = unusedEtcdParts(notes);
+  ok(unused.length === 0, `No call has succeeded with ${unused.join(", ")}`);
+  return [...notes.etcdCalls].reduce(
+    (sum, [name, count]) => name.endsWith(": OK") ? sum + count : sum,
+    0,
+  );
 }
 
 async function judgeSet({ cluster, notes: { added, perhapsAdded } }: Run): Promise<number> {

@@ -29,6 +29,8 @@ export interface ChaosReport {
   readonly faults: readonly Span[];
   /** Requests by the status of their answer; 0 for none. */
   readonly statuses: Readonly<Record<string, number>>;
+  /** Calls of etcd's API, by transport, method and result. */
+  readonly etcdCalls: Readonly<Record<string, number>>;
   /** Times in which no node has acknowledged a write to one key. */
   readonly windows: readonly Span[];
   readonly verdicts: readonly Verdict[];
@@ -71,9 +73,10 @@ export function failureText({ seed, verdicts, faults, logs }: ChaosReport): stri
 export function summaryOf(
   runs: readonly ChaosReport[],
   faultNames: readonly string[],
-): Readonly<Record<"verdicts" | "faults" | "requests", Table>> {
+): Readonly<Record<"verdicts" | "faults" | "requests" | "etcd", Table>> {
   const verdicts = Map.groupBy(runs.flatMap((run) => run.verdicts), ({ rule }) => rule);
   const statuses = new Set(runs.flatMap((run) => Object.keys(run.statuses)).sort());
+  const calls = new Set(runs.flatMap((run) => Object.keys(run.etcdCalls)).sort());
   return {
     verdicts: [...verdicts].map(([rule, all]) => {
       const judged = sum(all.map(({ count }) => count));
@@ -95,6 +98,10 @@ export function summaryOf(
     requests: [...statuses].map((status) => ({
       status: status === "0" ? "no answer" : status,
       count: sum(runs.map((run) => run.statuses[status] ?? 0)),
+    })),
+    etcd: [...calls].map((etcdCall) => ({
+      etcdCall,
+      count: sum(runs.map((run) => run.etcdCalls[etcdCall] ?? 0)),
     })),
   };
 }

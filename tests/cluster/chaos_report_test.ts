@@ -18,6 +18,7 @@ Deno.test("a report hides neither a broken rule nor what never happened", () => 
   const runs = [null, "<lost>"].map((failure, seed) => ({
     ...{ seed, nodeCount: 3, shardCount: 1, durationMs: 3_000, faults, windows, logs: {} },
     statuses: { 200: 5 },
+    etcdCalls: { "gRPC Put: OK": 3 },
     verdicts: [
       { subject: "set", rule: "kept", count: 2, failure },
       { subject: "ring", rule: "whole", count: 0, failure: null },
@@ -30,6 +31,7 @@ Deno.test("a report hides neither a broken rule nor what never happened", () => 
     ["kill all", 2, 4, 5_000, 1_600],
     ["slow disk", 0, 0, 0, 0],
     ["200", 10],
+    ["gRPC Put: OK", 6],
   ]);
   equal(failureText(runs[0]), "");
   match(reportPage({ command: "", summary, runs }), /A rule was broken[^]*&lt;lost>/);

@@ -36,6 +36,8 @@ export interface ClusterOptions {
   readonly machines?: Machines;
   /** Set if clocks and disks are to fail. */
   readonly hasShim?: boolean;
+  /** Set if every node is to serve etcd's API. */
+  readonly hasEtcd?: boolean;
 }
 
 /** Token and cluster secret: beyond loopback a node wants both. */
@@ -194,7 +196,7 @@ export class ClusterProcesses {
 
   #add(index: number, way: readonly string[]): NodeProcess {
     const { host, apiPort, peerPort, address } = this.#places[index];
-    const { directory, machines, hasShim, threadCount } = this.#options;
+    const { directory, machines, hasShim, hasEtcd, threadCount } = this.#options;
     const secretPath = `${directory}/secret`;
     if (machines !== undefined && index === 0) Deno.writeTextFileSync(secretPath, secret);
     const node = new NodeProcess({
@@ -202,6 +204,7 @@ export class ClusterProcesses {
       dataDirectory: `${directory}/${nameOf(index)}`,
       apiPort,
       peerPort,
+      etcdPort: hasEtcd ? (machines ? 2_379 : freePorts(1)[0]) : undefined,
       hasShim,
       token: this.#options.token,
       sourceDirectory: this.#options.sourceDirectory,

@@ -12,6 +12,8 @@ export interface NodeSetting {
   readonly dataDirectory: string;
   readonly apiPort: number;
   readonly peerPort: number;
+  /** Set if it serves etcd's API. */
+  readonly etcdPort?: number;
   /** More arguments of `ankylo serve`. */
   readonly arguments: readonly string[];
   /** Set to load `host_shim.ts`, which `setFaults` needs. */
@@ -56,6 +58,11 @@ export class NodeProcess {
   /** The base of its URLs. */
   get url(): string {
     return `http://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.apiPort}`;
+  }
+
+  /** The base of the URLs of etcd's API, if it has an `etcdPort`. */
+  get etcdUrl(): string {
+    return `http://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.etcdPort}`;
   }
 
   /** Sends a request, with the node's token unless it has another. */
@@ -105,7 +112,7 @@ export class NodeProcess {
       this.setting;
     Deno.mkdirSync(dataDirectory, { recursive: true });
     const host = machine === undefined ? "127.0.0.1" : "0.0.0.0";
-    const { sourceDirectory = "." } = this.setting;
+    const { sourceDirectory = ".", etcdPort } = this.setting;
     const args = [
       ...["run", "--v8-flags=--max-semi-space-size=8", "-A", "--no-prompt", "--no-check"],
       ...(hasShim ? ["--preload", `${sourceDirectory}/tests/cluster/host_shim.ts`] : []),
@@ -118,6 +125,7 @@ export class NodeProcess {
         dataDirectory,
       ],
       ...["--listen", `${host}:${apiPort}`, "--peer-listen", `${host}:${peerPort}`],
+      ...etcdPort ? ["--etcd-listen", `${host}:${etcdPort}`, "--etcd-advertise", this.etcdUrl] : [],
       ...[...own, ...more],
     ];
     const { lines, setting: { environment } } = this;
