@@ -11,6 +11,8 @@
 #   --profile monitoring   Grafana on http://127.0.0.1:3000, Prometheus on :9090
 #   --profile archive      an S3-compatible store for backups. The nodes use it if ANKYLO_ARCHIVE=s3://backup
 #                          is set in your shell, or in a file .env beside this one
+#
+# compose.etcd.yaml adds etcd's API.
 
 x-image: &image
   image: ankylo

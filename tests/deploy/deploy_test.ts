@@ -12,6 +12,7 @@ import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
+import { freePorts } from "../support/free_ports.ts";
 import { canUse } from "../support/installed_programs.ts";
 import { printed, secrets } from "../server/cli/printed_command.ts";
 import { brokenLinks } from "../lint/document_rules.ts";
@@ -189,7 +190,9 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
           ...env,
         },
       });
-    const node = start(["serve"], { ANKYLO_LISTEN: "127.0.0.1:0" }).spawn();
+    const etcdAddress = `127.0.0.1:${freePorts(1)[0]}`;
+    const node = start(["serve"], { ANKYLO_LISTEN: "127.0.0.1:0", ANKYLO_ETCD_LISTEN: etcdAddress })
+      .spawn();
     try {
       const output = node.stdout.pipeThrough(new TextDecoderStream()).getReader();
       const [, url] = /^ready (\S+)/.exec((await output.read()).value ?? "") ?? [];
@@ -199,6 +202,13 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
       equal(ready.status, 200);
       const put = await start(["put", "greeting", "hello"], { ANKYLO_URL: url }).output();
       equal(put.code, 0);
+      // The code of the etcd port is loaded on demand, and must work with the image's permissions.
+      const range = await fetch(`http://${etcdAddress}/v3/kv/range`, {
+        method: "POST",
+        headers: { authorization: "s:e:cret" },
+        body: JSON.stringify({ key: btoa("greeting") }),
+      });
+      equal((await range.json()).kvs[0].value, btoa("hello"));
       await output.cancel();
     } finally {
       node.kill("SIGTERM");

@@ -12,6 +12,20 @@ Deno.test("one Compose service builds the image, and no node pulls it", () => {
   for (const name of ["node1", "node2", "node3"]) equal(services[name].pull_policy, "never");
 });
 
+Deno.test("the etcd override publishes each node on loopback, at the URL that it advertises", () => {
+  doesNotMatch(compose, /ANKYLO_ETCD_/);
+  const { services } = parse(Deno.readTextFileSync(new URL("deploy/compose.etcd.yaml", root)));
+  const names = Object.keys(parse(compose).services).filter((name) => name.startsWith("node"));
+  deepEqual(Object.keys(services), names);
+  for (const name of names) {
+    const { environment, ports } = services[name];
+    const { port } = new URL(environment.ANKYLO_ETCD_ADVERTISE);
+    equal(environment.ANKYLO_ETCD_ADVERTISE, `http://127.0.0.1:${port}`);
+    deepEqual(ports, [environment.ANKYLO_ETCD_LISTEN.replace("0.0.0.0", `127.0.0.1:${port}`)]);
+  }
+  equal(new Set(names.map((name) => services[name].ports[0])).size, names.length);
+});
+
 Deno.test("Compose reads no AWS variable from the shell", () => {
   doesNotMatch(compose, /\$\{?AWS_|AWS_\w+:$/m);
 });
