@@ -54,6 +54,7 @@ const noUser: Status = [Grpc.invalidArgument, "etcdserver: user name is empty"];
 export class HeaderSource {
   readonly #context: AppContext;
   #clusterId: bigint | undefined;
+  #encoded: Uint8Array | undefined;
   /** etcd's revisions start at 1. */
   #revision = 1;
 
@@ -73,6 +74,12 @@ export class HeaderSource {
       revision: BigInt(revision),
       raftTerm: 1n,
     };
+  }
+
+  /** Returns the protobuf of a header, except for the revision, which the caller appends. */
+  encodedFor(revision: number): Uint8Array {
+    this.#revision = Math.max(this.#revision, revision);
+    return this.#encoded ??= encodeMessage("ResponseHeader", this.of(0));
   }
 }
 
@@ -101,22 +108,25 @@ export class Call {
   }
 
   /** Reads the only message of the request, and waits for admission. @throws {RequestError} */
-  async read<Message>(
+  read<Message>(
     name: MessageName,
     sizeBytesMax: number = smallRequestSizeBytesMax,
-  ): Promise<Message> {
+  ): Message | Promise<Message> {
     const { isJson } = this;
-    const body = await this.exchange.resources.readBody({
+    const decode = (body: Uint8Array): Message => {
+      if (isJson) return this.decode(name, body);
+      if (frameSizeOf(body) === body.length) {
+        return this.decode(name, body.subarray(frameHeadSizeBytes));
+      }
+      throw statusError("invalid_request", [Grpc.internal, "Expected exactly one gRPC message"]);
+    };
+    const body = this.exchange.resources.readBody({
       // Base64 takes a third more.
       sizeBytesMax: isJson ? Math.ceil(sizeBytesMax * 4 / 3) : sizeBytesMax,
       code: "request_too_large",
       isFramed: !isJson,
     });
-    if (isJson) return this.decode(name, body);
-    if (frameSizeOf(body) !== body.length) {
-      throw statusError("invalid_request", [Grpc.internal, "Expected exactly one gRPC message"]);
-    }
-    return this.decode(name, body.subarray(frameHeadSizeBytes));
+    return body instanceof Promise ? body.then(decode) : decode(body);
   }
 
   /** Decodes a message without its frame. @throws {RequestError} */
@@ -215,7 +225,7 @@ export function toWireError(response: Response, path: string): Response {
 
 /** The path of a gRPC method is `/package.Service/Method`. */
 function isGatewayPath(path: string): boolean {
-  return !/^\/\w+\.[\w.]+\/\w+$/.test(path);
+  return !path.startsWith("/etcdserverpb.") && !/^\/\w+\.[\w.]+\/\w+$/.test(path);
 }
 
 function percentEncoded(text: string): string {

@@ -3,19 +3,22 @@
  *
  * - A response that ends with a DATA frame ends with the trailer `grpc-status: 0` instead.
  * - A client's GOAWAY gets an unknown frame type, which servers ignore. `Deno.serve` would drop the open calls.
+ * - A URL in `:authority` is made valid (`authority.ts`), if its frame has arrived in one piece.
  *
- * Only frame headers are read, and no byte is held back, so the result does not depend on how the input is split.
+ * Otherwise only frame headers are read. No byte is held back, so the framing does not depend on how the input is split.
  * Validation is left to the server. Anything that does not begin with HTTP/2's preface passes unchanged.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
+import { repairAuthority } from "./authority.ts";
 
 const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 const headerSizeBytes = 9;
 const types = { data: 0, headers: 1, reset: 3, goAway: 7, continuation: 9, unknown: 0xfa } as const;
 const endStream = 0x1;
 const endHeaders = 0x4;
+const paddedOrPriority = 0x28;
 /** A literal field without indexing, which leaves the HPACK state alone. */
 const okStatus = Buffer.from("\x00\x0bgrpc-status\x010");
 /** Its stream ID is set for each use. */
@@ -99,8 +102,13 @@ export class FrameRewriter {
       if (this.#prefaceBytes === preface.length) this.progress++;
     }
     if (this.#prefaceBytes !== preface.length) return;
-    while ((offset = this.#client.skipFrame(chunk, offset)) >= 0) {
+    for (;;) {
+      const start = this.#client.headerBytes === 0 ? offset + headerSizeBytes : undefined;
+      if ((offset = this.#client.skipFrame(chunk, offset)) < 0) return;
       const { type, flags, streamId } = this.#client;
+      if (type === types.headers && start !== undefined && (flags & paddedOrPriority) === 0) {
+        repairAuthority(chunk, start, offset);
+      }
       if (type === types.headers || type === types.continuation) {
         this.#isInHeaderBlock = (flags & endHeaders) === 0;
       }

@@ -17,6 +17,7 @@ import type {
   RequestOp,
   TxnRequest,
 } from "./requests.ts";
+import { putOneKey, readOneKey } from "./single_key.ts";
 import {
   compactedRevision,
   compactionField,
@@ -44,23 +45,21 @@ export const kvMethods: readonly Method[] = [{
   paths: ["kv/range"],
   traits: reading,
   workload: "kvRead",
-  async handle(call) {
-    const requestRange = await call.read<RangeRequest>("RangeRequest");
-    using store = new RequestStore(call.exchange);
-    const { responses } = await run(call, txnOf({ requestRange }), store);
-    return call.answer("RangeResponse", responses[0].responseRange ?? {});
-  },
+  handle: (call) =>
+    whenRead(
+      call.read<RangeRequest>("RangeRequest"),
+      (requestRange) => readOneKey(call, requestRange) ?? runAlone(call, { requestRange }),
+    ),
 }, {
   name: "KV/Put",
   paths: ["kv/put"],
   traits: writing,
   workload: "write",
-  async handle(call) {
-    const requestPut = await call.read<PutRequest>("PutRequest", putSizeBytesMax(call));
-    using store = new RequestStore(call.exchange);
-    const { responses } = await run(call, txnOf({ requestPut }), store);
-    return call.answer("PutResponse", responses[0].responsePut ?? {});
-  },
+  handle: (call) =>
+    whenRead(
+      call.read<PutRequest>("PutRequest", putSizeBytesMax(call)),
+      (requestPut) => putOneKey(call, requestPut) ?? runAlone(call, { requestPut }),
+    ),
 }, {
   name: "KV/DeleteRange",
   paths: ["kv/deleterange"],
@@ -153,6 +152,23 @@ class RequestStore implements Store {
   [Symbol.dispose](): void {
     this.#memory?.end();
   }
+}
+
+/** Continues at once if the message has arrived with its headers. */
+function whenRead<Message>(
+  message: Message | Promise<Message>,
+  handle: (message: Message) => Response | Promise<Response>,
+): Response | Promise<Response> {
+  return message instanceof Promise ? message.then(handle) : handle(message);
+}
+
+/** Answers a Range or a Put. */
+async function runAlone(call: Call, operation: RequestOp): Promise<Response> {
+  using store = new RequestStore(call.exchange);
+  const [{ responseRange, responsePut }] = (await run(call, txnOf(operation), store)).responses;
+  return responseRange === undefined
+    ? call.answer("PutResponse", responsePut ?? {})
+    : call.answer("RangeResponse", responseRange);
 }
 
 async function run(

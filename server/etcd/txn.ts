@@ -8,7 +8,7 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import { InvariantError, runSteps } from "../../storage/env/mod.ts";
+import { InvariantError, runSteps, type Steps } from "../../storage/env/mod.ts";
 import {
   type Check,
   leaseIdOfEtcd,
@@ -215,7 +215,8 @@ class Attempt {
     const kept = ignoreValue ? old : undefined;
     const value: NewValue = {
       bytes: kept?.bytes ?? request.value,
-      contentType: kept?.contentType ?? await contentTypeOf(request.value, this.#snapshot.store),
+      contentType: kept?.contentType ??
+        await runSteps(contentTypeOf(request.value), this.#snapshot.store.clock),
       lease: ignoreLease ? old?.lease : named,
     };
     this.mutations.push({ op: "set_counted", key, value });
@@ -296,10 +297,10 @@ function shown(entry: Entry): KeyValue {
 }
 
 /** Types a value, so that queries and the dashboard can read it. etcd's clients see only the bytes. */
-async function contentTypeOf(bytes: Uint8Array, { clock }: Store): Promise<string> {
+export function* contentTypeOf(bytes: Uint8Array): Steps<string> {
   if (bytes.includes(0) || !isUtf8(bytes)) return "application/octet-stream";
   const isDocument = "{[".includes(String.fromCharCode(firstJsonByteOf(bytes) ?? 0)) &&
-    await runSteps(isValidJsonInSteps(bytes), clock);
+    (yield* isValidJsonInSteps(bytes));
   return isDocument ? "application/json" : "text/plain; charset=utf-8";
 }
 

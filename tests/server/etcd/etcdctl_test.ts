@@ -145,12 +145,12 @@ Deno.test(
   "etcdctl: members, health, status, and the equivalent of a missing command",
   needsEtcdctl,
   withEtcdctl(async (_client, url) => {
-    // For `status` and `defrag`, etcdctl 3.4 sends its endpoint as `:authority`, where a URL is invalid.
-    const { run, json } = etcdctl(new URL(url).host);
+    // For `status` and `defrag`, etcdctl 3.4 sends the whole URL as `:authority`.
+    const { run, json } = etcdctl(url);
     const { members } = await json("member list");
     deepEqual(members.map(({ clientURLs }: Json) => clientURLs), [[url]]);
     match(await run("endpoint health"), /is healthy/);
-    const [{ Status: status }] = await json("endpoint status");
+    const [{ Status: status }] = await json("endpoint status --cluster");
     deepEqual([status.version, status.leader], ["3.5.13", members[0].ID]);
     await rejects(run("defrag"), /Unimplemented.*use `ankylo vacuum`/);
     await rejects(run("user list"), /Unimplemented.*use `ankylo token`/);
