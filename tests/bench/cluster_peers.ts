@@ -33,6 +33,8 @@ const nodeCount = 3;
 interface StartOptions {
   /** Of ours. */
   readonly shardCount?: number;
+  /** More arguments of `ankylo serve`, by the node's index. */
+  readonly argumentsOf?: (index: number) => readonly string[];
   /** Returns the port at which other nodes reach a peer port. */
   readonly proxyOf?: (port: number) => number;
 }

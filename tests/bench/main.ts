@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--cases PATTERN] [--before FOLDER] [--size 10GB]`.
  *
- * The parts are compare, tail, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, totals, analyze, lookups,
+ * The parts are compare, etcd-api, tail, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, totals, analyze, lookups,
  * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, rebuild, links,
  * network, contention, scale-out, scale-sim, idle-shards, switchover, import and cores, separated by commas.
  *
@@ -28,6 +28,7 @@ import { runCoresPart } from "./cores_part.ts";
 import { runDecrementPart } from "./decrement_part.ts";
 import { runDropPart } from "./drop_part.ts";
 import { runEncryptionPart } from "./encryption_part.ts";
+import { runEtcdApiPart } from "./etcd_api_part.ts";
 import { runExpiryPart } from "./expiry_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
 import { runGroupsPart } from "./groups_part.ts";
@@ -67,6 +68,7 @@ import { runYcsbPart } from "./ycsb_part.ts";
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
     compare: runComparePart,
+    "etcd-api": runEtcdApiPart,
     tail: runTailPart,
     ycsb: runYcsbPart,
     http: runHttpPart,
@@ -113,6 +115,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
   };
 
 const partsWithCases: readonly string[] = [
+  "etcd-api",
   "tail",
   "lookups",
   "shards",

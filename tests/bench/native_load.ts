@@ -24,7 +24,10 @@ export const generators = {
   redis: { program: "redis-benchmark", run: loadResp },
 } as const;
 
-const value = "x".repeat(256);
+/** The key and the value of every request. */
+export const nativeEntry = { key: "bench", value: "x".repeat(256) } as const;
+
+const { key, value } = nativeEntry;
 const encoder = new TextEncoder();
 
 async function loadHttp(
@@ -35,7 +38,7 @@ async function loadHttp(
     script,
     operation === "puts" ? `wrk.method, wrk.body = "PUT", "${value}"` : "",
   );
-  const url = `http://127.0.0.1:${port}/v1/kv/bench`;
+  const url = `http://127.0.0.1:${port}/v1/kv/${key}`;
   const text = await outputOf("wrk", [
     "-t1",
     `-c${clientCount}`,
@@ -49,11 +52,16 @@ async function loadHttp(
   return numberIn(text, /Requests\/sec: +([\d.]+)/);
 }
 
-async function loadGrpc(
+async function loadGrpc(load: NativeLoad): Promise<number> {
+  return (await runH2load(load)).perSecond;
+}
+
+/** Runs the load over etcd's gRPC API. The counts include calls that ended with a gRPC error. */
+export async function runH2load(
   { port, operation, clientCount, seconds, directory }: NativeLoad,
-): Promise<number> {
+): Promise<{ perSecond: number; responseCount: number; responseSizeBytes: number }> {
   // Protobuf: field 1 is the key, field 2 the value.
-  const message = [0x0a, 5, ...encoder.encode("bench")];
+  const message = [0x0a, key.length, ...encoder.encode(key)];
   if (operation === "puts") {
     message.push(0x12, value.length & 0x7f | 0x80, value.length >> 7, ...encoder.encode(value));
   }
@@ -69,10 +77,15 @@ async function loadGrpc(
     ...["-H", "content-type: application/grpc", "-H", "te: trailers"],
     `http://127.0.0.1:${port}/etcdserverpb.KV/${operation === "puts" ? "Put" : "Range"}`,
   ]);
+  const responseCount = numberIn(text, /(\d+) succeeded/);
+  const responseSizeBytes = numberIn(text, /\((\d+)\) data/);
+  ok(numberIn(text, /(\d+) failed/) === 0, text);
   // A failed call has HTTP status 200 too, but no message.
-  const responseBytes = numberIn(text, /\((\d+)\) data/) / numberIn(text, /(\d+) succeeded/);
-  ok(responseBytes > (operation === "puts" ? 25 : value.length), text);
-  return numberIn(text, /([\d.]+) req\/s/);
+  ok(
+    responseSizeBytes / responseCount > (operation === "puts" ? 25 : value.length),
+    `The responses are too short, so they are probably gRPC errors:\n${text}`,
+  );
+  return { perSecond: numberIn(text, /([\d.]+) req\/s/), responseCount, responseSizeBytes };
 }
 
 async function loadResp({ port, operation, clientCount, seconds }: NativeLoad): Promise<number> {
