@@ -10,7 +10,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "a revoked token stays in the map of headers",
     file: "server/access/authenticator.ts",
-    find: "    this.#byHeader.clear();\n    const callers",
+    find: "    this.#clearCaches();\n    const callers",
     replace: "    const callers",
     tests: ["tests/server/routes/admin/tokens_test.ts"],
   },

@@ -28,6 +28,12 @@ export const roundBugs: readonly PlantedBug[] = [
   },
   {
     ...commands,
+    name: "a member stores the provisional version of a key as its creation",
+    find: "countersOf(envelope)?.createdAt === 0",
+    replace: "countersOf(envelope)?.createdAt === -1",
+  },
+  {
+    ...commands,
     name: "a member is decided after a later one",
     find: "if (index >= command.index) return undefined;",
     replace: "",

@@ -38,7 +38,7 @@ const changes: Record<string, Change> = {
   },
   "a write travels without the name of its cluster": {
     file: giver,
-    find: "withCluster(write.envelope, name, out)",
+    find: "withCluster(withoutCounters(write.envelope), name, out)",
     replace: "write.envelope",
   },
   "a taker knows only what the last page has told": {

@@ -76,14 +76,14 @@ async function start(options: Partial<RelayOptions> = {}) {
     ...options,
   });
   await relay.listen({ host: "127.0.0.1", port: 0 });
-  const dispose = async () => {
+  const closeAll = async () => {
     gate.resolve();
     const stopped = relay.shutdown();
     relay.dropConnections();
     await stopped;
   };
   const { port } = relay.address;
-  return { relay, port, lines, streams, counts, gate, [Symbol.asyncDispose]: dispose };
+  return { relay, port, lines, streams, counts, gate, [Symbol.asyncDispose]: closeAll };
 }
 
 /** Returns a number once it has stopped changing. */

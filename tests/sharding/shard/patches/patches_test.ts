@@ -24,6 +24,7 @@ function stepsOf(op: Patch["op"], document: string, patch: string) {
   return evaluateEdit({ op, key: "k", patch: encoder.encode(patch) }, current.view(), {
     ...{ version: 1, writer: "", valueSizeBytesMax: 2 ** 20, budget: new PatchBudget() },
     before: { get: () => undefined },
+    written: new Set(),
   });
 }
 

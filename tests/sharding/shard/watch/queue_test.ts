@@ -21,6 +21,7 @@ function home(): WatchHome {
     deliveredEventCount: 0,
     nowMs: () => 0,
     catchUp: () => {},
+    reportProgress: () => {},
     ended: () => {},
   };
 }
