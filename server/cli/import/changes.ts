@@ -10,7 +10,7 @@ import { isCompanion, renamedCompanion } from "../../wire/job_copy.ts";
 import { keySizeBytesMax, ttlMsMax } from "../../wire/limits.ts";
 import { durationText, parseDurationMs } from "../../wire/times.ts";
 import type { ExportedEntry, ImportOperation } from "./import_line.ts";
-import type { ImportEntry, ImportRecord, ImportRejection } from "./source.ts";
+import type { ImportEntry, ImportLease, ImportRecord, ImportRejection } from "./source.ts";
 import type { ContentTypeOf } from "./value_types.ts";
 
 export type InputRecord = ImportRecord | ExportedEntry & { readonly line: number };
@@ -27,6 +27,7 @@ export interface Change {
   /** Set on the deletion of a key whose later record has expired. */
   readonly isExpiry?: boolean;
   readonly expiresAtMs?: number;
+  readonly lease?: ImportLease;
   /** Whether the value is base64 as a file spelled it, which may be invalid. */
   readonly hasGivenBase64?: boolean;
   readonly operation: ImportOperation | KeyFields & { readonly op: "delete" };
@@ -94,7 +95,22 @@ export function changeOf(record: InputRecord, context: ChangeContext): Change | 
   if (hasGivenBase64 && operation.op === "set" && hasInvalidJson(operation)) {
     context.note("values declared as JSON that are not valid JSON, which queries cannot read");
   }
-  return { id, line, operation, isExpired, expiresAtMs, hasGivenBase64 };
+  const lease = "lease" in record ? record.lease : undefined;
+  return { id, line, operation, isExpired, expiresAtMs, lease, hasGivenBase64 };
+}
+
+/** Returns a change whose key expires by itself, in the time that its lease has left in the source. */
+export function withTtlForLease(change: Change): Change {
+  const { lease, operation } = change;
+  if (lease === undefined || operation.op !== "set") return change;
+  const nowMs = Date.now();
+  const leftMs = Math.min(ttlMsMax, Math.max(1, lease.expiresAtMs - nowMs));
+  return {
+    ...change,
+    lease: undefined,
+    expiresAtMs: leftMs < ttlMsMax ? nowMs + leftMs : undefined,
+    operation: { ...operation, lease: undefined, ttl: remainingTtl(leftMs) },
+  };
 }
 
 /** Returns the `id` of a change, or the bytes of a key, for display. */
@@ -120,6 +136,7 @@ function setOperation(
     valueBase64: typeof value === "string" ? Buffer.from(value).toBase64() : value.toBase64(),
     contentType: entry.contentType ?? contentTypeOf(value),
     ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(Math.max(1, expiresAtMs - nowMs)),
+    lease: entry.lease?.id,
   };
 }
 

@@ -8,18 +8,20 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { SystemClock, withTimeLimit } from "../../../storage/env/mod.ts";
 import { backoffMs } from "../support/backoff.ts";
-import { usageError } from "../support/cli_error.ts";
+import { CliError, usageError } from "../support/cli_error.ts";
 import {
   EtcdGateway,
   type EtcdPage,
+  type EtcdPair,
   type EtcdRange,
   type EtcdWatchResult,
   isTransient,
 } from "./etcd_gateway.ts";
 import { EtcdLeases } from "./etcd_leases.ts";
-import type { ImportChunk, ImportSource, SourceContext } from "./source.ts";
+import type { ImportChunk, ImportSource, LeaseTarget, SourceContext } from "./source.ts";
 
 const leasePollMs = 1_000;
+const restoreCountMax = 3;
 const stableMs = 10_000;
 /** By default, etcd reports the progress of an idle watch at least every 22 minutes. */
 const silenceMsMax = 25 * 60_000;
@@ -53,11 +55,15 @@ class EtcdSource implements ImportSource {
   #revision = 0n;
   /** The number of keys in the whole range at the first revision. */
   #keyCount = 0;
+  /** The revision of the last event, which is ahead of `#revision` between two fragments. */
+  #eventRevision = 0n;
+  /** The leases whose keys the cluster has deleted, until they are written again. */
+  readonly #lost = new Set<string>();
 
   constructor(gateway: EtcdGateway, context: SourceContext) {
     this.#gateway = gateway;
     this.#context = context;
-    this.#leases = new EtcdLeases(gateway, context.follow);
+    this.#leases = new EtcdLeases(gateway, context);
     this.#range = this.#remaining = rangeOf(context.prefix ?? "");
   }
 
@@ -89,10 +95,19 @@ class EtcdSource implements ImportSource {
   }
 
   async *chunks(): AsyncGenerator<ImportChunk> {
+    const { leases, resume, follow } = this.#context;
     try {
+      await this.#leases.review();
+      if (leases !== undefined && resume !== undefined) {
+        // Nobody has renewed the leases since the earlier run, so their keys may be gone.
+        const copied = { ...this.#range, range_end: this.#remaining?.key ?? this.#range.range_end };
+        yield* this.#leasedKeys({ ...copied, revision: String(this.#revision) }, () => true);
+      }
       if (this.#remaining !== undefined) yield* this.#snapshot(this.#remaining);
-      if (this.#context.follow) yield* this.#follow();
-      else if (await this.#hasChanged()) {
+      if (follow) return yield* this.#follow();
+      const hasChanged = await this.#hasChanged();
+      if (leases !== undefined) yield* this.#handOver(leases);
+      if (hasChanged) {
         this.#context.omit(
           "changes",
           `snapshots that are stale, because etcd has changed since revision ${this.#revision} (stop its writers, or use --follow)`,
@@ -115,12 +130,55 @@ class EtcdSource implements ImportSource {
     const revision = String(this.#revision);
     let progress = 0;
     for await (const { pairs, nextKey } of this.#gateway.pages({ ...range, revision })) {
-      const leasedCount = pairs.filter(({ lease }) => lease !== undefined).length;
-      if (leasedCount > 0) this.#context.note("keys whose lease became a TTL", leasedCount);
+      const records = await this.#leases.entriesOf(pairs);
+      const convertedCount = records.filter(({ expiresAtMs }) => expiresAtMs).length;
+      if (convertedCount > 0) this.#context.note("keys whose lease became a TTL", convertedCount);
       progress += pairs.length;
       const position = nextKey === undefined ? revision : `${revision}:${nextKey.toHex()}`;
-      yield { records: await this.#leases.entriesOf(pairs), position, progress };
+      yield { records, position, progress };
     }
+  }
+
+  /** Reads the keys with a lease again. */
+  async *#leasedKeys(
+    range: EtcdRange & { readonly revision?: string },
+    isWanted: (pair: EtcdPair) => boolean,
+  ): AsyncGenerator<ImportChunk> {
+    for await (const { pairs } of this.#gateway.pages(range)) {
+      const wanted = pairs.filter((pair) => pair.lease !== undefined && isWanted(pair));
+      if (wanted.length > 0) yield { records: await this.#leases.entriesOf(wanted) };
+    }
+  }
+
+  /** Ends a snapshot with every lease at its full TTL and with all its keys. */
+  async *#handOver(leases: LeaseTarget): AsyncGenerator<ImportChunk> {
+    const range = { ...this.#range, revision: String(this.#revision) };
+    for (let restoreCount = 0;; restoreCount++) {
+      yield { records: [], flush: true };
+      await leases.renewAll();
+      const lost = new Set(leases.takeLost());
+      if (lost.size === 0) return;
+      if (restoreCount === restoreCountMax) {
+        throw new CliError(
+          "import_failed",
+          "Leases keep ending in the cluster before the import can renew them, and their keys " +
+            "are missing. Try again, or use --leases-as-ttl",
+        );
+      }
+      yield* this.#leasedKeys(range, ({ lease = "" }) => lost.has(lease));
+    }
+  }
+
+  /** Restores the keys of leases that have ended only in the cluster. The watch brings later changes. */
+  async *#restoreLost(): AsyncGenerator<ImportChunk> {
+    for (const id of this.#context.leases?.takeLost() ?? []) this.#lost.add(id);
+    if (this.#lost.size === 0) return;
+    const revision = this.#eventRevision > this.#revision ? this.#eventRevision : this.#revision;
+    yield* this.#leasedKeys(
+      this.#range,
+      ({ lease = "", mod_revision }) => this.#lost.has(lease) && BigInt(mod_revision) <= revision,
+    );
+    this.#lost.clear();
   }
 
   /** Returns whether a key in the range was written or deleted after the snapshot. */
@@ -135,9 +193,9 @@ class EtcdSource implements ImportSource {
   }
 
   async *#follow(): AsyncGenerator<ImportChunk> {
-    const { resume, signal } = this.#context;
+    const { resume, signal, leases } = this.#context;
     yield { records: [], position: String(this.#revision), flush: true };
-    if (resume !== undefined) {
+    if (resume !== undefined && leases === undefined) {
       for await (const { pairs } of this.#gateway.pages({ ...this.#range, keys_only: true })) {
         for (const pair of pairs) this.#leases.track(pair, 0);
       }
@@ -170,6 +228,8 @@ class EtcdSource implements ImportSource {
         if (result !== undefined) yield await this.#chunkOf(result.value);
         if (Date.now() >= pollAtMs) {
           for await (const records of this.#leases.renewals(this.#revision)) yield { records };
+          await this.#leases.review();
+          yield* this.#restoreLost();
           yield { records: [], flush: true };
           pollAtMs = Date.now() + leasePollMs / 2;
         }
@@ -194,6 +254,7 @@ class EtcdSource implements ImportSource {
         ? { key: entry.key, isDeleted: true as const }
         : entry
     );
+    this.#eventRevision = BigInt(fresh.at(-1)?.kv.mod_revision ?? this.#eventRevision);
     // The next fragment may continue the last revision.
     if (fragment) return { records };
     // While a watch catches up, the header is ahead of the events.

@@ -35,6 +35,7 @@ export interface ImportOperation {
   readonly valueBase64: string;
   readonly contentType: string;
   readonly ttl?: string;
+  readonly lease?: string;
 }
 
 /** The longest duration that the API accepts in milliseconds. */

@@ -39,6 +39,10 @@ export function addImport(program: Command, io: CliIo): void {
         "verify",
       ]),
     )
+    .option(
+      "--leases-as-ttl",
+      "etcd server: copy no leases, and give their keys the remaining time as a TTL",
+    )
     .option("--dry-run", "show the first keys, the counts and invalid records without writing")
     .addOption(
       new Option("--verify", "compare the source with the cluster without writing").conflicts(

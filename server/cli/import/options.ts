@@ -55,6 +55,7 @@ export interface ImportOptions extends ServerVerbOptions {
   readonly ignore?: readonly string[];
   readonly prefix?: string;
   readonly follow?: boolean;
+  readonly leasesAsTtl?: boolean;
   readonly dryRun?: boolean;
   readonly verify?: boolean;
   readonly resume?: string;

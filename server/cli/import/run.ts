@@ -18,6 +18,7 @@ import { heapBound } from "./heap_bound.ts";
 import { InputError } from "./input_error.ts";
 import { KeySet } from "./key_set.ts";
 import { KeyTemplate } from "./key_template.ts";
+import { LeaseCopies, namedLeases } from "./lease_copies.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
 import { ImportPipeline } from "./pipeline.ts";
 import { openRedisServer } from "./redis_server.ts";
@@ -25,7 +26,7 @@ import { reportRepeats } from "./repeated_keys.ts";
 import { ImportReport } from "./report.ts";
 import { ImportSender } from "./sender.ts";
 import { endpointsOf } from "./server_address.ts";
-import type { ImportSource, OpenServerSource, SourceContext } from "./source.ts";
+import type { ImportSource, LeaseTarget, OpenServerSource, SourceContext } from "./source.ts";
 import { type ImportTarget, previewTarget, writingTarget } from "./targets.ts";
 
 interface Run {
@@ -57,7 +58,8 @@ export async function runImport(
   const sender = new ImportSender(client);
   const report = new ImportReport();
   const run = { io, options, report, stop: new AbortController() };
-  const source = await openSource(names, run);
+  using leases = new LeaseCopies(client, report);
+  const source = await openSource(names, run, leaseTargetOf(run, leases));
   try {
     const target = options.dryRun === true
       ? previewTarget(source.format, {
@@ -68,7 +70,7 @@ export async function runImport(
       })
       : options.verify === true
       ? (await import("./verify.ts")).verifyingTarget(sender, report, () => countKeys(run))
-      : writingTarget(sender, { report, client });
+      : writingTarget(sender, { report, client, leases });
     const fatal = await transfer(source, target, run);
     if (fatal === undefined && options.resume === undefined && !options.skipLines) {
       await target.complete?.();
@@ -98,6 +100,12 @@ export async function runImport(
   }
 }
 
+function leaseTargetOf({ options, report }: Run, copies: LeaseCopies): LeaseTarget | undefined {
+  if (options.leasesAsTtl === true) return undefined;
+  if (options.dryRun === true) return namedLeases(() => report.note("leases to copy"));
+  return options.verify === true ? namedLeases(() => {}) : copies;
+}
+
 function requireComplete({ options: { ignore = [] }, report }: Run): void {
   const kinds = [...report.omittedKinds];
   if (kinds.every((kind) => ignore.includes(kind))) return;
@@ -122,6 +130,7 @@ async function countKeys({ io, options }: Run): Promise<number> {
 async function openSource(
   names: readonly string[],
   { io, options, report, stop }: Run,
+  leases: LeaseTarget | undefined,
 ): Promise<ImportSource<InputRecord>> {
   const context: SourceContext = {
     resume: options.resume,
@@ -129,6 +138,7 @@ async function openSource(
     follow: options.follow === true,
     signal: stop.signal,
     recordSizeBytesMax: options.maxRecordSize,
+    leases,
     note: (text, count) => report.note(text, count),
     omit(kind, text, count = 1) {
       report.note(text, count);
@@ -147,6 +157,9 @@ async function openSource(
     throw usageError(
       "Import one server at a time; separate the members of an etcd cluster with commas",
     );
+  }
+  if (options.leasesAsTtl === true && scheme?.startsWith("etcd") !== true) {
+    throw usageError("--leases-as-ttl applies only to an etcd server");
   }
   if (scheme === undefined) {
     const template = options.key === undefined ? undefined : new KeyTemplate(options.key);

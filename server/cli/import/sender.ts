@@ -15,11 +15,13 @@ export interface OperationResult {
   readonly status: number;
   readonly code?: string;
   readonly detail?: string;
+  readonly reason?: string;
   readonly retryAfter?: number;
   readonly value?: unknown;
   readonly valueBase64?: string;
   readonly contentType?: string;
   readonly expiresAt?: string | null;
+  readonly lease?: string;
   readonly versionstamp?: string;
 }
 
@@ -30,10 +32,10 @@ interface Batch {
 }
 
 /** Consecutive attempts that may fail without progress, for another reason than overload. */
-const attemptCountMax = 8;
+export const attemptCountMax = 8;
 
 /** Codes after which the same request may succeed later. */
-const passingCodes: ReadonlySet<string> = new Set([
+export const passingCodes: ReadonlySet<string> = new Set([
   "unreachable",
   "request_timeout",
   "overloaded",

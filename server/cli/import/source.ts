@@ -18,8 +18,33 @@ export interface ImportEntry {
   readonly expiresAtMs?: number;
   /** A duration that starts at the write, instead of `expiresAtMs`. */
   readonly ttl?: string;
+  /** The lease to attach the key to, instead of an expiry. */
+  readonly lease?: ImportLease;
   /** The line of a text file, counted from 1. Without it, messages name the key. */
   readonly line?: number;
+}
+
+/** The lease of one key. */
+export interface ImportLease {
+  /** The ID in the cluster. */
+  readonly id: string;
+  readonly etcdId: string;
+  /** The expiry that the key gets if it cannot be attached. */
+  readonly expiresAtMs: number;
+  /** Called if the key gets that expiry. */
+  onConverted(): void;
+}
+
+/** Receives the leases of etcd, by their decimal IDs. */
+export interface LeaseTarget {
+  /** Copies a lease once, and keeps it alive. Returns its ID in the cluster, unless that refuses it. */
+  hold(etcdId: string, ttlSeconds: number): Promise<string | undefined>;
+  /** Lets a lease expire. */
+  release(etcdId: string): void;
+  /** Restarts the TTL of every lease. */
+  renewAll(): Promise<void>;
+  /** Returns the leases that have ended in the cluster since the last call. Their keys must be written again. */
+  takeLost(): string[];
 }
 
 /** A key to delete. */
@@ -62,6 +87,8 @@ export interface SourceContext {
   /** Aborts on SIGINT, SIGTERM or a failed write. The source then returns or throws promptly. */
   readonly signal: AbortSignal;
   readonly recordSizeBytesMax: number;
+  /** Without it, leases become TTLs. */
+  readonly leases?: LeaseTarget;
   /** Adds `count` (default 1) to a note of the summary, which prints `TEXT: COUNT`. */
   note(text: string, count?: number): void;
   /** Like `note`, for data that is or may be missing. `--verify` fails unless `--ignore` names the kind. */

@@ -12,6 +12,8 @@ import type { ServerCalls } from "../support/server_calls.ts";
 import { type Change, keyLabel } from "./changes.ts";
 import { type LimitOptions, rejectionChecker } from "./cluster_limits.ts";
 import { isJobChange, type JobChange, JobImport } from "./job_import.ts";
+import type { LeaseCopies } from "./lease_copies.ts";
+import { type Outcomes, writeWithLeases } from "./leased_writes.ts";
 import { applyUnlessLocked, mayConcernLock } from "./lock_guard.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportSender, OperationResult } from "./sender.ts";
@@ -30,7 +32,11 @@ const previewLengthMax = 200;
 /** Returns a target that writes to the cluster. It leaves held locks and existing jobs alone. */
 export function writingTarget(
   sender: ImportSender,
-  { report, client }: { readonly report: ImportReport; readonly client: ServerCalls },
+  { report, client, leases }: {
+    readonly report: ImportReport;
+    readonly client: ServerCalls;
+    readonly leases: LeaseCopies;
+  },
 ): ImportTarget {
   let jobImport: JobImport | undefined;
   const skipped = { locked: 0, existingJobs: 0 };
@@ -40,12 +46,15 @@ export function writingTarget(
     else if (operation.op === "set") report.doneCount++;
     else report.deletedCount++;
   };
-  const write = async (changes: readonly Change[]): Promise<void> => {
+  const send = async (changes: readonly Change[]): Promise<Outcomes> => {
     const results = await sender.send(changes.map(({ operation }) => operation));
-    results.forEach((result, index) => count(changes[index], result));
+    return results.map((result, index) => [changes[index], result]);
   };
-  const writeLocks = async (changes: readonly Change[]): Promise<void> => {
-    for (const [change, result] of await applyUnlessLocked(sender, changes)) {
+  const sendLocks = async (
+    changes: readonly Change[],
+  ): Promise<Outcomes> => [...await applyUnlessLocked(sender, changes)];
+  const write = async (changes: readonly Change[], sendAll: typeof send): Promise<void> => {
+    for (const [change, result] of await writeWithLeases(changes, sendAll, { leases, report })) {
       if (result === undefined) skipped.locked++;
       else count(change, result);
     }
@@ -67,8 +76,8 @@ export function writingTarget(
       }
       // Nothing may still run when the import reports a failure.
       const outcomes = await Promise.allSettled([
-        write(ordinary),
-        writeLocks(locks),
+        write(ordinary, send),
+        write(locks, sendLocks),
         writeJobs(jobs),
       ]);
       for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
@@ -109,6 +118,7 @@ export function previewTarget(
         return reason === undefined;
       });
       report.doneCount += changes.filter(({ operation }) => operation.op === "set").length;
+      report.note("keys to attach to their lease", changes.filter(({ lease }) => lease).length);
       for (const { id, operation } of changes.slice(0, previewCountMax - first.length)) {
         if (operation.op !== "set") continue;
         const { contentType, ttl, valueBase64 } = operation;

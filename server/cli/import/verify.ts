@@ -14,7 +14,7 @@ import { parseExactJson } from "../../wire/exact_json.ts";
 import { parseDurationMs } from "../../wire/times.ts";
 import { CliError } from "../support/cli_error.ts";
 import { grouped, visible } from "../support/output.ts";
-import { type Change, keyLabel } from "./changes.ts";
+import { type Change, keyLabel, withTtlForLease } from "./changes.ts";
 import { KeySet } from "./key_set.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportSender, OperationResult } from "./sender.ts";
@@ -55,7 +55,14 @@ export function verifyingTarget(
         }
         report.doneCount++;
         if (result.status === 200) found.add(id);
-        const reason = differenceOf(changes[index], result);
+        // The import gives a TTL to a key that it cannot attach.
+        const isConverted = changes[index].lease !== undefined &&
+          typeof result.expiresAt === "string";
+        if (isConverted) report.note("keys that have a TTL instead of their lease");
+        const reason = differenceOf(
+          isConverted ? withTtlForLease(changes[index]) : changes[index],
+          result,
+        );
         hasDiffered ||= reason !== undefined;
         if (reason !== undefined) insert.run(Buffer.from(id, "latin1"), reason);
         else if (hasDiffered) remove.run(Buffer.from(id, "latin1"));
@@ -126,6 +133,11 @@ function differenceOf(
         .value,
     );
   if (!isSame) return "the value differs";
+  if (found.lease !== operation.lease) {
+    return operation.lease === undefined
+      ? "has a lease only in the cluster"
+      : "not attached to its lease";
+  }
   if (operation.ttl !== undefined && typeof found.expiresAt === "string") {
     const lateMs = Date.parse(found.expiresAt) -
       (expiresAtMs ?? Date.now() + Number(parseDurationMs(operation.ttl)));

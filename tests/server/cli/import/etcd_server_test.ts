@@ -5,11 +5,12 @@
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { openEtcdServer } from "../../../../server/cli/import/etcd_server.ts";
+import { leaseIdOfEtcd } from "../../../../server/node/mod.ts";
 import { freePorts } from "../../../support/free_ports.ts";
 import { canUse, startListening, untilPasses } from "../../../support/installed_programs.ts";
 import { RunningProcess } from "../../../support/running_process.ts";
 import { isLongRun, numbersTo } from "../../../support/share.ts";
-import { withNode } from "../harness.ts";
+import { cli, withNode } from "../harness.ts";
 import { expectOutcome, password, sourceContext, stored, writeTlsFiles } from "./live_sources.ts";
 
 const needsEtcd = { ignore: !isLongRun || !canUse("etcd", "openssl") };
@@ -84,20 +85,189 @@ Deno.test(
       await expectOutcome(load("--dry-run"), 0, /would import 104 /, /k\/101/);
       await expectOutcome(load("--verify"), 1, /104 missing/);
       await expectOutcome(load("--prefix", "k/"), 0, /imported 100 /);
-      await expectOutcome(load(), 0, /imported 104 /, /TTL: 1\n/);
+      await expectOutcome(load("--leases-as-ttl"), 0, /imported 104 /, /TTL: 1\n/);
       equal((await stored(url, "json"))?.text, json);
       equal((await stored(url, "json"))?.type, "application/json");
       equal((await stored(url, "k0"))?.text, "");
       deepEqual((await stored(url, "%FF%00"))?.bytes, [0xfe, 0]);
       const startMs = Number((await stored(url, "leased"))?.expiresAtMs) - 3_600_000;
       ok(grantedAtMs - 1_000 <= startMs && startMs <= Date.now() + 1_000);
-      await expectOutcome(load("--verify"), 0, /compared 104 /);
+      await expectOutcome(load("--verify"), 0, /compared 104 /, /instead of their lease: 1\n/);
+      await expectOutcome(load("--verify", "--leases-as-ttl"), 0, /compared 104 /);
       await etcd.put("k/150", "new");
       await expectOutcome(load("--verify"), 1, /k\/150/, /1 different/);
       await expectOutcome(load("--verify", "--follow"), 2, /--follow/);
       // After many small values, these exceed the size of one response.
       for (const number of numbersTo(27)) await etcd.put(`large/${number}`, "x".repeat(1_000_000));
       await expectOutcome(load("--dry-run"), 0, /would import 131 /);
+    }),
+);
+
+const leasePath = (etcdId: string) => `/v1/leases/${leaseIdOfEtcd(BigInt(etcdId))}`;
+
+async function leaseIn(url: string, etcdId: string, method = "GET") {
+  return await (await fetch(url + leasePath(etcdId), { method })).json();
+}
+
+/** Forwards requests to a node, except those that `intercept` answers. */
+function proxyTo(
+  url: string,
+  intercept: (path: string, body: string) => Promise<Response | void> | Response | void,
+) {
+  const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, async (request) => {
+    const { method, headers } = request;
+    const { pathname, search } = new URL(request.url);
+    const body = await request.text();
+    return await intercept(pathname, body) ??
+      await fetch(url + pathname + search, { method, headers, body: body || undefined });
+  });
+  return {
+    url: `http://127.0.0.1:${server.addr.port}`,
+    [Symbol.asyncDispose]: () => server.shutdown(),
+  };
+}
+
+Deno.test(
+  "import etcd:// copies leases, also when it is repeated or resumed",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      const load = (...flags: string[]) => run(["import", etcd.url, ...flags]);
+      const [large, keyless] = ["9007199254740993", "8"];
+      await etcd.call("lease/grant", { ID: large, TTL: 9_000_000_000 });
+      await etcd.call("lease/grant", { ID: keyless, TTL: 600 });
+      await etcd.put("a", "x", large);
+      const revision = await etcd.put("lock/b", "x", large);
+      await expectOutcome(
+        load("--dry-run"),
+        0,
+        /leases to copy: 2\n/,
+        /to attach to their lease: 2\n/,
+      );
+      equal((await leaseIn(url, large)).code, "lease_not_found");
+      await expectOutcome(load("--prefix", "a"), 0, /leases copied: 1\n/);
+      equal((await leaseIn(url, keyless)).code, "lease_not_found");
+      await expectOutcome(load(), 0, /leases copied: 1\n/, /already had: 1\n/, /their lease: 2\n/);
+      const { etcdId, ttlMs, keys } = await leaseIn(url, large);
+      deepEqual([etcdId, ttlMs, keys], [large, 9e12, ["a", "lock/b"]]);
+      equal((await leaseIn(url, keyless)).ttlMs, 600_000);
+      await expectOutcome(load("--verify"), 0, /compared 2 /);
+      await run(["put", "a", "x"]);
+      await expectOutcome(load("--verify"), 1, /a: not attached to its lease/);
+      for (const position of [`${revision}:62`, revision]) {
+        await leaseIn(url, large, "DELETE");
+        await expectOutcome(load("--resume", position), 0, /imported 2 /);
+        deepEqual((await leaseIn(url, large)).keys, ["a", "lock/b"]);
+      }
+      await expectOutcome(run(["import", "-", "--leases-as-ttl"]), 2, /only to an etcd server/);
+    }),
+);
+
+Deno.test(
+  "import etcd:// renews leases, and keeps the keys of those that end meanwhile",
+  needsEtcd,
+  () =>
+    withNode(async (_run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await etcd.fill();
+      for (const [ID, TTL] of [["1", 600], ["2", 600], ["3", 600]]) {
+        await etcd.call("lease/grant", { ID, TTL });
+        for (const name of ["a", "z"]) await etcd.put(`${name}${ID}`, "x", String(ID));
+      }
+      await etcd.call("lease/grant", { ID: "4", TTL: 4 });
+      const renewed = Promise.withResolvers<void>();
+      let batchCount = 0;
+      await using proxy = proxyTo(url, async (path) => {
+        if (path === leasePath("4")) renewed.resolve();
+        if (path !== "/v1/batch" || ++batchCount !== 2) return;
+        // The first batch has written a1, a2 and a3.
+        await renewed.promise;
+        await etcd.call("lease/revoke", { ID: "1" });
+        await leaseIn(url, "2", "DELETE");
+      });
+      const flags = ["--url", proxy.url, "--batch-size", "5", "--concurrency", "1"];
+      await expectOutcome(cli(["import", etcd.url, ...flags]), 0, /copied again: \d/);
+      for (const id of ["1", "2", "3"]) {
+        deepEqual((await leaseIn(url, id)).keys, [`a${id}`, `z${id}`]);
+      }
+    }),
+);
+
+Deno.test(
+  "import etcd:// gives a TTL to the keys that it cannot attach",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await etcd.call("lease/grant", { ID: "1", TTL: 600 });
+      await etcd.put("a", "x", "1");
+      const expectTtl = async (target: string, note: RegExp) => {
+        await run(["del", "a"]);
+        await expectOutcome(cli(["import", etcd.url, "--url", target]), 0, /imported 1 /, note);
+        ok(Number((await stored(url, "a"))?.expiresAtMs) > Date.now());
+      };
+      // The node's own responses to an unknown field and an unknown route.
+      const post = (path: string, body: string) =>
+        fetch(url + path, {
+          method: "POST",
+          headers: { "content-type": "application/json" },
+          body,
+        });
+      for (const route of ["/v1/leases", "/v1/unknown"]) {
+        await using older = proxyTo(url, (path, body) =>
+          path === "/v1/leases" ? post(route, body.replace("etcdId", "etcdId2")) : undefined);
+        await expectTtl(older.url, /cannot keep their IDs\): 1\n/);
+      }
+      await (await post("/v1/leases", '{"ttl":60,"etcdId":"1"}')).bytes();
+      await expectTtl(url, /with another TTL\): 1\n/);
+      await leaseIn(url, "1", "DELETE");
+      for (
+        const [refusal, note] of [
+          [{ code: "lease_limit_exceeded" }, /limits of a lease\): 1\n/],
+          [{ code: "refused", reason: "lease_linked" }, /linked prefix\): 1\n/],
+        ] as const
+      ) {
+        await using refusing = proxyTo(url, (_path, body) =>
+          body.includes('"lease"')
+            ? Response.json({ results: [{ status: 409, ...refusal }] })
+            : undefined);
+        await expectTtl(refusing.url, note);
+      }
+    }),
+);
+
+Deno.test(
+  "import --follow copies new leases, and restores one that ends in the cluster",
+  needsEtcd,
+  () =>
+    withNode(async (_run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await using follower = new RunningProcess([
+        "run",
+        "-A",
+        "--no-check",
+        "server/main.ts",
+        "import",
+        etcd.url,
+        "--follow",
+        "--url",
+        url,
+      ]);
+      const hasKeys = (...keys: string[]) =>
+        untilPasses(async () => deepEqual((await leaseIn(url, "7")).keys, keys));
+      await etcd.call("lease/grant", { ID: "7", TTL: 600 });
+      await etcd.put("a", "x", "7");
+      await hasKeys("a");
+      await leaseIn(url, "7", "DELETE");
+      await etcd.put("b", "x", "7");
+      await hasKeys("a", "b");
+      await etcd.call("lease/grant", { ID: "8", TTL: 600 });
+      await etcd.call("lease/revoke", { ID: "7" });
+      await hasKeys();
+      await untilPasses(async () => equal((await leaseIn(url, "8")).ttlMs, 600_000));
+      follower.signal("SIGINT");
+      equal(await follower.ended, 0, follower.lines.join("\n"));
     }),
 );
 
@@ -156,6 +326,7 @@ Deno.test(
             "import",
             etcd.url,
             "--follow",
+            "--leases-as-ttl",
             "--url",
             url,
             ...flags,

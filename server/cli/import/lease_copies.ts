@@ -1,0 +1,218 @@
+/**
+ * The copies of etcd's leases in the cluster. Their holders are not connected yet, so the import
+ * renews them for as long as it runs.
+ *
+ * @module
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { leaseIdOfEtcd } from "../../node/mod.ts";
+import { backoffMs } from "../support/backoff.ts";
+import { CliError } from "../support/cli_error.ts";
+import type { ApiRequest, ServerCalls } from "../support/server_calls.ts";
+import type { ImportReport } from "./report.ts";
+import { attemptCountMax, passingCodes } from "./sender.ts";
+import type { LeaseTarget } from "./source.ts";
+
+interface Copy {
+  readonly etcdId: string;
+  readonly ttlSeconds: number;
+  renewAtMs: number;
+  renewal?: Promise<void>;
+}
+
+const tickMs = 100;
+const requestCountMax = 32;
+const unsupported = "the cluster's release cannot keep their IDs";
+
+/** Returns a target that only names leases, for `--dry-run` and `--verify`. */
+export function namedLeases(onFirst: () => void): LeaseTarget {
+  const seen = new Set<string>();
+  return {
+    hold(etcdId) {
+      if (!seen.has(etcdId)) onFirst();
+      seen.add(etcdId);
+      return Promise.resolve(idOf(etcdId));
+    },
+    release() {},
+    renewAll: () => Promise.resolve(),
+    takeLost: () => [],
+  };
+}
+
+export class LeaseCopies implements LeaseTarget, Disposable {
+  readonly #client: ServerCalls;
+  readonly #report: ImportReport;
+  /** By etcd's ID, as are the next two. */
+  readonly #copies = new Map<string, Copy>();
+  readonly #refused = new Set<string>();
+  readonly #lost = new Set<string>();
+  readonly #closed = new AbortController();
+  #isSupported = true;
+  /** Runs from the first copy on, and never rejects. */
+  #renewing: Promise<void> | undefined;
+
+  constructor(client: ServerCalls, report: ImportReport) {
+    this.#client = client;
+    this.#report = report;
+  }
+
+  async hold(etcdId: string, ttlSeconds: number): Promise<string | undefined> {
+    if (this.#refused.has(etcdId)) return undefined;
+    if (this.#copies.get(etcdId)?.ttlSeconds === ttlSeconds) return idOf(etcdId);
+    const copy = { etcdId, ttlSeconds, renewAtMs: 0 };
+    const outcome = await this.#grant(copy);
+    if (outcome === undefined) return undefined;
+    this.#report.note(
+      outcome === "granted" ? "leases copied" : "leases that the cluster already had",
+    );
+    this.#copies.set(etcdId, copy);
+    if (this.#renewing === undefined) {
+      this.#renewing = this.#keepAlive();
+      const holder = this.#client.token === undefined
+        ? "its holder"
+        : "its holder, with this access token,";
+      this.#report.explain(
+        `After the import, each lease expires unless ${holder} renews it within its TTL`,
+      );
+    }
+    return idOf(etcdId);
+  }
+
+  release(etcdId: string): void {
+    this.#refused.delete(etcdId);
+    if (this.#copies.delete(etcdId)) this.#report.note("leases that have since ended in etcd");
+  }
+
+  renewAll(): Promise<void> {
+    return inParallel([...this.#copies.keys()], (etcdId) => this.renew(etcdId));
+  }
+
+  takeLost(): string[] {
+    const lost = [...this.#lost];
+    this.#lost.clear();
+    return lost;
+  }
+
+  /** Renews a lease, or grants it again if it has ended in the cluster. */
+  async renew(etcdId: string): Promise<void> {
+    const copy = this.#copies.get(etcdId);
+    if (copy === undefined) return;
+    await (copy.renewal ??= this.#renewOrGrant(copy).finally(() => copy.renewal = undefined));
+  }
+
+  [Symbol.dispose](): void {
+    this.#closed.abort();
+  }
+
+  async #keepAlive(): Promise<void> {
+    const { signal } = this.#closed;
+    while (!signal.aborted) {
+      const nowMs = performance.now();
+      const due = this.#copies.values().filter(({ renewAtMs }) => renewAtMs <= nowMs).toArray();
+      // A failure is retried in the next round, and a lease that ends meanwhile counts as lost.
+      await inParallel(due, ({ etcdId }) => this.renew(etcdId).catch(() => {}));
+      await delay(tickMs, undefined, { signal }).catch(() => {});
+    }
+  }
+
+  async #renewOrGrant(copy: Copy): Promise<void> {
+    try {
+      await this.#renew(copy);
+    } catch (error) {
+      if (!(error instanceof CliError) || error.code !== "lease_not_found") throw error;
+      await this.#grant(copy);
+      this.#lost.add(copy.etcdId);
+      this.#report.note(
+        "leases that ended in the cluster during the import, and were copied again",
+      );
+    }
+  }
+
+  /** Returns the TTL of the lease in the cluster, in milliseconds. */
+  async #renew(copy: Copy): Promise<number> {
+    const renewAtMs = nextRenewalMs(copy);
+    const { ttlMs } = await this.#send(`/v1/leases/${idOf(copy.etcdId)}`, { method: "PUT" });
+    copy.renewAtMs = renewAtMs;
+    return Number(ttlMs);
+  }
+
+  /** Returns undefined if the cluster refuses the lease. */
+  async #grant(copy: Copy): Promise<"granted" | "found" | undefined> {
+    for (let attempt = 1; this.#isSupported; attempt++) {
+      try {
+        if (await this.#create(copy)) return "granted";
+        if (await this.#renew(copy) === 1_000 * copy.ttlSeconds) return "found";
+        return this.#refuse(copy, "the cluster has their IDs with another TTL");
+      } catch (error) {
+        if (!(error instanceof CliError)) throw error;
+        // The ID of a lease that has ended is taken until its keys are deleted.
+        if (error.code === "lease_not_found" && attempt < attemptCountMax) {
+          await delay(backoffMs(attempt), undefined, { signal: this.#closed.signal });
+        } else if (isUnsupported(error)) this.#isSupported = false;
+        else if (passingCodes.has(error.code)) throw error;
+        else return this.#refuse(copy, `${error.code}: ${error.message}`);
+      }
+    }
+    return this.#refuse(copy, unsupported);
+  }
+
+  /** Returns false if the lease exists. */
+  async #create(copy: Copy): Promise<boolean> {
+    const renewAtMs = nextRenewalMs(copy);
+    try {
+      // An older server reports the first field that it rejects.
+      const json = { etcdId: copy.etcdId, ttl: copy.ttlSeconds };
+      await this.#send("/v1/leases", { method: "POST", json });
+      copy.renewAtMs = renewAtMs;
+      return true;
+    } catch (error) {
+      if (error instanceof CliError && error.code === "lease_exists") return false;
+      throw error;
+    }
+  }
+
+  #refuse({ etcdId }: Copy, reason: string): undefined {
+    this.#copies.delete(etcdId);
+    this.#refused.add(etcdId);
+    this.#report.note(`leases not copied (${reason})`);
+    return undefined;
+  }
+
+  async #send(path: string, request: ApiRequest): Promise<Record<string, unknown>> {
+    const { signal } = this.#closed;
+    for (let attempt = 1;; attempt++) {
+      try {
+        return await this.#client.json(path, { ...request, signal });
+      } catch (error) {
+        const mayPass = error instanceof CliError && passingCodes.has(error.code);
+        if (!mayPass || attempt === attemptCountMax) throw error;
+        await delay(backoffMs(attempt), undefined, { signal });
+      }
+    }
+  }
+}
+
+function idOf(etcdId: string): string {
+  return leaseIdOfEtcd(BigInt(etcdId));
+}
+
+function nextRenewalMs({ ttlSeconds }: Copy): number {
+  return performance.now() + 1_000 * ttlSeconds / 3;
+}
+
+/** Tells whether a grant failed because a node has no leases, or none with etcd's IDs. */
+function isUnsupported({ code, message, cause }: CliError): boolean {
+  if (code === "invalid_request") return message.includes("etcdId");
+  return code === "upgrading" ||
+    (code !== "lease_not_found" && Number(Object(cause).status) === 404);
+}
+
+async function inParallel<Item>(
+  items: readonly Item[],
+  work: (item: Item) => Promise<void>,
+): Promise<void> {
+  const rest = items.values();
+  await Promise.all(Array.from({ length: Math.min(requestCountMax, items.length) }, async () => {
+    for (const item of rest) await work(item);
+  }));
+}
