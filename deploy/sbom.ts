@@ -27,6 +27,7 @@ const lockFile = new URL("../deno.lock", import.meta.url);
 /** Packages that the source of a node imports. A test compares them with it. */
 const nodePackages = [
   "@aws-sdk/credential-provider-node",
+  "@bufbuild/protobuf",
   "@redis/client",
   "@rgrove/parse-xml",
   "aws4fetch",

@@ -8,7 +8,9 @@ import { withFolder } from "../cli/serve_process.ts";
 Deno.test("withAbsolutePaths() resolves every file and directory, and the default", () => {
   const files = configFields.filter(({ shape }) => shape === "FILE").map(({ name }) => name);
   const flags = Object.fromEntries(files.map((name) => [name, `./${name}`]));
-  const config = withAbsolutePaths(readConfig({ flags }));
+  const config = withAbsolutePaths(
+    readConfig({ flags: { ...flags, etcdListen: "127.0.0.1:2379" } }),
+  );
   for (const name of files) equal(config.text(name), `${Deno.cwd()}/${name}`);
   deepEqual([config.text("dataDir"), config.source("dataDir")], [`${Deno.cwd()}/data`, "default"]);
   equal(config.workingDirectory, Deno.cwd());

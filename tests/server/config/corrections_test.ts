@@ -23,7 +23,9 @@ Deno.test("every setting says in words what it expects, with a valid example for
     if (pattern === undefined) continue;
     ok(format, name);
     ok(message.includes(`${format.rule}, such as ${format.example}`), message);
-    equal(readConfig({ flags: { [name]: format.example } }).text(name), format.example);
+    // The other etcd settings are refused without the port.
+    const flags = { etcdListen: "127.0.0.1:2379", [name]: format.example };
+    equal(readConfig({ flags }).text(name), format.example);
   }
 });
 
