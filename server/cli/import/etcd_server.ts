@@ -45,6 +45,7 @@ export async function openEtcdServer(
 class EtcdSource implements ImportSource {
   readonly format = "etcd";
   readonly unit = "keys";
+  readonly rewritesKeys = true;
   total = 0;
   readonly #gateway: EtcdGateway;
   readonly #context: SourceContext;
@@ -59,6 +60,7 @@ class EtcdSource implements ImportSource {
   #eventRevision = 0n;
   /** The leases whose keys the cluster has deleted, until they are written again. */
   readonly #lost = new Set<string>();
+  #isFollowing = false;
 
   constructor(gateway: EtcdGateway, context: SourceContext) {
     this.#gateway = gateway;
@@ -116,6 +118,7 @@ class EtcdSource implements ImportSource {
     } catch (error) {
       if (!this.#context.signal.aborted) throw error;
     }
+    if (this.#isFollowing && leases !== undefined) yield* this.#endFollowing(leases);
   }
 
   close(): void {
@@ -169,6 +172,17 @@ class EtcdSource implements ImportSource {
     }
   }
 
+  /** Ends `--follow` with every lease at its full TTL, or fails if one may lack keys. */
+  async *#endFollowing(leases: LeaseTarget): AsyncGenerator<ImportChunk> {
+    yield { records: [], flush: true };
+    await leases.renewAll();
+    if (leases.takeLost().length + this.#lost.size === 0) return;
+    throw new CliError(
+      "import_failed",
+      "A lease ended in the cluster, and the import was stopped before it had restored its keys",
+    );
+  }
+
   /** Restores the keys of leases that have ended only in the cluster. The watch brings later changes. */
   async *#restoreLost(): AsyncGenerator<ImportChunk> {
     for (const id of this.#context.leases?.takeLost() ?? []) this.#lost.add(id);
@@ -194,6 +208,7 @@ class EtcdSource implements ImportSource {
 
   async *#follow(): AsyncGenerator<ImportChunk> {
     const { resume, signal, leases } = this.#context;
+    this.#isFollowing = true;
     yield { records: [], position: String(this.#revision), flush: true };
     if (resume !== undefined && leases === undefined) {
       for await (const { pairs } of this.#gateway.pages({ ...this.#range, keys_only: true })) {

@@ -83,8 +83,13 @@ export class LeaseCopies implements LeaseTarget, Disposable {
     if (this.#copies.delete(etcdId)) this.#report.note("leases that have since ended in etcd");
   }
 
-  renewAll(): Promise<void> {
-    return inParallel([...this.#copies.keys()], (etcdId) => this.renew(etcdId));
+  async renewAll(): Promise<void> {
+    await inParallel([...this.#copies.keys()], (etcdId) => this.renew(etcdId));
+    // A lease that was renewed first may have expired while another renewal was slow.
+    const nowMs = performance.now();
+    for (const { etcdId, ttlSeconds, renewAtMs } of this.#copies.values()) {
+      if (nowMs >= renewAtMs + 2_000 * ttlSeconds / 3) this.#lost.add(etcdId);
+    }
   }
 
   takeLost(): string[] {
@@ -106,11 +111,25 @@ export class LeaseCopies implements LeaseTarget, Disposable {
 
   async #keepAlive(): Promise<void> {
     const { signal } = this.#closed;
+    const due = new Set<string>();
+    const workers = new Set<Promise<unknown>>();
+    const work = async (): Promise<void> => {
+      for (const etcdId of due) {
+        due.delete(etcdId);
+        // A failure is retried at a later tick, and a lease that ends meanwhile counts as lost.
+        await this.renew(etcdId).catch(() => {});
+      }
+    };
     while (!signal.aborted) {
       const nowMs = performance.now();
-      const due = this.#copies.values().filter(({ renewAtMs }) => renewAtMs <= nowMs).toArray();
-      // A failure is retried in the next round, and a lease that ends meanwhile counts as lost.
-      await inParallel(due, ({ etcdId }) => this.renew(etcdId).catch(() => {}));
+      for (const { etcdId, renewAtMs, renewal } of this.#copies.values()) {
+        if (renewAtMs <= nowMs && renewal === undefined) due.add(etcdId);
+      }
+      // The workers are not awaited, so that one slow shard does not delay the other leases.
+      while (due.size > 0 && workers.size < requestCountMax) {
+        const worker: Promise<unknown> = work().then(() => workers.delete(worker));
+        workers.add(worker);
+      }
       await delay(tickMs, undefined, { signal }).catch(() => {});
     }
   }
@@ -120,8 +139,9 @@ export class LeaseCopies implements LeaseTarget, Disposable {
       await this.#renew(copy);
     } catch (error) {
       if (!(error instanceof CliError) || error.code !== "lease_not_found") throw error;
-      await this.#grant(copy);
+      // This comes first, because a grant that fails may still have created the empty lease.
       this.#lost.add(copy.etcdId);
+      await this.#grant(copy);
       this.#report.note(
         "leases that ended in the cluster during the import, and were copied again",
       );

@@ -263,7 +263,7 @@ async function transfer(
   await pipeline.flush();
   // An interrupted import should end promptly, and the resumed one covers the whole source.
   const isInterrupted = fatal instanceof CliError && fatal.code === "interrupted";
-  if (seen !== undefined && !isInterrupted) {
+  if (seen !== undefined && !isInterrupted && source.rewritesKeys !== true) {
     reportRepeats(report, {
       repeats: pipeline.repeats(),
       replacedCountMin: pipeline.replacedCountMin,

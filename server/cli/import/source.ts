@@ -43,7 +43,7 @@ export interface LeaseTarget {
   release(etcdId: string): void;
   /** Restarts the TTL of every lease. */
   renewAll(): Promise<void>;
-  /** Returns the leases that have ended in the cluster since the last call. Their keys must be written again. */
+  /** Returns the leases that may have ended in the cluster since the last call. Their keys must be written again. */
   takeLost(): string[];
 }
 
@@ -105,6 +105,8 @@ export interface ImportSource<Item = ImportRecord> {
   /** The name of the format, such as `csv`. */
   readonly format: string;
   readonly unit: "bytes" | "keys";
+  /** Whether a key comes twice only because the source has chosen to write it again. */
+  readonly rewritesKeys?: boolean;
   /** The expected final `progress`, or 0 if unknown. */
   readonly total: number;
   /** @throws {CliError} if reading cannot continue. Earlier chunks are still written. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { deepEqual, doesNotMatch, equal, match, ok, rejects } from "node:assert/strict";
 import { openEtcdServer } from "../../../../server/cli/import/etcd_server.ts";
 import { leaseIdOfEtcd } from "../../../../server/node/mod.ts";
 import { freePorts } from "../../../support/free_ports.ts";
@@ -187,7 +187,10 @@ Deno.test(
         await leaseIn(url, "2", "DELETE");
       });
       const flags = ["--url", proxy.url, "--batch-size", "5", "--concurrency", "1"];
-      await expectOutcome(cli(["import", etcd.url, ...flags]), 0, /copied again: \d/);
+      const running = cli(["import", etcd.url, ...flags]);
+      await expectOutcome(running, 0, /copied again: \d/);
+      const { stdout, stderr } = await running;
+      doesNotMatch(stdout + stderr, /distinct keys|replaced/);
       for (const id of ["1", "2", "3"]) {
         deepEqual((await leaseIn(url, id)).keys, [`a${id}`, `z${id}`]);
       }
@@ -268,6 +271,27 @@ Deno.test(
       await untilPasses(async () => equal((await leaseIn(url, "8")).ttlMs, 600_000));
       follower.signal("SIGINT");
       equal(await follower.ended, 0, follower.lines.join("\n"));
+    }),
+);
+
+Deno.test(
+  "import --follow fails if it is stopped while a lease lacks its keys",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await etcd.call("lease/grant", { ID: "7", TTL: 600 });
+      const revision = await etcd.put("a", "x", "7");
+      await using follower = new RunningProcess(
+        ["run", "-A", "--no-check", "server/main.ts", "import", etcd.url, "--follow", "--url", url],
+      );
+      await untilPasses(() => match(follower.lines.join("\n"), /Following etcd/));
+      await leaseIn(url, "7", "DELETE");
+      follower.signal("SIGINT");
+      equal(await follower.ended, 1, follower.lines.join("\n"));
+      match(follower.lines.join("\n"), new RegExp(`restored its keys.*--resume ${revision}`));
+      await expectOutcome(run(["import", etcd.url, "--resume", revision]), 0);
+      deepEqual((await leaseIn(url, "7")).keys, ["a"]);
     }),
 );
 
