@@ -85,6 +85,8 @@ export const slowTestFiles: readonly string[] = [
   "tests/server/cli/support/verb_options_test.ts",
   "tests/server/cli/tools/shell_verb_test.ts",
   "tests/server/credential_reloader_test.ts",
+  "tests/server/etcd/port_test.ts",
+  "tests/server/etcd/service_test.ts",
   "tests/server/http/api_listener_test.ts",
   "tests/server/links/derived_writes_test.ts",
   "tests/server/links/sweep_storm_test.ts",

@@ -326,6 +326,28 @@ Deno.test("etcd: a restore keeps counters and leases, raises revisions, and canc
   ok(await restored.put("a") > lost);
 });
 
+Deno.test("etcd: a promotion raises revisions, and cancels a watch that saw lost writes", async () => {
+  await using nodes = new Nodes();
+  const archive = `file://${nodes.newPath()}`;
+  const { root, etcd } = await start(nodes, { archive });
+  const created = await etcd.put("a");
+  await root.cli(["restore-point", "create", "kept"]);
+  const standby = await start(nodes, { follow: archive });
+  await until(async () => (await standby.etcd.call("kv/range", { key: "a" })).count === "1");
+  await standby.root.cli(["standby", "pause"]);
+  const lost = await etcd.put("a");
+  ok((await standby.etcd.call("kv/put", { key: "a" })).code > 0);
+  await standby.root.cli(["promote-standby", "--force"]);
+
+  deepEqual(await standby.etcd.counters("a"), [created, 1]);
+  ok(await standby.etcd.put("b") > lost);
+  await using watch = await standby.etcd.stream("watch", {
+    create_request: { key: "a", start_revision: lost + 1 },
+  });
+  await watch.next();
+  ok(Number((await watch.next()).compact_revision) > lost + 1);
+});
+
 Deno.test("etcd: a link carries values without their counters, and refuses leases", async () => {
   await using nodes = new Nodes();
   const [east, west] = [await start(nodes, { shards: "1" }), await start(nodes, { shards: "1" })];
