@@ -98,6 +98,7 @@ export function relocated(code: string): string {
 function licences(code: string): string {
   const texts = new Map([["Ankylo", Deno.readTextFileSync(`${root}LICENSE`)]]);
   for (const [path, name, version] of code.matchAll(packageFolder)) {
+    if (texts.has(`${name} ${version}`)) continue;
     const folder = resolve(root, path);
     const file = [...Deno.readDirSync(folder)].find((entry) => /^licen[cs]e/i.test(entry.name));
     if (file !== undefined) {
@@ -106,12 +107,27 @@ function licences(code: string): string {
     }
     // Some packages only declare a licence whose text others in this file include.
     const { license, homepage } = JSON.parse(Deno.readTextFileSync(`${folder}/package.json`));
-    if (!["Apache-2.0", "MIT"].includes(license)) {
+    if (["Apache-2.0", "MIT"].includes(license)) {
+      texts.set(`${name} ${version}`, `${license}; see ${homepage} for its copyright notice.`);
+      continue;
+    }
+    const notices = sourceNotices(code, path);
+    if (license !== "(Apache-2.0 AND BSD-3-Clause)" || !notices.includes("Redistribution")) {
       throw new Error(`Cannot pack ${name}: it has no licence`);
     }
-    texts.set(`${name} ${version}`, `${license}; see ${homepage} for its copyright notice.`);
+    texts.set(`${name} ${version}`, `${license}\n\n${notices}`);
   }
   return [...texts].map(([name, text]) => `# ${name}\n\n${text.trim()}\n`).join("\n");
+}
+
+/** Returns the copyright notices that head a package's bundled files. The bundler removes them. */
+function sourceNotices(code: string, folder: string): string {
+  const notices = code.split("\n").filter((line) => line.startsWith(`// ${folder}`)).flatMap(
+    (line) =>
+      /^\/\/ Copyright.*\n(\/\/.*\n)*/.exec(Deno.readTextFileSync(resolve(root, line.slice(3))))
+        ?.[0].replaceAll(/^\/\/ ?/gm, "") ?? [],
+  );
+  return [...new Set(notices)].join("\n");
 }
 
 /** Runs a program in the checkout, and returns its output. */
