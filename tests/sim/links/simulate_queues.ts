@@ -63,6 +63,9 @@ export function simulateLinkedQueues(
       const page = await workers.call<{ more: boolean }>(survivors[0], line, { others: [409] });
       return page?.more === false ? undefined : `The jobs of ${lost.name} are not adopted`;
     });
+    // Adopted jobs keep their due times, which the lost cluster's clock has set.
+    const behindMs = lost.plan.aheadMs - survivors[0].plan.aheadMs;
+    if (behindMs > drainedMsMax / 2) await skipTime(survivors[0], behindMs);
     for (const site of survivors) {
       await eventually(stage, drainedMsMax, () => workers.whyNotDone(site));
     }
@@ -91,6 +94,14 @@ function repeat(sites: readonly Site[], step: (site: Site) => Promise<void>): ()
     isStopped = true;
     await Promise.all(loops);
   };
+}
+
+/** Restarts a cluster at a later time, because simulating an hour of heartbeats would take minutes. */
+async function skipTime(site: Site, durationMs: number): Promise<void> {
+  site.kill();
+  for (const member of site.members) member.jump(durationMs);
+  site.start();
+  await site.ready();
 }
 
 async function pauseNode(stage: Stage, site: Site): Promise<void> {
