@@ -16,9 +16,13 @@ import { currentRevision } from "./snapshot.ts";
 export const etcdVersion = "3.5.13";
 
 const probeMs = 2_000;
+/** The time that a member gets to announce its etcd URL. It tries once a second. */
+const announceMs = 3_000;
+const announcePollMs = 50;
 
 /** Returns the methods of the Cluster, Maintenance and Auth services. */
 export function clusterMethods({ authenticator }: RequestServer): readonly Method[] {
+  const awaitedUntilMs = new Map<number, number>();
   return [{
     name: "Cluster/MemberList",
     paths: ["cluster/member/list"],
@@ -28,6 +32,7 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
     async handle(call) {
       await call.read("Empty");
       const { cluster, config } = call.exchange.context;
+      await awaitAnnouncements(call.exchange, awaitedUntilMs);
       const members = cluster.members().flatMap(({ nodeId, name, role, etcdUrl }) => {
         const url = nodeId === cluster.identity.nodeId ? config.etcdUrl : etcdUrl;
         const isLearner = role === "learner";
@@ -84,6 +89,26 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
       return call.answer("AuthenticateResponse", { header: call.headers.of(), token });
     },
   }];
+}
+
+/**
+ * Waits for the etcd URLs of members that have just started, since a client may keep the list that it gets.
+ *
+ * @param untilMs The end of the wait for each member, by its ID. One without an etcd port is thus awaited only once.
+ */
+async function awaitAnnouncements(
+  { context: { cluster, clock } }: Exchange,
+  untilMs: Map<number, number>,
+): Promise<void> {
+  for (;; await clock.sleep(announcePollMs)) {
+    const nowMs = clock.monotonicMs();
+    const ids = cluster.members().filter(({ nodeId, role, machine, etcdUrl }) =>
+      etcdUrl === undefined && nodeId !== cluster.identity.nodeId && machine === undefined &&
+      (role === "data" || role === "learner")
+    ).map(({ nodeId }) => nodeId);
+    for (const id of ids) if (!untilMs.has(id)) untilMs.set(id, nowMs + announceMs);
+    if (ids.every((id) => nowMs >= (untilMs.get(id) ?? 0))) return;
+  }
 }
 
 /** Returns the current revision, or why this node cannot read it. */

@@ -367,6 +367,21 @@ Deno.test("etcd: a link carries values without their counters, and refuses lease
   match((await east.etcd.call("kv/put", { key: "l/b", lease: ID })).message, /do not cross links/);
 });
 
+Deno.test("etcd: the member list has a node as soon as it serves, and omits one without the port", async () => {
+  await using nodes = new Nodes();
+  const clusterSecretFile = nodes.newPath();
+  await Deno.writeTextFile(clusterSecretFile, "the-cluster-secret-of-the-test", { mode: 0o600 });
+  const flags = { clusterSecretFile, peerListen: "127.0.0.1:0" };
+  const first = await start(nodes, flags);
+  const [{ peerAddress: join }] = (await first.root.http("GET /v1/cluster")).members;
+  const urls = async () =>
+    (await first.etcd.call("cluster/member/list")).members.flatMap((one: Json) => one.clientURLs);
+  const second = await start(nodes, { ...flags, name: "second", join });
+  deepEqual(await urls(), [first.node.etcdUrl, second.node.etcdUrl]);
+  await nodes.start({ ...flags, name: "third", join });
+  deepEqual(await urls(), [first.node.etcdUrl, second.node.etcdUrl]);
+});
+
 Deno.test("etcd: writes wait until every member has peer protocol 16", async () => {
   await using nodes = new Nodes();
   const { root, etcd } = await start(nodes, { shards: "1", peerProtocol: "15" });
