@@ -5,8 +5,8 @@ import {
   protocolVersionMin,
 } from "../../../consensus/peers/protocol.ts";
 
-/** The newest version of release 0.2.0. */
-const releasedVersion = 15;
+/** The newest version of release 0.3.0. */
+const releasedVersion = 16;
 
 Deno.test("released protocol versions keep their features and gain none", () => {
   const released = Object.entries(protocolSince).filter(([, since]) => since <= releasedVersion);
@@ -48,6 +48,20 @@ Deno.test("released protocol versions keep their features and gain none", () => 
     lastAttempts: 15,
     rangeChecks: 15,
     abandonedInAnswers: 15,
+    switchover: 16,
+    standbyControl: 16,
+    reserves: 16,
+    cleanStop: 16,
+    expiringReadLocks: 16,
+    handoverNotes: 16,
+    snapshotCalls: 16,
+    jobs: 16,
+    holderChecks: 16,
+    markedMoves: 16,
+    upserts: 16,
+    arrayPaths: 16,
+    leaderLayout: 16,
+    etcd: 16,
   });
   equal(protocolVersionMin, 3);
 });
