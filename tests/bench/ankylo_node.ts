@@ -1,11 +1,10 @@
 /**
- * A node of ours for the parts that ask more of it than keys: how it is filled by batches, what it
- * tells about itself, and what its folder takes.
+ * A node of ours for the parts that ask more of it than keys: how it is filled by batches, and what it
+ * tells about itself.
  *
  * @module
  */
 import { Api, inPieces } from "../datasets/api.ts";
-import { folderBytes } from "../datasets/folder.ts";
 import { type Peer, startPeer } from "./peers.ts";
 import { keyText, valueText } from "./protocols.ts";
 
@@ -15,8 +14,6 @@ export interface FillOptions {
   readonly firstKey: number;
   readonly keyCount: number;
   readonly valueSizeBytes: number;
-  /** When the keys expire, by the clock on the wall; never where it is left out. */
-  readonly expiresAtMs?: number;
 }
 
 /** The figures of `/v1/status` that are looked at. */
@@ -24,8 +21,6 @@ export interface NodeFigures {
   readonly tree: {
     readonly compactionDebtBytes: number;
     readonly frozenMemtableCount: number;
-    readonly isVacuuming: boolean;
-    readonly levels: readonly { readonly tableCount: number }[];
   };
 }
 
@@ -49,10 +44,9 @@ export class AnkyloNode {
   static async start(
     directory: string,
     serveArguments: readonly string[],
-    { sourceDirectory }: { readonly sourceDirectory?: string } = {},
   ): Promise<AnkyloNode> {
     return new AnkyloNode(
-      await startPeer("ankylo", directory, { arguments: serveArguments, sourceDirectory }),
+      await startPeer("ankylo", directory, { arguments: serveArguments }),
       directory,
     );
   }
@@ -61,11 +55,6 @@ export class AnkyloNode {
   async remove(): Promise<void> {
     await this.peer.kill();
     Deno.removeSync(this.directory, { recursive: true });
-  }
-
-  /** Writes every key once, in batches. @returns How long it took. */
-  fill(options: FillOptions): Promise<number> {
-    return fillByBatches(this.api, options);
   }
 
   /** Gives the keys from 0 on a value each, in batches. */
@@ -103,27 +92,12 @@ export class AnkyloNode {
     return (await this.api.json<{ statistics: NodeFigures }>("GET", "/v1/status")).statistics;
   }
 
-  /** Returns what the tree takes on disk. */
-  treeBytes(): number {
-    return folderBytes(`${this.directory}/groups`);
-  }
-
   /** Resolves once flushes and compactions have caught up. */
   async settle(): Promise<void> {
     await until("the node to settle", async () => {
       const { tree } = await this.figures();
       return tree.compactionDebtBytes === 0 && tree.frozenMemtableCount === 0;
     });
-  }
-
-  /** Counts the keys from one number to another. */
-  async count(firstKey: number, keyCount: number): Promise<number> {
-    const query = new URLSearchParams({
-      start: keyText(firstKey),
-      end: keyText(firstKey + keyCount),
-      count_only: "true",
-    });
-    return (await this.api.json<{ count: number }>("GET", `/v1/kv?${query}`)).count;
   }
 }
 
@@ -155,7 +129,7 @@ export async function comes(
 
 /** Writes every key once, in batches. @returns How long it took, in milliseconds. */
 export async function fillByBatches(api: Api, options: FillOptions): Promise<number> {
-  const { firstKey, keyCount, valueSizeBytes, expiresAtMs } = options;
+  const { firstKey, keyCount, valueSizeBytes } = options;
   const value = valueText(valueSizeBytes);
   const startMs = performance.now();
   const fitting = Math.floor(batchSizeBytes / valueSizeBytes);
@@ -163,8 +137,7 @@ export async function fillByBatches(api: Api, options: FillOptions): Promise<num
     sizeOfPiece: Math.max(1, Math.min(batchKeyCountMax, fitting)),
     workerCount: 4,
     work: async (piece) => {
-      const ttl = expiresAtMs === undefined ? undefined : `${expiresAtMs - Date.now()}ms`;
-      await api.batch(piece.map((key) => ({ op: "set", key: keyText(key), value, ttl })));
+      await api.batch(piece.map((key) => ({ op: "set", key: keyText(key), value })));
     },
   });
   return performance.now() - startMs;

@@ -1,8 +1,7 @@
 /**
  * The clusters that are compared, three nodes each on one machine.
  *
- * etcd acknowledges once a majority has synced, as we do. Redis with two replicas and `WAIT 1` is
- * weaker: the master syncs, the replica only has it in memory.
+ * etcd acknowledges once a majority has synced, as we do.
  *
  * @module
  */
@@ -29,7 +28,7 @@ export interface ClusterPeer {
 
 const nodeCount = 3;
 
-/** Options of {@linkcode startCluster}. Redis has none. */
+/** Options of {@linkcode startCluster}. */
 interface StartOptions {
   /** Of ours. */
   readonly shardCount?: number;
@@ -51,8 +50,6 @@ export async function startCluster(
       return await ankyloCluster(directory, options);
     case "etcd":
       return await etcdCluster(directory, options);
-    case "redis":
-      return await redisCluster(directory);
   }
 }
 
@@ -245,42 +242,6 @@ async function etcdLeads(port: number): Promise<boolean> {
   } catch {
     return false;
   }
-}
-
-async function redisCluster(directory: string): Promise<ClusterPeer> {
-  const ports = freePorts(nodeCount);
-  const programs = ports.map((port, index) => {
-    const folder = `${directory}/r${index}`;
-    Deno.mkdirSync(folder, { recursive: true });
-    return new Program(port, "redis-server", [
-      ...["--port", `${port}`, "--bind", "127.0.0.1", "--dir", folder],
-      ...["--appendonly", "yes", "--appendfsync", "always", "--save", ""],
-      ...["--repl-diskless-sync-delay", "0"],
-      ...index === 0 ? [] : ["--replicaof", "127.0.0.1", `${ports[0]}`],
-    ]);
-  });
-  for (const program of programs) program.start();
-  for (const { port } of programs) await connects(port);
-  await replicasFollow(ports[0]);
-  const leads = (port: number) => Promise.resolve(port === ports[0]);
-  return new ForeignCluster({ name: "redis", programs, directory, leads });
-}
-
-/** Resolves once both replicas have what the master has. */
-async function replicasFollow(port: number): Promise<void> {
-  using connection = await Deno.connect({ hostname: "127.0.0.1", port });
-  const buffer = new Uint8Array(1_024);
-  for (let attempt = 0; attempt < connectAttemptCount; attempt++) {
-    await connection.write(new TextEncoder().encode("SET x 1\r\nWAIT 2 50\r\n"));
-    let text = "";
-    while (text.split("\r\n").length < 3) {
-      const sizeBytes = await connection.read(buffer);
-      if (sizeBytes === null) throw new Error("Cannot ask Redis: it closed the connection");
-      text += new TextDecoder().decode(buffer.subarray(0, sizeBytes));
-    }
-    if (text.includes(":2")) return;
-  }
-  throw new Error("Cannot wait longer for Redis's replicas");
 }
 
 const connectAttemptCount = 600;

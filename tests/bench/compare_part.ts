@@ -64,7 +64,7 @@ async function measure(
     const { program, run } = generators[system];
     if (!isInstalled(system) || programPath(program) === undefined) continue;
     const folder = `${directory}/compare_${system}_${nodeCount}`;
-    const [port] = nodeCount === 1
+    const [port] = nodeCount === 1 || system === "redis"
       ? [servers.adopt(await startPeer(system, folder), (peer) => peer.kill()).port]
       : await servers.adopt(await startCluster(system, folder), (peer) => peer.remove()).ports();
     ports.set(system, port);

@@ -16,7 +16,7 @@ import {
   grpcPrefixSizeBytes,
   integerField,
 } from "./grpc_connection.ts";
-import { putRequest } from "./grpc_load.ts";
+import { putRequest } from "./grpc_messages.ts";
 import { nativeEntry, type NativeLoad, runH2load } from "./native_load.ts";
 import { isInstalled, programPath } from "./peers.ts";
 import type { RunSettings, Samples } from "./samples.ts";

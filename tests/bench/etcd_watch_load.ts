@@ -6,7 +6,7 @@
  * @module
  */
 import { bytesFields, GrpcConnection, integerField } from "./grpc_connection.ts";
-import { putRequest, varint } from "./grpc_load.ts";
+import { putRequest, varint } from "./grpc_messages.ts";
 
 /** A load of watchers. */
 export interface WatchLoad {

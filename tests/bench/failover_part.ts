@@ -9,7 +9,7 @@ import { Api } from "../datasets/api.ts";
 import { comes, fillByBatches } from "./ankylo_node.ts";
 import { chosenCases } from "./cases.ts";
 import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
-import { loadedOf } from "./cluster_part.ts";
+import { loadedOf } from "./cluster_load.ts";
 import { runLoadProcess } from "./load_process.ts";
 import { isInstalled } from "./peers.ts";
 import { residentMebibytes } from "./process_meter.ts";

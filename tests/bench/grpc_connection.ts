@@ -5,7 +5,7 @@
  */
 import { ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { grpcFrame } from "./grpc_load.ts";
+import { grpcFrame } from "./grpc_messages.ts";
 
 /** The size of the flag and the length before each message. */
 export const grpcPrefixSizeBytes = 5;

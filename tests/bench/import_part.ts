@@ -127,7 +127,7 @@ async function measureMemory(settings: RunSettings, samples: Samples): Promise<v
     },
   );
   for (const format of ["ndjson", "json.gz", "csv", "deno-kv"]) {
-    for (const sizeBytes of [settings.spaceSizeBytes / 10, settings.spaceSizeBytes]) {
+    for (const sizeBytes of [settings.importSizeBytes / 10, settings.importSizeBytes]) {
       const path = `${settings.directory}/large.${format}`;
       const input = writeInput({ path, format, count: sizeBytes / 1_000 }, 900);
       const { peakMebibytes: value, rate } = await runImport(input, { port: sink.addr.port });

@@ -6,7 +6,7 @@
 import { on } from "node:events";
 import { connect } from "node:http2";
 import { setTimeout as delay } from "node:timers/promises";
-import { grpcFrame, varint } from "./grpc_load.ts";
+import { grpcFrame, varint } from "./grpc_messages.ts";
 import type { ClusterName } from "./protocols.ts";
 
 /** A load of renewals. */

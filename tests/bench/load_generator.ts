@@ -101,7 +101,7 @@ async function runConnection(
   using connection = await Deno.connect({ hostname: "127.0.0.1", port });
   connection.setNoDelay(true);
   const makeRequest = requestMaker(options.peer, options.operation);
-  const reader = answerReader(options.peer, options.operation);
+  const reader = answerReader(options.peer);
   const buffer = new Uint8Array(65_536);
   // They fall into the warm-up.
   const first = greetings(options.peer, options.operation);

@@ -2,9 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--cases PATTERN] [--before FOLDER] [--size 10GB]`.
  *
- * The parts are compare, etcd-api, tail, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queues, queries, totals, analyze, lookups,
- * indexed, build, drop, decrement, stalls, cluster, shards, split, move, oracle, failover, leases, overload, groups, access, encryption, backup, rebuild, links,
- * network, contention, scale-out, scale-sim, idle-shards, switchover, import and cores, separated by commas.
+ * `--only` takes names from `parts`, separated by commas.
  *
  * `--cases` is a regular expression that selects cases within the parts of `partsWithCases`. If it
  * matches none, the error lists their names.
@@ -17,52 +15,27 @@
 import os from "node:os";
 import { parseArgs } from "node:util";
 import { parseSize } from "../../server/config/values.ts";
-import { runAccessPart } from "./access_part.ts";
-import { runAnalyzePart } from "./analyze_part.ts";
-import { runBackupPart } from "./backup_part.ts";
-import { runBuildPart } from "./build_part.ts";
-import { runClientPart } from "./client_part.ts";
-import { runClusterPart } from "./cluster_part.ts";
 import { runComparePart } from "./compare_part.ts";
-import { runCoresPart } from "./cores_part.ts";
 import { runDecrementPart } from "./decrement_part.ts";
-import { runDropPart } from "./drop_part.ts";
-import { runEncryptionPart } from "./encryption_part.ts";
 import { runEtcdApiPart } from "./etcd_api_part.ts";
-import { runExpiryPart } from "./expiry_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
-import { runGroupsPart } from "./groups_part.ts";
-import { runHttpPart } from "./http_part.ts";
 import { runIdleShardsPart } from "./idle_shards_part.ts";
 import { runImportPart } from "./import_part.ts";
-import { runIndexedPutsPart } from "./indexed_puts_part.ts";
 import { runLeasesPart } from "./leases_part.ts";
-import { runLinksPart } from "./links_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
-import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
-import { runMovePart } from "./move_part.ts";
 import { runContentionPart, runNetworkPart } from "./network_part.ts";
-import { runOraclePart } from "./oracle_part.ts";
 import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
-import { runQueriesPart } from "./queries_part.ts";
 import { runQueuesPart } from "./queues_part.ts";
 import { runRebuildPart } from "./rebuild_part.ts";
-import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runScaleOutPart } from "./scale_out_part.ts";
 import { runScaleSimPart } from "./scale_sim_part.ts";
 import { runShardsPart } from "./shards_part.ts";
-import { runSplitPart } from "./split_part.ts";
-import { runSpacePart } from "./space_part.ts";
-import { runStallsPart } from "./stalls_part.ts";
 import { runSwitchoverPart } from "./switchover_part.ts";
 import { runTailPart } from "./tail_part.ts";
 import { runTotalsPart } from "./totals_part.ts";
-import { runTreesPart } from "./trees_part.ts";
-import { runVacuumPart } from "./vacuum_part.ts";
-import { runWatchPart } from "./watch_part.ts";
 import { runYcsbPart } from "./ycsb_part.ts";
 
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
@@ -71,47 +44,22 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     "etcd-api": runEtcdApiPart,
     tail: runTailPart,
     ycsb: runYcsbPart,
-    http: runHttpPart,
-    client: runClientPart,
-    trees: runTreesPart,
-    many: runManyKeysPart,
-    replay: runReplayPart,
-    vacuum: runVacuumPart,
-    space: runSpacePart,
-    expiry: runExpiryPart,
-    watch: runWatchPart,
     queues: runQueuesPart,
-    queries: runQueriesPart,
     totals: runTotalsPart,
-    analyze: runAnalyzePart,
     lookups: runLookupsPart,
-    indexed: runIndexedPutsPart,
-    build: runBuildPart,
-    drop: runDropPart,
     decrement: runDecrementPart,
-    cluster: runClusterPart,
     shards: runShardsPart,
     network: runNetworkPart,
     contention: runContentionPart,
     "scale-out": runScaleOutPart,
     "scale-sim": runScaleSimPart,
-    split: runSplitPart,
-    move: runMovePart,
-    oracle: runOraclePart,
     failover: runFailoverPart,
     switchover: runSwitchoverPart,
     leases: runLeasesPart,
     overload: runOverloadPart,
-    groups: runGroupsPart,
     "idle-shards": runIdleShardsPart,
-    backup: runBackupPart,
     rebuild: runRebuildPart,
-    encryption: runEncryptionPart,
-    links: runLinksPart,
-    access: runAccessPart,
-    stalls: runStallsPart,
     import: runImportPart,
-    cores: runCoresPart,
   };
 
 const partsWithCases: readonly string[] = [
@@ -190,11 +138,8 @@ function settingsOf(
     loadMs: isQuick ? 2_000 : 6_000,
     warmUpMs: isQuick ? 1_000 : 2_000,
     loadedKeyCount: isQuick ? 30_000 : 100_000,
-    treeKeyCount: isQuick ? 200_000 : 1_000_000,
     manyKeyCount: isQuick ? 100_000 : 1_000_000,
-    vacuumKeyCount: isQuick ? 30_000 : 100_000,
-    spaceSizeBytes: isQuick ? 100_000_000 : 1_000_000_000,
-    expiringKeyCount: isQuick ? 100_000 : 1_000_000,
+    importSizeBytes: isQuick ? 100_000_000 : 1_000_000_000,
     failoverCount: isQuick ? 5 : 20,
     missedKeyCount: isQuick ? 100_000 : 1_000_000,
     directory: Deno.makeTempDirSync({ dir: temporary, prefix: "bench_" }),
@@ -218,7 +163,6 @@ async function infoOf(settings: RunSettings): Promise<RunInfo> {
       ["etcd", "etcd", "--version"],
       ["Redis", "redis-server", "--version"],
       ["PostgreSQL", postgresProgram("postgres"), "--version"],
-      ["RocksDB", "db_bench", "--version"],
     ]
   ) {
     const version = await versionOf(program, argument);

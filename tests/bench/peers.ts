@@ -11,7 +11,7 @@ import { once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
 import { freePorts } from "../support/free_ports.ts";
 import { ServerProcess, type ServerProcessOptions } from "../support/server_process.ts";
-import type { PeerName } from "./protocols.ts";
+import type { PeerName, StoreName } from "./protocols.ts";
 
 /** A server under load. */
 export interface Peer {
@@ -27,12 +27,10 @@ export interface Peer {
 /** Programs that are not Deno. */
 const programs: Record<PeerName, string | undefined> = {
   ankylo: undefined,
-  before: undefined,
   bare: undefined,
   etcd: "etcd",
   redis: "redis-server",
   postgres: postgresProgram("postgres"),
-  couchdb: "couchdb",
 };
 
 /** Returns the path of a program of the newest PostgreSQL. Debian keeps them off the PATH. */
@@ -67,14 +65,13 @@ export function programPath(program: string): string | undefined {
  * Starts a server and resolves once it takes connections.
  *
  * @param options.arguments More arguments of `ankylo serve`.
- * @param options.sourceDirectory The older version, of `before`.
  */
 export async function startPeer(
-  name: PeerName,
+  name: StoreName,
   dataDirectory: string,
   options: Omit<ServerProcessOptions, "dataDirectory"> = {},
 ): Promise<Peer> {
-  if (name === "ankylo" || name === "before") {
+  if (name === "ankylo") {
     const server = await ServerProcess.start({ ...options, dataDirectory });
     return {
       name,
@@ -87,12 +84,8 @@ export async function startPeer(
   Deno.mkdirSync(dataDirectory, { recursive: true });
   const [port] = freePorts(1);
   const child = spawn(
-    programs[name] ?? Deno.execPath(),
-    name === "etcd"
-      ? etcdArguments(port, dataDirectory)
-      : name === "redis"
-      ? redisArguments(port, dataDirectory)
-      : bareArguments(port, dataDirectory),
+    programs[name] ?? name,
+    name === "etcd" ? etcdArguments(port, dataDirectory) : redisArguments(port, dataDirectory),
     { stdio: "ignore" },
   );
   return await peerOf(child, { name, port });
@@ -139,12 +132,6 @@ function redisArguments(port: number, dataDirectory: string): string[] {
     ...["--port", `${port}`, "--bind", "127.0.0.1", "--dir", dataDirectory],
     ...["--appendonly", "yes", "--appendfsync", "always", "--save", ""],
   ];
-}
-
-function bareArguments(port: number, dataDirectory: string): string[] {
-  const program = new URL("./bare_server.ts", import.meta.url).pathname;
-  const flags = ["--v8-flags=--max-semi-space-size=8", "--no-check", "-A"];
-  return ["run", ...flags, program, `${port}`, dataDirectory];
 }
 
 const startAttemptCount = 600;

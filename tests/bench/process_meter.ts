@@ -12,11 +12,6 @@ export function cpuSeconds(pid: number): number {
   return parseCpuSeconds(Deno.readTextFileSync(`/proc/${pid}/stat`));
 }
 
-/** Returns the seconds of CPU that the main thread of a process has used. */
-export function mainThreadCpuSeconds(pid: number): number {
-  return parseCpuSeconds(Deno.readTextFileSync(`/proc/${pid}/task/${pid}/stat`));
-}
-
 /** Reads user and system time from the text of `/proc/<pid>/stat`. */
 export function parseCpuSeconds(stat: string): number {
   // The name in parentheses may hold spaces: count from behind it. utime is field 14 of all.

@@ -9,26 +9,18 @@
 import { latin1Bytes } from "../../storage/env/mod.ts";
 
 /** Servers that can be a cluster. */
-export type ClusterName = "ankylo" | "etcd" | "redis";
+export type ClusterName = "ankylo" | "etcd";
 
-/**
- * The servers that can be loaded. `before` is an older version of ours, `bare` the least that does a
- * durable put over HTTP.
- */
-export type PeerName = ClusterName | "before" | "bare" | "postgres" | "couchdb";
+/** The key-value stores that are compared. */
+export type StoreName = ClusterName | "redis";
+
+/** The servers that can be loaded. `bare` is a minimal HTTP server in front of an embedded store. */
+export type PeerName = StoreName | "bare" | "postgres";
 
 /** An operation that a connection repeats. */
 export type Operation =
-  | {
-    readonly kind: "put";
-    readonly valueSizeBytes: number;
-    /** Of Redis: the answer waits until a replica has it too. */
-    readonly waitsForReplica?: boolean;
-  }
-  /** Of ours: puts a place as JSON, each time with another `country` and `lat`. */
-  | { readonly kind: "place" }
-  /** @param query Of ours: `?consistency=...`. */
-  | { readonly kind: "get"; readonly query?: string }
+  | { readonly kind: "put"; readonly valueSizeBytes: number }
+  | { readonly kind: "get" }
   | { readonly kind: "scan"; readonly limit: number }
   /** Asks with one of the arguments, by the number of the key. The text is the start of a URL, or SQL with `$1`. */
   | { readonly kind: "query"; readonly text: string; readonly arguments: readonly string[] }
@@ -55,7 +47,6 @@ export function keyText(keyNumber: number): string {
 export function requestMaker(peer: PeerName, operation: Operation): RequestMaker {
   switch (peer) {
     case "ankylo":
-    case "before":
     case "bare":
       return ankyloRequests(operation);
     case "etcd":
@@ -64,8 +55,6 @@ export function requestMaker(peer: PeerName, operation: Operation): RequestMaker
       return redisRequests(operation);
     case "postgres":
       return postgresRequests(operation);
-    case "couchdb":
-      throw new Error("Cannot load CouchDB: only its replication is measured");
   }
 }
 
@@ -92,27 +81,8 @@ export function randomPlace(): Record<string, string | number> {
 /** Places that all connections draw from: to make one would take as long as to send it. */
 let placeBodies: readonly Uint8Array[] | undefined;
 
-function placeRequests(): RequestMaker {
-  const bodies = placeBodies ??= Array.from(
-    { length: 16_384 },
-    () => encoder.encode(JSON.stringify(randomPlace())),
-  );
-  const { length } = bodies[0];
-  const withKey = patched((key) =>
-    `PUT /v1/kv/${key} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n` +
-    `Content-Length: ${length}\r\n\r\n${" ".repeat(length)}`
-  );
-  return (keyNumber) => {
-    const bytes = withKey(keyNumber);
-    bytes.set(bodies[Math.floor(Math.random() * bodies.length)], bytes.length - length);
-    return bytes;
-  };
-}
-
 function ankyloRequests(operation: Operation): RequestMaker {
   switch (operation.kind) {
-    case "place":
-      return placeRequests();
     case "json": {
       const { line, body } = operation;
       const bytes = encoder.encode(
@@ -137,9 +107,7 @@ function ankyloRequests(operation: Operation): RequestMaker {
       );
     }
     case "get":
-      return patched((key) =>
-        `GET /v1/kv/${key}${operation.query ?? ""} HTTP/1.1\r\nHost: localhost\r\n\r\n`
-      );
+      return patched((key) => `GET /v1/kv/${key} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
     case "scan": {
       const { limit } = operation;
       return (keyNumber) =>
@@ -208,8 +176,7 @@ function redisRequests(operation: Operation): RequestMaker {
   switch (operation.kind) {
     case "put": {
       const value = valueText(operation.valueSizeBytes);
-      const after = operation.waitsForReplica === true ? text("WAIT", "1", "5000") : "";
-      return patched((key) => text("SET", key, value) + after);
+      return patched((key) => text("SET", key, value));
     }
     case "get":
       return patched((key) => text("GET", key));
@@ -279,12 +246,9 @@ export interface AnswerReader {
 }
 
 /** Returns a reader of answers in the server's own protocol. */
-export function answerReader(peer: PeerName, operation: Operation): AnswerReader {
+export function answerReader(peer: PeerName): AnswerReader {
   if (peer === "postgres") return new PostgresReader();
-  if (peer !== "redis") return new HttpReader();
-  return operation.kind === "put" && operation.waitsForReplica === true
-    ? new RedisWaitReader()
-    : new RedisReader();
+  return peer === "redis" ? new RedisReader() : new HttpReader();
 }
 
 const decoder = new TextDecoder("latin1");
@@ -377,23 +341,6 @@ class RedisReader implements AnswerReader {
     } else {
       this.isSuccess = kind === "+";
     }
-    this.sizeBytes = this.#text.length;
-    this.#text = "";
-    return true;
-  }
-}
-
-/** The answers of SET and of WAIT behind it: a success where at least one replica has it. */
-class RedisWaitReader implements AnswerReader {
-  isSuccess = false;
-  sizeBytes = 0;
-  #text = "";
-
-  take(bytes: Uint8Array): boolean {
-    this.#text += decoder.decode(bytes);
-    const lines = this.#text.split("\r\n");
-    if (lines.length < 3) return false;
-    this.isSuccess = lines[0] === "+OK" && /^:[1-9]/.test(lines[1]);
     this.sizeBytes = this.#text.length;
     this.#text = "";
     return true;

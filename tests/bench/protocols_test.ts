@@ -38,7 +38,7 @@ Deno.test("requestMaker() gives etcd and ours the same keys in a transaction", (
 Deno.test("answerReader() puts an HTTP answer together from any pieces", () => {
   const answer = bytes("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello");
   for (let cut = 1; cut < answer.length; cut++) {
-    const reader = answerReader("ankylo", { kind: "get" });
+    const reader = answerReader("ankylo");
     equal(reader.take(answer.subarray(0, cut)), false);
     equal(reader.take(answer.subarray(cut)), true);
     equal(reader.isSuccess, true);
@@ -48,7 +48,7 @@ Deno.test("answerReader() puts an HTTP answer together from any pieces", () => {
 
 Deno.test("answerReader() reads chunks to their end, and the next answer after them", () => {
   const chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
-  const reader = answerReader("etcd", { kind: "get" });
+  const reader = answerReader("etcd");
   equal(reader.take(bytes(chunked.slice(0, -3))), false);
   equal(reader.take(bytes(chunked.slice(-3))), true);
   equal(reader.take(bytes("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n")), true);
@@ -56,7 +56,7 @@ Deno.test("answerReader() reads chunks to their end, and the next answer after t
 });
 
 Deno.test("answerReader() tells Redis's values, nothing and errors apart", () => {
-  const reader = answerReader("redis", { kind: "get" });
+  const reader = answerReader("redis");
   equal(reader.take(bytes("+OK\r\n")), true);
   equal(reader.isSuccess, true);
   equal(reader.take(bytes("$5\r\nhel")), false);
@@ -68,30 +68,8 @@ Deno.test("answerReader() tells Redis's values, nothing and errors apart", () =>
   equal(reader.isSuccess, false);
 });
 
-Deno.test("answerReader() takes what a replica has acknowledged for a success, and nothing less", () => {
-  const operation = { kind: "put", valueSizeBytes: 1, waitsForReplica: true } as const;
-  const reader = answerReader("redis", operation);
-  equal(reader.take(bytes("+OK\r\n")), false);
-  equal(reader.take(bytes(":1\r\n")), true);
-  equal(reader.isSuccess, true);
-  equal(reader.take(bytes("+OK\r\n:0\r\n")), true);
-  equal(reader.isSuccess, false);
-});
-
-Deno.test("requestMaker() puts places that fill their body exactly", () => {
-  const put = requestMaker("ankylo", { kind: "place" });
-  const lats = new Set<number>();
-  for (let key = 0; key < 200; key++) {
-    const [head, body] = text(put(key)).split("\r\n\r\n");
-    equal(head.split(" ")[1], `/v1/kv/${keyText(key)}`);
-    equal(head.endsWith(`Content-Length: ${body.length}`), true);
-    lats.add(JSON.parse(body).lat);
-  }
-  equal(lats.size > 100, true);
-});
-
 Deno.test("answerReader() finds the end of an answer of PostgreSQL, wherever it is cut", () => {
-  const reader = answerReader("postgres", { kind: "get" });
+  const reader = answerReader("postgres");
   const ready = "Z\0\0\0\x05I";
   for (const [type, isSuccess] of [["E", false], ["D", true]] as const) {
     // The body of 260 bytes looks like an end.

@@ -20,28 +20,18 @@ function verdict(metric: string, values: Record<string, number[]>): string | und
 }
 
 Deno.test("judge() holds a rate against its goal and against three quarters of it", () => {
-  const metric = "puts, 64 connections: rate";
-  equal(verdict(metric, { ankylo: [35, 36, 1], etcd: [10, 10, 10] }), "reached");
-  equal(verdict(metric, { ankylo: [27], etcd: [10] }), "required");
-  equal(verdict(metric, { ankylo: [26], etcd: [10] }), "missed");
+  const metric = "8 shards, scans of 100, 16 connections: rate";
+  equal(verdict(metric, { ankylo: [80, 81, 1], "one shard": [100, 100, 100] }), "reached");
+  equal(verdict(metric, { ankylo: [61], "one shard": [100] }), "required");
+  equal(verdict(metric, { ankylo: [59], "one shard": [100] }), "missed");
   equal(verdict(metric, { ankylo: [26] }), "not measured");
 });
 
-Deno.test("judge() holds a tail against its goal and against half as much again", () => {
-  const metric = "puts, 64 connections: p99";
+Deno.test("judge() holds a duration against its goal and against half as much again", () => {
+  const metric = "failover after kill -9 of the leader";
   equal(verdict(metric, { ankylo: [3], etcd: [10] }), "reached");
   equal(verdict(metric, { ankylo: [5], etcd: [10] }), "required");
   equal(verdict(metric, { ankylo: [6], etcd: [10] }), "missed");
-});
-
-Deno.test("judge() holds a load beside VACUUM against the same one without, run by run", () => {
-  const rate = "puts beside VACUUM: rate";
-  equal(verdict(rate, { ankylo: [90, 40, 170], undisturbed: [100, 200, 200] }), "reached");
-  equal(verdict(rate, { ankylo: [80], undisturbed: [100] }), "required");
-  equal(verdict(rate, { ankylo: [60], undisturbed: [100] }), "missed");
-  const tail = "gets beside VACUUM: p99";
-  equal(verdict(tail, { ankylo: [20], undisturbed: [10] }), "reached");
-  equal(verdict(tail, { ankylo: [31], undisturbed: [10] }), "missed");
 });
 
 Deno.test("judge() holds read-modify-writes of one key against etcd, by the median ratio", () => {
@@ -53,7 +43,7 @@ Deno.test("judge() holds read-modify-writes of one key against etcd, by the medi
 });
 
 Deno.test("judge() takes a figure without a peer as it is", () => {
-  equal(verdict("log replay", { ankylo: [3.9] }), "reached");
+  equal(verdict("40 ms apart, put, 24 clients: latency", { ankylo: [1.8] }), "reached");
 });
 
 Deno.test("markdownReport() compares with the version before, where it was measured", () => {
@@ -71,17 +61,22 @@ Deno.test("markdownReport() compares with the version before, where it was measu
 
 Deno.test("markdownReport() has a row a goal and a row a metric", () => {
   const samples = new Samples();
-  samples.add({ metric: "full scan", system: "ankylo", value: 3, unit: "1/s" });
-  samples.add({ metric: "full scan", system: "LevelDB", value: 1, unit: "1/s" });
+  samples.add({ metric: "conditional decrements: rate", system: "ankylo", value: 3, unit: "1/s" });
+  samples.add({
+    metric: "conditional decrements: rate",
+    system: "PostgreSQL",
+    value: 1,
+    unit: "1/s",
+  });
   const text = markdownReport(samples, info);
   match(
     text,
-    /\| full scan in process \| LevelDB \| ≥ 2.5x \| ≥ 1.875x \| 3.00x \| reached \| - \|/,
+    /\| conditional decrements\/s \| PostgreSQL \| ≥ 1x \| ≥ 0.75x \| 3.00x \| reached \| - \|/,
   );
   match(
     text,
-    /\| full scan in process \| RocksDB \| ≥ 0.6x \| ≥ 0.45x \| - \| not measured \| - \|/,
+    /\| conditional decrements\/s \| plain puts \| ≥ 0.5x \| ≥ 0.5x \| - \| not measured \| - \|/,
   );
-  equal(text.includes("restart to first read"), false);
-  match(text, /\| full scan \| 1\/s \| 3.00 \| 1.00 \|/);
+  equal(text.includes("failover"), false);
+  match(text, /\| conditional decrements: rate \| 1\/s \| 3.00 \| 1.00 \|/);
 });

@@ -4,44 +4,17 @@
  * @module
  */
 
-/** The system of a figure of ours without what it is compared with, such as VACUUM. */
-export const undisturbed = "undisturbed";
-
 /** Name of etcd over gRPC in the tables. The plain name speaks JSON. */
 export const etcdGrpc = "etcd gRPC";
 
 /** A cluster of ours with one shard, beside one with several. */
 export const oneShard = "one shard";
 
-/** A cluster of ours whose nodes all hold all shards, beside one whose shards are placed. */
-export const allOnAll = "all on all";
-
-/** A node of ours with a tenth of the keys. */
-export const tenthOfKeys = "a tenth of the keys";
-
 /** A queue of ours with ten thousand items, beside one with a million. */
 export const smallBacklog = "small backlog";
 
-/** A node of ours without indexes, beside one with some. */
-export const noIndex = "no index";
-
 /** Ours, replacing the whole document. */
 export const plainPuts = "plain puts";
-
-/** A node of ours without keys, beside one that encrypts. */
-export const unencrypted = "unencrypted";
-
-/** A node of ours with the default audit, beside one with `--audit writes`. */
-export const unaudited = "unaudited";
-
-/** Keys outside the prefixes of a link, beside those inside. */
-export const unlinked = "unlinked";
-
-/** A node of ours without fronts, beside one with some. */
-export const noFronts = "no fronts";
-
-/** Name of CouchDB in the tables. */
-export const couchDb = "CouchDB";
 
 /** One figure of one repetition. */
 export interface Sample {
@@ -103,16 +76,10 @@ export interface RunSettings {
   readonly loadedKeyCount: number;
   /** Size of the data set, for the parts that follow `--size`. */
   readonly dataSizeBytes: number;
-  /** Keys of the fills in process, and of the log that is replayed. */
-  readonly treeKeyCount: number;
-  /** Keys for memory and restart. */
+  /** Jobs in the large backlog of a queue. */
   readonly manyKeyCount: number;
-  /** Keys that are overwritten before VACUUM runs. */
-  readonly vacuumKeyCount: number;
-  /** Keys and values whose space is measured, in bytes. */
-  readonly spaceSizeBytes: number;
-  /** Keys that expire in one second. */
-  readonly expiringKeyCount: number;
+  /** Size of the largest file that is imported. */
+  readonly importSizeBytes: number;
   /** Number of times that the leader of a cluster is killed. */
   readonly failoverCount: number;
   /** Keys that a follower misses while it is away. */

@@ -8,7 +8,7 @@
  * @module
  */
 import { chosenCases } from "./cases.ts";
-import { loadedOf, measure, type Scenario } from "./cluster_part.ts";
+import { loadedOf, measure, type Scenario } from "./cluster_load.ts";
 import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import { fill } from "./load_process.ts";
 import { isInstalled } from "./peers.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { grpcFrame, putRequest } from "./grpc_load.ts";
+import { grpcFrame, putRequest } from "./grpc_messages.ts";
 import {
   type Frame,
   frameFlags,
@@ -39,7 +39,7 @@ export async function connectAnkylo({ port, valueSizeBytes }: ClientOptions): Pr
     socket: await connect(port),
     put: requestMaker("ankylo", { kind: "put", valueSizeBytes }),
     get: requestMaker("ankylo", { kind: "get" }),
-    reader: answerReader("ankylo", { kind: "get" }),
+    reader: answerReader("ankylo"),
     buffer: new Uint8Array(8_192),
   });
   const idle = await Array.fromAsync({ length: initialConnectionCount }, open);

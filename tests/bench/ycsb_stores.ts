@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { latin1Bytes } from "../../storage/env/mod.ts";
-import { grpcFrame, varint } from "./grpc_load.ts";
+import { grpcFrame, varint } from "./grpc_messages.ts";
 import { type Entry, recordSizeBytes, type YcsbStore } from "./ycsb_workloads.ts";
 
 /** Returns a client of the Ankylo node on a loopback port. It retries after a 429. */
