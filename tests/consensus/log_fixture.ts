@@ -5,19 +5,18 @@
  * @module
  */
 import type {
-  Clock,
   Disk,
   DiskEntry,
   DiskFile,
   DiskLock,
   OpenMode,
   Random,
-  Timer,
 } from "../../storage/env/mod.ts";
 import { latin1Decode, silentLogger } from "../../storage/env/mod.ts";
 import type { NodeLogOptions } from "../../consensus/log/options.ts";
 import { NodeLog } from "../../consensus/log/node_log.ts";
 import type { PlacedEntry } from "../../consensus/log/record.ts";
+import { ManualClock } from "../support/manual_clock.ts";
 import { MemoryDisk } from "../support/storage/memory_disk.ts";
 
 /** Small segments, so that a few entries rotate. */
@@ -27,51 +26,9 @@ export const smallLog: Partial<NodeLogOptions> = {
   markDelayMs: 50,
 };
 
-/** A clock that only `advance` moves. */
-export class ManualClock implements Clock {
-  #nowMs = 0;
-  /** Distance of the wall clock from the monotonic one. */
-  wallAheadMs = 0;
-  readonly #timers = new Set<{ atMs: number; fire: () => void }>();
-
-  wallMicros(): number {
-    return (this.#nowMs + this.wallAheadMs) * 1_000;
-  }
-
-  monotonicMs(): number {
-    return this.#nowMs;
-  }
-
-  sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => this.setTimer(delayMs, resolve));
-  }
-
-  setTimer(delayMs: number, fire: () => void): Timer {
-    const timer = { atMs: this.#nowMs + delayMs, fire };
-    this.#timers.add(timer);
-    return { cancel: () => this.#timers.delete(timer) };
-  }
-
-  defer(run: () => void): void {
-    setImmediate(run);
-  }
-
-  yield(): Promise<void> {
-    return new Promise((resolve) => setImmediate(resolve));
-  }
-
-  /** Number of timers. */
-  get timerCount(): number {
-    return this.#timers.size;
-  }
-
-  /** Lets time pass and fires the timers that are due. */
-  advance(deltaMs: number): void {
-    this.#nowMs += deltaMs;
-    for (const timer of [...this.#timers]) {
-      if (timer.atMs <= this.#nowMs && this.#timers.delete(timer)) timer.fire();
-    }
-  }
+/** Returns a manual clock that starts at zero, and batches deferred work as a real node does. */
+export function clockAtZero(): ManualClock {
+  return new ManualClock({ startMs: 0, wallAheadMs: 0, usesEventLoop: true });
 }
 
 /** A disk in memory with hooks that may throw or wait. It remembers the synced bytes. */
@@ -222,7 +179,7 @@ export async function openLog(
   disk: Disk,
   options: Partial<NodeLogOptions> = smallLog,
 ): Promise<OpenedLog> {
-  const clock = new ManualClock();
+  const clock = clockAtZero();
   const fatal: unknown[] = [];
   const log = await NodeLog.open({
     disk,

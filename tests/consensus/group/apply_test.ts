@@ -79,11 +79,11 @@ for (const code of ["disk_full", "io", "corruption"] as const) {
     await settle();
     equal(apply.failure?.code, code);
     apply.run();
-    clock.advance(100);
+    clock.jump(100);
     await settle();
     deepEqual([told, crashes], [[], []]);
     machine.onAdmission = () => undefined;
-    clock.advance(100);
+    clock.jump(100);
     deepEqual([told.length, apply.failure], [2, undefined]);
     equal(clock.timerCount, 0);
   });
@@ -112,7 +112,7 @@ Deno.test("GroupApply ignores a stalled admission that fails after it has stoppe
 
 Deno.test("GroupApply lets others run after a while", async () => {
   const { node, apply, told, machine, clock } = open();
-  machine.onApply = () => clock.advance(4);
+  machine.onApply = () => clock.jump(4);
   node.commitIndex = 9;
   apply.run();
   equal(told.length < 9, true);
@@ -148,10 +148,10 @@ Deno.test("GroupApply stops before an entry that meets damage, and applies it on
   };
   node.commitIndex = 4;
   apply.run();
-  clock.advance(100);
+  clock.jump(100);
   deepEqual([told, apply.failure?.code, crashes], [["1=1:1"], "corruption", []]);
   machine.onApply = () => {};
-  clock.advance(100);
+  clock.jump(100);
   deepEqual([told.length, apply.failure], [4, undefined]);
 });
 

@@ -12,7 +12,8 @@ import type { RaftNode } from "../../../consensus/raft/raft_node.ts";
 import type { FollowerStatus } from "../../../consensus/raft/ready.ts";
 import type { Membership } from "../../../consensus/raft/types.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { ManualClock } from "../log_fixture.ts";
+import type { ManualClock } from "../../support/manual_clock.ts";
+import { clockAtZero } from "../log_fixture.ts";
 import { TextMachine } from "../text_machine.ts";
 
 /** Returns a node for parts of a host that need no log. */
@@ -28,7 +29,7 @@ export function hostOf(
       throw error;
     },
     ...given,
-    clock: new ManualClock(),
+    clock: clockAtZero(),
   };
 }
 
@@ -52,7 +53,7 @@ export interface MadeUp {
 /** Returns a group with parts that are made up. */
 export function groupOf({ node, log, options }: MadeUp): GroupStandIn {
   const crashes: unknown[] = [];
-  const clock = new ManualClock();
+  const clock = clockAtZero();
   return {
     groupId: 2,
     nodeId: 1,

@@ -41,10 +41,10 @@ Deno.test("a follower of a quiet group pings its leader's node, and wakes where 
   liveness.fellAsleep();
   for (let round = 0; round < 10; round++) {
     heard.set(2, clock.monotonicMs());
-    clock.advance(100);
+    clock.jump(100);
   }
   deepEqual([new Set(pings), told], [new Set([2]), []]);
-  for (let round = 0; round < 6; round++) clock.advance(100);
+  for (let round = 0; round < 6; round++) clock.jump(100);
   deepEqual(told, ["wake"]);
   equal(clock.timerCount, 0);
   liveness.close();
@@ -55,7 +55,7 @@ Deno.test("the leader of a quiet group watches over all others", () => {
   liveness.fellAsleep();
   for (let round = 0; round < 8; round++) {
     heard.set(2, clock.monotonicMs());
-    clock.advance(100);
+    clock.jump(100);
   }
   deepEqual([new Set(pings), told], [new Set([2, 3]), ["wake"]]);
   peers().down(3);

@@ -88,7 +88,7 @@ Deno.test("what one entry may hold is bounded by what the log takes at once", as
 Deno.test("a replay lets others run", async () => {
   const opened = await logOf(6);
   const machine = new TextMachine();
-  machine.onApply = () => opened.clock.advance(3);
+  machine.onApply = () => opened.clock.jump(3);
   let yieldCount = 0;
   const { clock } = opened;
   const yieldOf = clock.yield.bind(clock);
@@ -121,7 +121,7 @@ Deno.test("a lone voter opens though its log needs damaged data, and leads once 
   const group = await openAlone(opened, machine);
   deepEqual([machine.texts.length, group.isLeader], [1, false]);
   machine.onApply = () => {};
-  opened.clock.advance(200);
+  opened.clock.jump(200);
   await settle();
   deepEqual([machine.texts.length, group.isLeader], [3, true]);
   await group.close();

@@ -145,7 +145,7 @@ Deno.test("after a refusal a hard state alone waits a while, and goes with entri
   await log.finish(new ConsensusError("disk_full", "full"));
   persistence.push(ready([], 1, { term: 2, commit: 0 }));
   equal(log.appends.length, 1);
-  clock.advance(100);
+  clock.jump(100);
   equal(log.appends.length, 2);
   await log.finish(new ConsensusError("disk_full", "full"));
   persistence.push(ready([], 1, { term: 2, commit: 0 }));

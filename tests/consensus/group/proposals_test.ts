@@ -75,7 +75,7 @@ Deno.test("another entry follows one that is not committed only after a while", 
   const opened = open(2);
   const proposed = await proposeEach(opened, ["a", "b", "c"]);
   equal(opened.offered.length, 1);
-  opened.clock.advance(2);
+  opened.clock.jump(2);
   equal(opened.offered.length, 2);
   opened.node.commitIndex = 2;
   const next = opened.propose("d");

@@ -4,7 +4,7 @@ import { StorageError } from "../../../storage/log/mod.ts";
 import type { RaftGroup, RaftGroupOptions } from "../../../consensus/mod.ts";
 import { GroupHost } from "../../../consensus/mod.ts";
 import { votersOf } from "./group_fixture.ts";
-import type { ManualClock } from "../log_fixture.ts";
+import type { ManualClock } from "../../support/manual_clock.ts";
 import { FaultDisk, openLog, settle } from "../log_fixture.ts";
 import { TextMachine } from "../text_machine.ts";
 
@@ -170,7 +170,7 @@ Deno.test("a deadline: taken back while it gathers, unknown once it is handed to
     rejects(handed, { code: "outcome_unknown" }),
     rejects(gathering, { code: "deadline_exceeded" }),
   ];
-  clock.advance(60);
+  clock.jump(60);
   await Promise.all(answers);
   openGate();
   deepEqual(await Promise.all([patient, alsoPatient]), ["2:patient", "3:also patient"]);
@@ -183,7 +183,7 @@ Deno.test("a deadline: taken back while it gathers, unknown once it is handed to
 Deno.test("a batch whose proposals are all too late makes no entry", async () => {
   const { clock, machine, propose, close } = await open();
   const late = rejects(propose("late", 5), { code: "deadline_exceeded" });
-  clock.advance(10);
+  clock.jump(10);
   await late;
   equal(await propose("next"), "1:next");
   equal(machine.appliedIndex, 2);
@@ -389,7 +389,7 @@ Deno.test("a lone voter always holds its lease, and tells its role", async () =>
   deepEqual([isLeader, leaderId, role, isQuiet], [true, 1, "leader", false]);
   equal(group.holdsLease(), true);
   await propose("a");
-  clock.advance(3_600_000);
+  clock.jump(3_600_000);
   equal(group.holdsLease(), true);
   await group.confirmRead({ deadlineMs: clock.monotonicMs() + 10 });
   await group.whenApplied(group.appliedIndex, { deadlineMs: 0 });

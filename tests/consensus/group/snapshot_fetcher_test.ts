@@ -8,7 +8,8 @@ import { SnapshotFetcher, type SnapshotWish } from "../../../consensus/group/sna
 import { type ServingGroup, SnapshotServer } from "../../../consensus/group/snapshot_server.ts";
 import type { SnapshotSink } from "../../../consensus/group/state_machine.ts";
 import { hostOf, votersOf } from "./group_fixture.ts";
-import { type ManualClock, settle } from "../log_fixture.ts";
+import type { ManualClock } from "../../support/manual_clock.ts";
+import { settle } from "../log_fixture.ts";
 import { CallLink } from "./snapshot_fixture.ts";
 
 class Sink implements SnapshotSink {
@@ -86,7 +87,7 @@ async function pass<T>(clock: ManualClock, promise: Promise<T>): Promise<T> {
   promise.then(mark, mark);
   for (let round = 0; round < 1_000 && !isOver; round++) {
     await settle();
-    clock.advance(10);
+    clock.jump(10);
   }
   return promise;
 }
@@ -108,7 +109,7 @@ Deno.test("the source of a raft snapshot stays open during a long installation",
   const { clock, fetcher, wish, abort, link, state, server } = open();
   const passFiveMinutes = async () => {
     for (let step = 0; step < 30; step++) {
-      clock.advance(10_000);
+      clock.jump(10_000);
       await settle();
     }
   };

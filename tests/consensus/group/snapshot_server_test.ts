@@ -83,7 +83,7 @@ Deno.test("SnapshotServer releases a source that is not read", async () => {
   const idle = await begin(2);
   const busy = await begin(3);
   for (let round = 0; round < 4; round++) {
-    clock.advance(400);
+    clock.jump(400);
     await read(busy, 0);
   }
   deepEqual(released, [2]);
@@ -102,12 +102,12 @@ Deno.test("SnapshotServer gives no more bytes a second than it may", async () =>
   );
   await settle();
   for (let round = 0; round < 5; round++) {
-    clock.advance(100);
+    clock.jump(100);
     await settle();
   }
   equal(readCount, 6);
   for (let round = 0; round < 5; round++) {
-    clock.advance(100);
+    clock.jump(100);
     await settle();
   }
   await Promise.all(reads);

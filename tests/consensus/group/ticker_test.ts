@@ -1,7 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { GroupTicker } from "../../../consensus/group/ticker.ts";
 import { TestCluster } from "../cluster_fixture.ts";
-import { ManualClock } from "../log_fixture.ts";
+import type { ManualClock } from "../../support/manual_clock.ts";
+import { clockAtZero } from "../log_fixture.ts";
 
 function tickedEvery(periodMs: number, clock: ManualClock) {
   const ticks: number[] = [];
@@ -17,14 +18,14 @@ function tickedEvery(periodMs: number, clock: ManualClock) {
 }
 
 Deno.test("GroupTicker ticks everything that is due with one timer", () => {
-  const clock = new ManualClock();
+  const clock = clockAtZero();
   const ticker = new GroupTicker(clock);
   const slow = tickedEvery(50, clock);
   const fast = tickedEvery(20, clock);
   ticker.changed(slow);
   ticker.changed(fast);
   equal(clock.timerCount, 1);
-  for (let round = 0; round < 10; round++) clock.advance(10);
+  for (let round = 0; round < 10; round++) clock.jump(10);
   deepEqual([slow.ticks, fast.ticks], [[50, 100], [20, 40, 60, 80, 100]]);
   equal(clock.timerCount, 1);
   ticker.remove(slow);
@@ -33,27 +34,27 @@ Deno.test("GroupTicker ticks everything that is due with one timer", () => {
 });
 
 Deno.test("GroupTicker leaves what sleeps alone, and takes it up again", () => {
-  const clock = new ManualClock();
+  const clock = clockAtZero();
   const ticker = new GroupTicker(clock);
   const group = tickedEvery(10, clock);
   ticker.changed(group);
   group.periodMs = Infinity;
-  clock.advance(10);
+  clock.jump(10);
   deepEqual([group.ticks, ticker.awakeCount, clock.timerCount], [[10], 0, 0]);
-  clock.advance(1_000);
+  clock.jump(1_000);
   group.nextTickMs = clock.monotonicMs() + 5;
   ticker.changed(group);
   equal(ticker.awakeCount, 1);
-  clock.advance(5);
+  clock.jump(5);
   deepEqual(group.ticks, [10, 1_015]);
 });
 
 Deno.test("GroupTicker keeps ticks a few milliseconds apart", () => {
-  const clock = new ManualClock();
+  const clock = clockAtZero();
   const ticker = new GroupTicker(clock);
   const busy = tickedEvery(0, clock);
   ticker.changed(busy);
-  for (let round = 0; round < 20; round++) clock.advance(1);
+  for (let round = 0; round < 20; round++) clock.jump(1);
   equal(busy.ticks.length, 4);
   ticker.remove(busy);
 });
@@ -87,12 +88,12 @@ Deno.test("a leader sends heartbeats while requests keep its timers from firing"
   }));
 
 Deno.test("GroupTicker lets timeouts expire on a loop that stalls at every other tick", () => {
-  const clock = new ManualClock();
+  const clock = clockAtZero();
   const ticker = new GroupTicker(clock);
   let discountedMs = 0;
   const busy = { ...tickedEvery(10, clock), stalled: (stallMs: number) => discountedMs += stallMs };
   ticker.changed(busy);
-  for (let round = 0; round < 100; round++) clock.advance(round % 2 === 0 ? 10 : 40);
+  for (let round = 0; round < 100; round++) clock.jump(round % 2 === 0 ? 10 : 40);
   // The loop ran for 1,000 ms and was stalled for 1,500 ms.
   ok(discountedMs >= 1_500 && discountedMs <= 2_000, `${discountedMs} of 2,500 ms are discounted`);
   ticker.remove(busy);

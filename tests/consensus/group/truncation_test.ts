@@ -31,7 +31,7 @@ Deno.test("a leader keeps entries for a follower that was heard lately", () => {
   state.list = [follower(2, 80, 0), follower(3, 30, 0)];
   truncation.review();
   deepEqual(truncated, [30]);
-  clock.advance(1_001);
+  clock.jump(1_001);
   state.list = [follower(2, 90, clock.monotonicMs()), follower(3, 30, 0)];
   truncation.review();
   deepEqual(truncated, [30, 90]);
@@ -41,12 +41,12 @@ Deno.test("a log past its bound keeps entries for a follower only while that gai
   const { clock, machine, state, truncation, truncated } = open();
   state.list = [follower(2, 80, 0), follower(3, 30, 0)];
   truncation.relieve();
-  clock.advance(1_000);
+  clock.jump(1_000);
   machine.durableIndex = 120;
   state.list = [follower(2, 110, 0), follower(3, 31, 0)];
   truncation.relieve();
   deepEqual(truncated, [30, 31], "flow control gets time to help it");
-  clock.advance(3_000);
+  clock.jump(3_000);
   truncation.relieve();
   deepEqual(truncated, [30, 31, 110]);
 });
@@ -59,7 +59,7 @@ Deno.test("a follower that catches up keeps its entries through a lost append, b
   truncation.relieve();
   deepEqual(truncated, [30, 40]);
   for (const waitMs of [4_000, 1_000]) {
-    clock.advance(waitMs);
+    clock.jump(waitMs);
     truncation.relieve();
   }
   deepEqual(truncated, [30, 40, 100]);

@@ -109,7 +109,7 @@ export class LogLife {
       if (!await this.#tryStep(log)) break;
       this.#checkLive(log, why);
       if (this.#random.below(3) === 0) await settle();
-      if (this.#random.below(6) === 0) clock.advance(60);
+      if (this.#random.below(6) === 0) clock.jump(60);
     }
     if (left === undefined) {
       left = disk.afterPowerCut("log", this.#random);

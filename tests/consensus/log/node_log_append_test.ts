@@ -115,7 +115,7 @@ Deno.test("a full disk at rotation refuses, reads go on, and room mends it", asy
   // Four entries of 200 bytes fill a segment.
   for (; index <= 4; index++) await log.append([entryOf(index, text)]);
   await rejects(log.append([entryOf(index, text)]), { code: "disk_full" });
-  clock.advance(5_000);
+  clock.jump(5_000);
   await rejects(log.append([entryOf(index, text)]), { code: "disk_full" });
   equal(textsOf(log).length, 4);
   let attemptCount = 0;
@@ -124,7 +124,7 @@ Deno.test("a full disk at rotation refuses, reads go on, and room mends it", asy
   };
   await rejects(log.append([entryOf(index, text)]), { code: "disk_full" });
   equal(attemptCount, 0, "An attempt right behind one that failed takes the room that is left");
-  clock.advance(200);
+  clock.jump(200);
   await log.append([entryOf(index, text)]);
   equal(textsOf(log).length, 5);
   deepEqual(fatal, []);
@@ -166,8 +166,8 @@ Deno.test("an idle log writes one mark with its last sync", async () => {
   await settle();
   const path = "log/0000000000000001.log";
   const before = readAll(disk, path);
-  clock.advance(60);
-  clock.advance(60);
+  clock.jump(60);
+  clock.jump(60);
   const after = readAll(disk, path);
   const end = after.findLastIndex((byte) => byte !== 0);
   equal(end > before.findLastIndex((byte) => byte !== 0), true);
@@ -191,16 +191,16 @@ Deno.test("a busy log writes no extra marks", async () => {
   const { log, clock } = await openLog(disk);
   await log.append([entryOf(1, "x")]);
   await settle();
-  clock.advance(30);
+  clock.jump(30);
   await log.append([entryOf(2, "x")]);
   await settle();
   let writeCount = 0;
   disk.onWrite = () => {
     writeCount++;
   };
-  clock.advance(30);
+  clock.jump(30);
   deepEqual([writeCount, clock.timerCount], [0, 1]);
-  clock.advance(60);
+  clock.jump(60);
   deepEqual([writeCount, clock.timerCount], [1, 0]);
   await log.close();
 });

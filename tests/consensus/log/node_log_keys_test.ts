@@ -167,7 +167,7 @@ for (const before of ["none", "old"]) {
     let durableIndex = 0;
     log.onPinned(2, () => Promise.resolve(log.truncate(2, durableIndex += 7)));
     const pass = async () => {
-      clock.advance(4_000);
+      clock.jump(4_000);
       await settle();
       return keyIdsOf(opened);
     };
@@ -198,7 +198,7 @@ Deno.test("a log that goes back to its old key leaves a spare segment of the oth
   writeAll(disk, second, readAll(disk, second).fill(0, start));
   const opened = await openLog(copyUnder(disk, ringOf("old", "new")));
   opened.log.truncate(2, 1);
-  opened.clock.advance(4_000);
+  opened.clock.jump(4_000);
   await settle();
   deepEqual(keyIdsOf(opened), ["old"]);
   await opened.log.close();

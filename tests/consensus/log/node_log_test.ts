@@ -3,10 +3,10 @@ import { DiskError, SeededRandom } from "../../../storage/env/mod.ts";
 import { NodeLog } from "../../../consensus/log/node_log.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import {
+  clockAtZero,
   copyOf,
   entryOf,
   FaultDisk,
-  ManualClock,
   openLog,
   readAll,
   settle,
@@ -149,7 +149,7 @@ Deno.test("open() makes the folder, durable in its parent", async () => {
   const log = await NodeLog.open({
     disk,
     directory: "data/log",
-    clock: new ManualClock(),
+    clock: clockAtZero(),
     logger: { log() {} },
     options: { segmentSizeBytes: 1_024 },
     onFatal() {},
@@ -222,7 +222,7 @@ Deno.test("isShort says that half a segment is all that is left, until the disk 
   await log.append([entryOf(4, "what gives room")]);
   disk.onWrite = () => {};
   // Nobody appends meanwhile.
-  clock.advance(1_000);
+  clock.jump(1_000);
   await settle();
   equal(log.storedLog(2).isShort, false);
   await log.close();

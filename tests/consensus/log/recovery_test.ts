@@ -7,10 +7,10 @@ import type { NodeLog } from "../../../consensus/log/node_log.ts";
 import { recoverLog } from "../../../consensus/log/recovery.ts";
 import { numbersTo, withShare } from "../../support/share.ts";
 import {
+  clockAtZero,
   copyOf,
   entryOf,
   FaultDisk,
-  ManualClock,
   openLog,
   readAll,
   settle,
@@ -210,7 +210,7 @@ Deno.test("recoverLog() refuses an unknown format and a gap between entries", as
   const { log } = await openLog(disk);
   await rejects(log.append([entryOf(4, "gap")]));
   await log.close();
-  const config = { disk, clock: new ManualClock(), directory: "log", segmentSizeBytes: 1_024 };
+  const config = { disk, clock: clockAtZero(), directory: "log", segmentSizeBytes: 1_024 };
   await rejects(recoverLog(config), /entry 4 of group 2 follows entry 2/);
   equal(disk.memory.openFileCount, 0);
 });
@@ -241,7 +241,7 @@ Deno.test("after any failed write or sync, acknowledged entries stay and refused
         equal(["disk_full", "outcome_unknown", "stopped"].includes(code), true, code);
         if (code === "outcome_unknown") unknown.push(`${index}:${text}`);
       }
-      if (attempt % 5 === 0) opened.clock.advance(60);
+      if (attempt % 5 === 0) opened.clock.jump(60);
     }
     const left = disk.afterPowerCut("log", random);
     await opened.log.close();
@@ -276,7 +276,7 @@ Deno.test(
           const durable = log.append([entryOf(index, text)]).then(() => acknowledged = index);
           if (step < cutAt - 1) await durable;
           else durable.catch(() => {});
-          if (random.below(4) === 0) clock.advance(60);
+          if (random.below(4) === 0) clock.jump(60);
         }
         const left = disk.afterPowerCut("log", random);
         const kept = acknowledged;
@@ -300,14 +300,14 @@ Deno.test("recoverLog() refuses a log that has lost its oldest segment, and none
   equal(sound.log.storedLog(2).lastIndex, 20);
   await sound.log.close();
   disk.remove(`log/${names[0]}`);
-  const config = { disk, clock: new ManualClock(), directory: "log", segmentSizeBytes: 1_024 };
+  const config = { disk, clock: clockAtZero(), directory: "log", segmentSizeBytes: 1_024 };
   await rejects(recoverLog(config), { ...corruption, message: / is missing before / });
   equal(disk.memory.openFileCount, 0);
 });
 
 Deno.test("recoverLog() refuses a log that has lost its newest segment, or all of them", async () => {
   const { disk } = await written(20);
-  const config = { disk, clock: new ManualClock(), directory: "log", segmentSizeBytes: 1_024 };
+  const config = { disk, clock: clockAtZero(), directory: "log", segmentSizeBytes: 1_024 };
   const kept: number[] = [];
   const newest = (number: number) => ({
     number,

@@ -113,7 +113,7 @@ Deno.test("a log that stays too large asks again without further appends", async
   await fill(log, 1, 30);
   flushedIndex = 30;
   equal(log.statistics().sizeBytes > 2_048, true);
-  await clock.advance(1_000);
+  await clock.jump(1_000);
   await settle();
   equal(log.statistics().sizeBytes <= 2_048, true);
   await log.close();

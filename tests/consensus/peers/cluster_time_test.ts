@@ -2,14 +2,14 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { ClockExchange } from "../../../consensus/peers/channel.ts";
 import { ClusterTime, type ClusterTimeConfig } from "../../../consensus/peers/cluster_time.ts";
 import { takeoverDelayMs } from "../../../storage/mod.ts";
-import { ManualClock } from "../log_fixture.ts";
+import { clockAtZero } from "../log_fixture.ts";
 
 const hourMs = 3_600_000;
 const dayMs = 24 * hourMs;
 
 /** A node with a clock of its own, and others that answer its pings at once. */
 class Setting {
-  readonly clock = new ManualClock();
+  readonly clock = clockAtZero();
   readonly time: ClusterTime;
   /** Distances of the clocks of the others, and of their times if they have any. */
   readonly others = new Map<number, { wallMs: number; timeMs?: number }>();
@@ -46,7 +46,7 @@ class Setting {
 
   pass(ms: number): void {
     for (let passedMs = 0; passedMs < ms; passedMs += 1_000) {
-      this.clock.advance(Math.min(1_000, ms - passedMs));
+      this.clock.jump(Math.min(1_000, ms - passedMs));
     }
   }
 

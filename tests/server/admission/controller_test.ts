@@ -11,7 +11,7 @@ import { grant } from "../access/made_tokens.ts";
 import { servingCount } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { heldUp, settled } from "../../support/server/held_calls.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 const brief = { "ankylo-timeout": "200ms" };
 const set = { op: "set", key: "k", value: 1 };

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { garbageBound } from "../../../server/admission/garbage_bound.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 Deno.test("garbageBound() collects when a large heap has grown by half", () => {
   const clock = new ManualClock();

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { arrivalBudgetMs, budgetMs, LoopBudget } from "../../../server/admission/loop_budget.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 function loop() {
   const clock = new ManualClock();

@@ -12,7 +12,7 @@ import { pieceName, putPast, SealedStore, versionName } from "../../../storage/m
 import { folder, HandArchive, write } from "../backup/hand_archive.ts";
 import { ringOf } from "../../support/storage/key_fixture.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { december, manifestOf, past, smallArchive } from "./archive_fixture.ts";
 
 async function run(

@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import { ProtectionLog } from "../../../server/archive/protection_log.ts";
 import type { ArchiveStatus } from "../../../server/node/mod.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { archiveState, archiveStatus } from "./archived_node.ts";
 
 Deno.test("ProtectionLog says once that nothing is protected yet, how long it takes, and then that all is", () => {

@@ -3,7 +3,7 @@ import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { DataNodes } from "../../../server/forwarding/data_nodes.ts";
 import { type PeerChannel, ShardError } from "../../../server/node/mod.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { memberView, MemoryCluster } from "../../support/server/memory_cluster.ts";
 
 function setUp(config: Partial<AppConfig> = {}) {

@@ -11,7 +11,7 @@ import { Timeouts } from "../../../server/middleware/timeouts.ts";
 import { RequestError } from "../../../server/wire/errors.ts";
 import { servingCount } from "../../support/server/application.ts";
 import { harness, problem } from "../../support/server/harness.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 const size = 600_000;
 const path = "/v1/kv/large";

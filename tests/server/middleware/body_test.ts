@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { BodyReader } from "../../../server/middleware/body.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 
 const mebibyte = 1_048_576;

@@ -11,7 +11,7 @@ import { servingCount, withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../support/server/harness.ts";
 import { heldUp, settled } from "../../support/server/held_calls.ts";
 import { message } from "../kv_connect/kv_client.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 type Who = Record<string, string>;
 

@@ -6,7 +6,7 @@ import {
   StreamPacer,
   turnCountMax,
 } from "../../../server/middleware/stream_pacer.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 function pacing() {
   const clock = new ManualClock();

@@ -3,7 +3,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { type TimeLimited, Timeouts } from "../../../server/middleware/timeouts.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 function setUp() {
   const clock = new ManualClock();

@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import { backgroundJobs, type JobName } from "../../../server/node/mod.ts";
 import { JobMonitor, type JobSample } from "../../../server/node/job_monitor.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 /** Returns a function that lets time pass with some samples, and returns the troubles. */
 function monitored() {

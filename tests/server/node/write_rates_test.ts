@@ -2,7 +2,7 @@ import { deepEqual } from "node:assert/strict";
 import { WriteRates } from "../../../server/node/write_rates.ts";
 import type { ApplyCounts } from "../../../sharding/shard/commands/apply.ts";
 import { commandNames } from "../../../sharding/shard/commands/command.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 type Counts = { -readonly [Name in keyof ApplyCounts]: number };
 

@@ -5,7 +5,7 @@ import {
   LoadSeries,
   slowestOfHundred,
 } from "../../../server/telemetry/load_series.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 Deno.test("LoadSeries has a rate for each step, keeps so many, and ends its timer", () => {
   const clock = new ManualClock();

@@ -7,7 +7,7 @@ import {
   GarbageMeter,
   ProcessSampler,
 } from "../../../server/telemetry/process_sampler.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 Deno.test("ProcessSampler reports the longest delay since the last call, and stops", () => {
   const clock = new ManualClock();

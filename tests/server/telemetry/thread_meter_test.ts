@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { ThreadMeter } from "../../../server/telemetry/thread_meter.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 Deno.test("ThreadMeter tells of the last 5 to 10 seconds, and its CPU time never falls", () => {
   const clock = new ManualClock();

@@ -11,7 +11,7 @@ import { Audited } from "../access/audit_fixture.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
 import { type Harness, harness, problem, put } from "../../support/server/harness.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { locked } from "../../support/lockfile.ts";
 
 const tokens = [{ name: "root", token: "root" }];

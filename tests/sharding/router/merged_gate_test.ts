@@ -3,7 +3,7 @@ import { MergedGate } from "../../../sharding/router/merged_gate.ts";
 import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { noHorizons } from "../../../storage/mod.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 function open(shardCount: number = 3) {
   const map = new ShardMap(shardCount, { kind: "tag" });

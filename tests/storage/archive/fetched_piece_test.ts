@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { fetchPiece, removePieces } from "../../../storage/archive/fetched_piece.ts";
 import { pieceName } from "../../../storage/archive/piece.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { TestArchive, write } from "./archive_fixture.ts";
 
 Deno.test("fetchPiece() refuses every object that is missing, cut or has a flipped byte", async () => {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { DiskError, type DiskFile, MeteredDisk } from "../../../storage/env/mod.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 import { diskSuite } from "../../suites/disk_suite.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 

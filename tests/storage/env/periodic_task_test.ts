@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { PeriodicTask, type PeriodicTaskConfig } from "../../../storage/env/periodic_task.ts";
-import { ManualClock } from "../../support/server/manual_clock.ts";
+import { ManualClock } from "../../support/manual_clock.ts";
 
 interface Fixture {
   readonly clock: ManualClock;

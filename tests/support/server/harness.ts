@@ -22,7 +22,7 @@ import type { Clock, LogFields, Logger, LogLevel } from "../../../storage/env/mo
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
 import { type Application, application } from "./application.ts";
-import { ManualClock } from "./manual_clock.ts";
+import { ManualClock } from "../manual_clock.ts";
 import { MemoryCluster } from "./memory_cluster.ts";
 import { MemoryDatabase } from "./memory_database.ts";
 

@@ -29,7 +29,7 @@ import type { WatchOptions } from "../../../sharding/shard/watch/queue.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { EntryKind, type Horizons } from "../../../storage/mod.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
-import { ManualClock } from "../server/manual_clock.ts";
+import { ManualClock } from "../manual_clock.ts";
 import { isInRange } from "../../sharding/shard/watch/in_range.ts";
 
 /**

@@ -3,7 +3,7 @@ import { connect } from "../../../../client/mod.ts";
 import type { ApiRequest } from "../../../../server/cli/support/server_calls.ts";
 import { CliError } from "../../../../server/cli/support/cli_error.ts";
 import { watchedCommits } from "../../../../server/cli/keys/watch_verb.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 import { cli, withNode, withStub } from "../harness.ts";
 
 const versionstamp = "00000000000000030000";

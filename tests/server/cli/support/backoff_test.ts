@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { backoffMs } from "../../../../server/cli/support/backoff.ts";
 import { ServerCalls } from "../../../../server/cli/support/server_calls.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 
 Deno.test("backoffMs() doubles up to a bound, with jitter, on top of Retry-After", () => {
   for (const [failureCount, boundMs] of [[1, 100], [3, 400], [5_000, 5_000]]) {

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { clusterView, LagMeter, serveFollowers } from "../../../../server/node/admin/view.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 import { FakeCluster } from "../../../sharding/cluster/admin_fixture.ts";
 import { member } from "../../../sharding/cluster/member_fixture.ts";
 import {

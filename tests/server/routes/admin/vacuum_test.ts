@@ -19,7 +19,7 @@ import {
   problem,
   put,
 } from "../../../support/server/harness.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 import { MemoryDatabase } from "../../../support/server/memory_database.ts";
 
 const path = "/v1/admin/vacuum";

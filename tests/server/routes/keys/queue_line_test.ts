@@ -9,7 +9,7 @@ import { keysIn } from "../../../sharding/router/placed_cluster.ts";
 import { clientOf, withLostShard } from "../../../support/server/cluster_client.ts";
 import { application } from "../../../support/server/application.ts";
 import { type Harness, harness, problem } from "../../../support/server/harness.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 import { itemName, newSerial, withTerms } from "../../../../server/wire/queue_item.ts";
 import { add, end, settled, take } from "../../../support/server/queue_client.ts";
 

@@ -12,7 +12,7 @@ import { Replica } from "../../../../sharding/shard/replica/replica.ts";
 import { Upkeep } from "../../../../sharding/shard/maintenance/upkeep.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { VersionClock } from "../../../../storage/mod.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 import { buildEntry } from "../../../support/sharding/entry_building.ts";
 import { ModelEngine } from "../../../support/sharding/model_engine.ts";
 

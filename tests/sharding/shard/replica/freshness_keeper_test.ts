@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { FreshnessKeeper } from "../../../../sharding/shard/replica/freshness_keeper.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 
 /** Lets time pass in small steps, so that what is answered is taken in. */
 async function pass(clock: ManualClock, ms: number): Promise<void> {

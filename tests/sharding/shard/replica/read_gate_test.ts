@@ -4,7 +4,7 @@ import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import type { ClosedMark, IndexQuestion } from "../../../../sharding/shard/replica/leader_reads.ts";
 import { ReadGate } from "../../../../sharding/shard/replica/read_gate.ts";
 import { retry } from "../../../../sharding/shard/rpc/retry.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 
 /** A gate over a group, a replica and a leader that a test sets. */
 class Fixture {

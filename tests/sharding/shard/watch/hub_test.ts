@@ -6,7 +6,7 @@ import { WatchHub } from "../../../../sharding/shard/watch/hub.ts";
 import { watchOptions, watchOptionsDefault } from "../../../../sharding/shard/watch/queue.ts";
 import { DiskError, InvariantError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
-import { ManualClock } from "../../../support/server/manual_clock.ts";
+import { ManualClock } from "../../../support/manual_clock.ts";
 import {
   type Draft,
   eventText,

@@ -3,21 +3,38 @@
  *
  * @module
  */
-import type { Clock, Timer } from "../../../storage/env/mod.ts";
+import type { Clock, Timer } from "../../storage/env/mod.ts";
 
 interface Waiting {
   readonly dueMs: number;
   readonly fire: () => void;
 }
 
+/** Options of a {@linkcode ManualClock}. */
+export interface ManualClockOptions {
+  /** The initial monotonic time. */
+  readonly startMs?: number;
+  readonly wallAheadMs?: number;
+  /** Runs deferred work in the next event-loop iteration, instead of as a microtask. */
+  readonly usesEventLoop?: boolean;
+}
+
 /** A {@linkcode Clock} moved by hand. */
 export class ManualClock implements Clock {
-  #nowMs = 1_000;
-  readonly #startMicros = 1_790_000_000_000_000;
+  /** Offset of the wall clock from the monotonic one. */
+  wallAheadMs: number;
+  #nowMs: number;
+  readonly #usesEventLoop: boolean;
   readonly #waiting = new Set<Waiting>();
 
+  constructor(options: ManualClockOptions = {}) {
+    this.#nowMs = options.startMs ?? 1_000;
+    this.wallAheadMs = options.wallAheadMs ?? 1_790_000_000_000;
+    this.#usesEventLoop = options.usesEventLoop ?? false;
+  }
+
   wallMicros(): number {
-    return this.#startMicros + Math.floor(this.#nowMs * 1_000);
+    return this.wallAheadMs * 1_000 + Math.floor(this.#nowMs * 1_000);
   }
 
   monotonicMs(): number {
@@ -35,11 +52,12 @@ export class ManualClock implements Clock {
   }
 
   defer(run: () => void): void {
-    queueMicrotask(run);
+    if (this.#usesEventLoop) setImmediate(run);
+    else queueMicrotask(run);
   }
 
   yield(): Promise<void> {
-    return Promise.resolve();
+    return this.#usesEventLoop ? new Promise((resolve) => this.defer(resolve)) : Promise.resolve();
   }
 
   /** Number of timers that are set. */
@@ -59,5 +77,13 @@ export class ManualClock implements Clock {
       due.fire();
     }
     this.#nowMs = endMs;
+  }
+
+  /** Moves the time in one step, as a stalled process sees it: the timers that are due fire late. */
+  jump(ms: number): void {
+    this.#nowMs += ms;
+    for (const timer of [...this.#waiting]) {
+      if (timer.dueMs <= this.#nowMs && this.#waiting.delete(timer)) timer.fire();
+    }
   }
 }
