@@ -69,18 +69,6 @@ export function valueText(sizeBytes: number): string {
   return text.slice(0, sizeBytes);
 }
 
-/** Returns a value like those of the real places, in one of 260 countries. All have one size. */
-export function randomPlace(): Record<string, string | number> {
-  const below = (end: number) => Math.floor(Math.random() * end);
-  // A last digit of 0 would not be written.
-  const lat = (1_000_001 + 10 * below(800_000)) / 100_000;
-  const country = String.fromCharCode(65 + below(26), 65 + below(10));
-  return { name: "Saint-Martin", lat, lng: 11.39454, country, admin1: "07", admin2: "701" };
-}
-
-/** Places that all connections draw from: to make one would take as long as to send it. */
-let placeBodies: readonly Uint8Array[] | undefined;
-
 function ankyloRequests(operation: Operation): RequestMaker {
   switch (operation.kind) {
     case "json": {
