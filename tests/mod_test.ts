@@ -4,7 +4,7 @@ import { createServer, openServer, readConfig } from "../mod.ts";
 import { silentLogger } from "../storage/env/mod.ts";
 import { freePorts } from "./support/free_ports.ts";
 import { smallNode } from "./server/cli/harness.ts";
-import { withFolder } from "./server/cli/serve_process.ts";
+import { withFolder } from "./support/temporary_folder.ts";
 import { locked } from "./support/lockfile.ts";
 
 const root = new URL("../", import.meta.url);

@@ -6,7 +6,8 @@
 import { equal, ok } from "node:assert/strict";
 import { Api } from "../datasets/api.ts";
 import { freePorts } from "../support/free_ports.ts";
-import { RunningProcess } from "../support/running_process.ts";
+import type { RunningProcess } from "../support/running_process.ts";
+import { launchServer } from "../support/server_process.ts";
 import { cpuSeconds, residentMebibytes } from "./process_meter.ts";
 
 /** A running node. */
@@ -30,8 +31,12 @@ export class MeteredProcesses {
   /** Starts a node, without waiting until it is ready. */
   launch(directory: string, flags: readonly string[]): MeteredNode {
     const [address, peerAddress] = freePorts(2).map((port) => `127.0.0.1:${port}`);
-    const serve = ["serve", "--data-dir", directory, "--listen", address, ...flags];
-    const process = new RunningProcess([...program, ...serve]);
+    const process = launchServer({
+      dataDirectory: directory,
+      listen: address,
+      arguments: flags,
+      denoFlags: ["-A"],
+    });
     const api = new Api({ url: `http://${address}`, timeout: "10m" });
     const node = { api, peerAddress, process };
     this.#nodes.push(node);

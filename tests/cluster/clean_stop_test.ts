@@ -5,7 +5,8 @@
  */
 import { deepEqual, equal, match } from "node:assert/strict";
 import { cli } from "../server/cli/harness.ts";
-import { spawnServe, withFolder } from "../server/cli/serve_process.ts";
+import { spawnServe } from "../support/server_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun } from "../support/share.ts";
 import { put, until } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
@@ -75,8 +76,7 @@ Deno.test("SIGTERM of all nodes under load archives every acknowledged write", l
         equal(await (await fetch(`${restored.url}/v1/kv/${key}`)).text(), "1", key);
       }
     } finally {
-      restored.child.kill("SIGKILL");
-      await restored.finish();
+      await restored.kill();
     }
   });
 });

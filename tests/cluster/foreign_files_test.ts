@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { createServer, readConfig } from "../../server/mod.ts";
 import { silentLogger } from "../../storage/env/mod.ts";
 import { cli, smallNode } from "../server/cli/harness.ts";
-import { withFolder } from "../server/cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { until } from "./cluster_life.ts";
 import { isLongRun } from "../support/share.ts";
 

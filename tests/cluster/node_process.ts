@@ -4,7 +4,8 @@
  *
  * @module
  */
-import { RunningProcess } from "../support/running_process.ts";
+import type { RunningProcess } from "../support/running_process.ts";
+import { launchServer } from "../support/server_process.ts";
 
 /** Name, folder and ports of a node. */
 export interface NodeSetting {
@@ -112,24 +113,24 @@ export class NodeProcess {
       this.setting;
     Deno.mkdirSync(dataDirectory, { recursive: true });
     const host = machine === undefined ? "127.0.0.1" : "0.0.0.0";
-    const { sourceDirectory = ".", etcdPort } = this.setting;
-    const args = [
-      ...["run", "--v8-flags=--max-semi-space-size=8", "-A", "--no-prompt", "--no-check"],
-      ...(hasShim ? ["--preload", `${sourceDirectory}/tests/cluster/host_shim.ts`] : []),
-      ...[
-        `${sourceDirectory}/server/main.ts`,
-        "serve",
-        "--name",
-        name,
-        "--data-dir",
-        dataDirectory,
+    const { sourceDirectory, etcdPort, environment } = this.setting;
+    const shim = `${sourceDirectory ?? "."}/tests/cluster/host_shim.ts`;
+    const process = launchServer({
+      dataDirectory,
+      sourceDirectory,
+      environment,
+      lines: this.lines,
+      listen: `${host}:${apiPort}`,
+      denoFlags: ["-A", ...hasShim ? ["--preload", shim] : []],
+      arguments: [
+        ...["--name", name, "--peer-listen", `${host}:${peerPort}`],
+        ...etcdPort
+          ? ["--etcd-listen", `${host}:${etcdPort}`, "--etcd-advertise", this.etcdUrl]
+          : [],
+        ...[...own, ...more],
       ],
-      ...["--listen", `${host}:${apiPort}`, "--peer-listen", `${host}:${peerPort}`],
-      ...etcdPort ? ["--etcd-listen", `${host}:${etcdPort}`, "--etcd-advertise", this.etcdUrl] : [],
-      ...[...own, ...more],
-    ];
-    const { lines, setting: { environment } } = this;
-    const process = machine?.start(args, lines) ?? new RunningProcess(args, { lines, environment });
+      spawn: machine && ((args) => machine.start(args, this.lines)),
+    });
     this.#process = process;
     this.#isPaused = false;
     this.#isEnding = false;

@@ -3,7 +3,7 @@ import { S3Store } from "../../storage/mod.ts";
 import { SeededRandom, SystemClock } from "../../storage/env/mod.ts";
 import { type SeaweedServer, startSeaweed, weedProgram } from "../support/seaweedfs.ts";
 import { cli, withNode } from "../server/cli/harness.ts";
-import { withFolder } from "../server/cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun, numbersTo } from "../support/share.ts";
 import { whenProtected } from "./chaos_judge.ts";
 import { get, put, untilHolds } from "./cluster_life.ts";

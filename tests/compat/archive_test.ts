@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { withNode, withStub } from "../server/cli/harness.ts";
-import { withFolder } from "../server/cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun } from "../support/share.ts";
 import type { KeptArchive } from "./write_archive.ts";
 

@@ -13,7 +13,7 @@ import { findMoment } from "../../server/cli/backup/archive_moment.ts";
 import { readKeyRing } from "../../server/config/key_file.ts";
 import { DenoDisk, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { cli, smallNode } from "../server/cli/harness.ts";
-import { withFolder } from "../server/cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun } from "../support/share.ts";
 import { ShiftedClock } from "../support/sharding/test_node.ts";
 import { checkFeatures } from "./features.ts";

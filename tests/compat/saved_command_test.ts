@@ -11,7 +11,9 @@ import { fileURLToPath } from "node:url";
 import { until, untilHolds } from "../cluster/cluster_life.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
-import { untilReady, withFolder } from "../server/cli/serve_process.ts";
+import { RunningProcess } from "../support/running_process.ts";
+import { ServerProcess } from "../support/server_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun } from "../support/share.ts";
 
 const checkout: string = resolve(fileURLToPath(import.meta.url), "../../..");
@@ -24,25 +26,23 @@ function withSavedCommand(name: string, check: (url: string) => Promise<void>): 
     const [data, archive] = [`${folder}/data`, `${folder}/archive`];
     for (const path of [data, archive]) Deno.mkdirSync(path, { mode: 0o700 });
     const searchPath = `${dirname(Deno.execPath())}:${Deno.env.get("PATH")}`;
-    const { child, url, finish } = await untilReady(
-      new Deno.Command("sh", {
-        args: ["-uc", `exec ${command}`],
-        env: { PATH: searchPath, checkout, data, archive, port, peerPort, threadPort },
-        cwd: folder,
-        stdin: "null",
-        stdout: "piped",
-        stderr: "piped",
-      }).spawn(),
+    const server = await ServerProcess.whenReady(
+      new RunningProcess(["-uc", `exec ${command}`], {
+        program: "sh",
+        environment: { PATH: searchPath, checkout, data, archive, port, peerPort, threadPort },
+        directory: folder,
+        lineCountMax: Infinity,
+      }),
     );
+    const { url } = server;
     try {
       await request(`${url}/v1/kv/greeting`, { method: "PUT", body: "hello" });
       equal(await request(`${url}/v1/kv/greeting`), "hello");
       await check(url);
     } finally {
-      child.kill("SIGTERM");
-      const { code, stderr } = await finish();
-      equal(code, 0, stderr);
-      doesNotMatch(stderr, /Requires \w+ access|front_ended/);
+      const code = await server.stop();
+      equal(code, 0, server.output);
+      doesNotMatch(server.output, /Requires \w+ access|front_ended/);
     }
   });
 }

@@ -11,7 +11,7 @@ import { equal } from "node:assert/strict";
 import { gzipSync } from "node:zlib";
 import { DenoDisk } from "../../storage/env/mod.ts";
 import { withNode } from "../server/cli/harness.ts";
-import { withFolder } from "../server/cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { filesOf } from "./write_folder.ts";
 
 /** An archive, and what a restore must give. */

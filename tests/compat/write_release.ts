@@ -15,7 +15,7 @@ import { gzipSync } from "node:zlib";
 import { DenoDisk } from "../../storage/env/mod.ts";
 import { untilHolds } from "../cluster/cluster_life.ts";
 import { withNode } from "../server/cli/harness.ts";
-import { withFolder } from "../server/cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 import { type FeatureIds, writeFeatures, type WrittenFeatures } from "./features.ts";
 import { filesOf } from "./write_folder.ts";
 

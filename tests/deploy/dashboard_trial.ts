@@ -10,7 +10,7 @@ import { placeNames } from "../../server/dashboard/core/place.js";
 import { barriers, launchChromium } from "../support/chromium.ts";
 import { put } from "../cluster/cluster_life.ts";
 import { runCommand } from "../support/command_process.ts";
-import { spawnServe } from "../server/cli/serve_process.ts";
+import { spawnServe } from "../support/server_process.ts";
 import { eventually, tell, timed, type Trial, trial } from "./trials.ts";
 
 trial("the dashboard tells of a killed leader and a lost majority, and has no barriers", [
@@ -142,8 +142,7 @@ trial("the dashboard gathers 50 nodes and 64 shards", ["chromium"], async (given
 async function startNode({ folder, stack }: Trial, flags: string[]): Promise<string> {
   const node = await spawnServe(folder, flags);
   stack.defer(async () => {
-    node.child.kill("SIGTERM");
-    await node.finish();
+    await node.stop();
   });
   return node.url;
 }

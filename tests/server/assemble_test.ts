@@ -18,7 +18,7 @@ import { createServer, readConfig } from "../../server/mod.ts";
 import { until } from "../cluster/cluster_life.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
-import { withFolder } from "./cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 
 Deno.test("assemble() opens the node over the disk it is given, and a failed sync is fatal", async () => {
   await withFolder(async (folder) => {

@@ -8,7 +8,7 @@ import { untilHolds } from "../cluster/cluster_life.ts";
 import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isLongRun } from "../support/share.ts";
-import { withFolder } from "./cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 
 Deno.test({
   name:

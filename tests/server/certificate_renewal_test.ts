@@ -11,7 +11,7 @@ import { freePorts } from "../support/free_ports.ts";
 import { untilPasses } from "../support/installed_programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { isLongRun } from "../support/share.ts";
-import { withFolder } from "./cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 
 Deno.test({
   name: "any node reports another's certificates, and all its threads use renewed ones",

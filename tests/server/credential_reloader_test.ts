@@ -9,7 +9,7 @@ import { type Clock, type Logger, silentLogger, SystemClock } from "../../storag
 import { authority, issue, mount } from "../support/certificate_authority.ts";
 import { type Certificates, hasOpenssl } from "../support/certificates.ts";
 import { settled } from "../storage/env/held_lookups.ts";
-import { withFolder } from "./cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 
 const dayMs = 86_400_000;
 

@@ -1,6 +1,10 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { until } from "../cluster/cluster_life.ts";
-import { runProgram, spawnFailing, spawnServe, withFolder } from "./cli/serve_process.ts";
+import { locked } from "../support/lockfile.ts";
+import { runProgram } from "../support/command_process.ts";
+import { RunningProcess } from "../support/running_process.ts";
+import { ServerProcess, spawnServe } from "../support/server_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 
 Deno.test("main.ts prints version and help without permissions", async () => {
   await withFolder(async (folder) => {
@@ -46,15 +50,14 @@ Deno.test("serve keeps what it acknowledged over kill -9", async () => {
       if (response.status === 200) acknowledged.push(body);
     }
     equal(acknowledged.length, 300);
-    first.child.kill("SIGKILL");
-    equal((await first.finish()).signal, "SIGKILL");
+    first.signal("SIGKILL");
+    equal(await first.ended, 128 + 9);
     const second = await spawnServe(folder);
     for (const [index, body] of acknowledged.entries()) {
       const response = await fetch(`${second.url}/v1/kv/key/${index}`);
       equal(await response.text(), body);
     }
-    second.child.kill("SIGTERM");
-    equal((await second.finish()).code, 0);
+    equal(await second.stop(), 0);
   });
 });
 
@@ -72,11 +75,10 @@ Deno.test("SIGTERM ends an open NDJSON stream and exits 0", async () => {
     const reader = stream.body?.getReader();
     await reader?.read();
     const closed = drain(reader);
-    serve.child.kill("SIGTERM");
-    const { code, stderr } = await serve.finish();
+    const code = await serve.stop();
     equal(code, 0);
-    match(stderr, /"server_stopped"/);
-    equal(stderr.includes("requests_cut_off"), false);
+    match(serve.output, /"server_stopped"/);
+    equal(serve.output.includes("requests_cut_off"), false);
     await closed;
   });
 });
@@ -95,10 +97,9 @@ Deno.test("SIGTERM is not held up by a client that does not read its stream", as
       "GET /v1/kv HTTP/1.1\r\nhost: localhost\r\naccept: application/x-ndjson\r\n\r\n";
     await connection.write(new TextEncoder().encode(request));
     await connection.read(new Uint8Array(100));
-    serve.child.kill("SIGTERM");
-    const { code, stderr } = await serve.finish();
+    const code = await serve.stop();
     equal(code, 0);
-    match(stderr, /"server_stopped"/);
+    match(serve.output, /"server_stopped"/);
   });
 });
 
@@ -112,19 +113,19 @@ Deno.test("a failed sync ends the process with 70, and acknowledges nothing", as
     const status = await fetch(`${serve.url}/v1/kv/b`, { method: "PUT", body: "after" })
       .then(async (response) => (await response.body?.cancel(), response.status), () => 0);
     equal(status === 200, false);
-    const { code, stderr } = await serve.finish();
+    const code = await serve.ended;
     equal(code, 70);
-    match(stderr, /^ankylo: fatal: [^\n]*it broke$/m);
+    match(serve.output, /^ankylo: fatal: [^\n]*it broke$/m);
     const again = await spawnServe(folder);
     equal(await (await fetch(`${again.url}/v1/kv/a`)).text(), "before");
-    again.child.kill("SIGTERM");
-    equal((await again.finish()).code, 0);
+    equal(await again.stop(), 0);
   });
 });
 
 Deno.test("a second signal ends the process at once", async () => {
   await withFolder(async (folder) => {
-    const { child, url, finish } = await spawnFailing(folder, `${folder}/broken`);
+    const server = await spawnFailing(folder, `${folder}/broken`);
+    const { url } = server;
     // Only a disk that hangs makes a stop last. A body that never ends holds it up for 2 s.
     Deno.writeTextFileSync(`${folder}/next`, "hang");
     Deno.renameSync(`${folder}/next`, `${folder}/broken`);
@@ -132,19 +133,15 @@ Deno.test("a second signal ends the process at once", async () => {
     const put = fetch(`${url}/v1/kv/a`, { method: "PUT", body: "1", headers })
       .then((answer) => answer.text()).catch(() => {});
     await untilInWork(url, 1);
-    const hasEnded = (signal: Deno.Signal) => {
-      try {
-        child.kill(signal);
-        return false;
-      } catch {
-        return true;
-      }
-    };
-    child.kill("SIGTERM");
+    server.signal("SIGTERM");
+    let code: number | undefined;
+    server.ended.then((exitCode) => code = exitCode);
     // A signal within a moment counts as the first one.
-    await until("the end", () => Promise.resolve(hasEnded("SIGINT")))
-      .finally(() => hasEnded("SIGKILL"));
-    equal((await finish()).code, 130);
+    await until("the end", () => {
+      server.signal("SIGINT");
+      return Promise.resolve(code !== undefined);
+    }).finally(() => server.kill());
+    equal(code, 130);
     await put;
   });
 });
@@ -163,11 +160,11 @@ Deno.test("SIGTERM answers 503 stopping to a body that is still arriving", async
       answers.push(new Response(connection.readable).text());
     }
     await untilInWork(serve.url, answers.length);
-    serve.child.kill("SIGTERM");
+    serve.signal("SIGTERM");
     for (const answer of await Promise.all(answers)) {
       match(answer, /^HTTP\/1\.1 503 .*"code":"stopping".*"retryable":true/s);
     }
-    equal((await serve.finish()).code, 0);
+    equal(await serve.ended, 0);
   });
 });
 
@@ -198,7 +195,7 @@ Deno.test("SIGHUP reads the tokens anew, and the node goes on", async () => {
     await Deno.writeTextFile(path, "old\n");
     const serve = await spawnServe(folder, ["--access-token-file", path]);
     await Deno.writeTextFile(path, "new\n");
-    serve.child.kill("SIGHUP");
+    serve.signal("SIGHUP");
     let status = 401;
     while (status === 401) {
       const headers = { authorization: "Bearer new" };
@@ -207,10 +204,9 @@ Deno.test("SIGHUP reads the tokens anew, and the node goes on", async () => {
       ({ status } = response);
     }
     equal(status, 404);
-    serve.child.kill("SIGTERM");
-    const { code, stderr } = await serve.finish();
+    const code = await serve.stop();
     equal(code, 0);
-    match(stderr, /"event":"reloaded","tokens":true/);
+    match(serve.output, /"event":"reloaded","tokens":true/);
   });
 });
 
@@ -227,10 +223,17 @@ Deno.test("a second node on the same folder or port is refused in one line", asy
     const taken = await runProgram(other, folder);
     equal(taken.code, 1);
     match(taken.stderr, /^ankylo: cannot_start: [^\n]*the port is in use\n$/);
-    serve.child.kill("SIGINT");
-    equal((await serve.finish()).code, 0);
+    serve.signal("SIGINT");
+    equal(await serve.ended, 0);
   });
 });
+
+/** Starts a node over a disk whose syncs fail once the file `brokenPath` exists. */
+function spawnFailing(folder: string, brokenPath: string): Promise<ServerProcess> {
+  const script = new URL("./cli/failing_serve.ts", import.meta.url).pathname;
+  const args = ["run", ...locked, "-A", "--no-prompt", script, `${folder}/data`, brokenPath];
+  return ServerProcess.whenReady(new RunningProcess(args));
+}
 
 /** Waits until a node has begun with so many requests. The answer to a later one may come from another front. */
 function untilInWork(url: string, count: number): Promise<void> {

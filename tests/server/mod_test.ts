@@ -8,7 +8,7 @@ import { type Certificates, certificates, hasOpenssl } from "../support/certific
 import { until } from "../cluster/cluster_life.ts";
 import { isLongRun } from "../support/share.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
-import { withFolder } from "./cli/serve_process.ts";
+import { withFolder } from "../support/temporary_folder.ts";
 
 const local = "IP:127.0.0.1";
 

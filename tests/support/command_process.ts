@@ -16,3 +16,28 @@ export async function runCommand(...args: readonly string[]): Promise<string> {
   if (success) return decoder.decode(stdout);
   throw new Error(`ankylo ${args.join(" ")} failed:\n${decoder.decode(stderr)}`);
 }
+
+/** Runs a command with {@linkcode folderPermissions}, and returns its result even if it fails. */
+export async function runProgram(
+  args: readonly string[],
+  folder: string,
+): Promise<{ code: number; stdout: string; stderr: string }> {
+  const { code, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
+    args: ["run", "--no-prompt", ...folderPermissions(folder), main, ...args],
+    cwd: new URL("../../", import.meta.url),
+    stdin: "null",
+  }).output();
+  const decoder = new TextDecoder();
+  return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
+}
+
+/** Returns the least permissions of a node whose files are all in one folder. */
+export function folderPermissions(folder: string): string[] {
+  return [
+    "--allow-net=127.0.0.1",
+    `--allow-read=${folder},./storage,./server,./sharding,./consensus`,
+    `--allow-write=${folder}`,
+    "--allow-env=ANKYLO_*",
+    "--allow-sys=statfs,osUptime",
+  ];
+}

@@ -6,11 +6,15 @@
 
 const root = new URL("../../", import.meta.url).pathname;
 
+/** Returns the arguments with which `sh` runs Deno under a limit of file descriptors. */
+export function limitedArguments(descriptorCountMax: number, args: readonly string[]): string[] {
+  return ["-c", `ulimit -n ${descriptorCountMax} && exec "$0" "$@"`, Deno.execPath(), ...args];
+}
+
 /** Returns a command of Deno that may have so many files and connections at once. */
 export function limitedCommand(descriptorCountMax: number, args: readonly string[]): Deno.Command {
-  const script = `ulimit -n ${descriptorCountMax} && exec "$0" "$@"`;
   return new Deno.Command("sh", {
-    args: ["-c", script, Deno.execPath(), "run", "-A", "--no-prompt", "--no-check", ...args],
+    args: limitedArguments(descriptorCountMax, ["run", "-A", "--no-prompt", "--no-check", ...args]),
     cwd: root,
     stdin: "null",
     stdout: "piped",

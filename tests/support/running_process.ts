@@ -6,7 +6,6 @@
  * @module
  */
 const root = new URL("../../", import.meta.url);
-const lineCountMax = 400;
 
 /** Options of a process. */
 export interface ProcessOptions {
@@ -14,6 +13,10 @@ export interface ProcessOptions {
   readonly program?: string;
   /** Added to the environment of the test. */
   readonly environment?: Readonly<Record<string, string>>;
+  /** The working directory; the root of the project by default. */
+  readonly directory?: string;
+  /** Number of output lines to keep; 400 by default. */
+  readonly lineCountMax?: number;
   /** Lines of earlier processes, which this one continues. */
   readonly lines?: string[];
   /** Sends a signal to what the process stands for, such as a container. @returns False if it cannot. */
@@ -30,19 +33,21 @@ export class RunningProcess {
   readonly ended: Promise<number>;
   readonly #child: Deno.ChildProcess;
   readonly #pass: ProcessOptions["pass"];
+  readonly #lineCountMax: number;
   readonly #ready = Promise.withResolvers<string | undefined>();
 
   constructor(
     args: readonly string[],
-    { program, lines = [], pass, environment }: ProcessOptions = {},
+    { program, lines = [], pass, environment, directory, lineCountMax = 400 }: ProcessOptions = {},
   ) {
     this.#pass = pass;
+    this.#lineCountMax = lineCountMax;
     this.lines = lines;
     this.ready = this.#ready.promise;
     // Not through `node:child_process`, which forgets the exit code after a signal.
     this.#child = new Deno.Command(program ?? Deno.execPath(), {
       args: [...args],
-      cwd: root,
+      cwd: directory ?? root,
       stdin: "null",
       stdout: "piped",
       stderr: "piped",
@@ -94,7 +99,7 @@ export class RunningProcess {
 
   #take(line: string): void {
     this.lines.push(line);
-    if (this.lines.length > lineCountMax) this.lines.shift();
+    if (this.lines.length > this.#lineCountMax) this.lines.shift();
     if (/^ready\b/.test(line)) this.#ready.resolve(line);
   }
 }

@@ -1,20 +1,39 @@
 /**
- * A real server in a process of its own, with the permissions that `deno task start` gives it.
+ * Starts `ankylo serve` as a process, for tests, clusters and benchmarks.
  *
- * The command is read from deno.json, so that a permission missing there fails here. Only the data
- * folder and the port differ.
+ * By default the server has the flags of `deno task start`. They are read from deno.json, so that a
+ * permission missing there fails here.
  *
  * @module
  */
-import { RunningProcess } from "./running_process.ts";
+import { folderPermissions } from "./command_process.ts";
+import { limitedArguments } from "./limited_process.ts";
+import { type ProcessOptions, RunningProcess } from "./running_process.ts";
 
 /** Options of a server. */
-export interface ServerProcessOptions {
+export interface ServerProcessOptions
+  extends Pick<ProcessOptions, "environment" | "lines" | "lineCountMax"> {
   readonly dataDirectory: string;
+  /** The address of the API; a free loopback port by default. */
+  readonly listen?: string;
   /** More arguments of `ankylo serve`. */
   readonly arguments?: readonly string[];
+  /** Flags of `deno run` that replace the permissions of the start task. */
+  readonly denoFlags?: readonly string[];
   /** Folder of another version of the project, whose server is started. */
   readonly sourceDirectory?: string;
+  /** Runs Deno in another way, such as in a container. */
+  readonly spawn?: (args: readonly string[]) => RunningProcess;
+}
+
+/** Starts a server, without waiting until it is ready. */
+export function launchServer(options: ServerProcessOptions): RunningProcess {
+  const { dataDirectory, listen = "127.0.0.1:0", sourceDirectory = "." } = options;
+  const args = [
+    ...["run", ...denoFlagsOf(options), `${sourceDirectory}/server/main.ts`, "serve"],
+    ...["--data-dir", dataDirectory, "--listen", listen, ...options.arguments ?? []],
+  ];
+  return options.spawn?.(args) ?? new RunningProcess(args, options);
 }
 
 /** A running server. */
@@ -29,17 +48,22 @@ export class ServerProcess {
   }
 
   /** Starts a server and waits until it serves. @throws if it ends before. */
-  static async start(options: ServerProcessOptions): Promise<ServerProcess> {
-    const process = new RunningProcess(startArguments(options));
-    const url = /https?:\/\/[^\s"/]+/.exec(await process.ready ?? "")?.[0];
+  static start(options: ServerProcessOptions): Promise<ServerProcess> {
+    return ServerProcess.whenReady(launchServer(options));
+  }
+
+  /** Waits until a process serves, however it was started. @throws if it ends before. */
+  static async whenReady(process: RunningProcess): Promise<ServerProcess> {
+    const url = /^ready (https?:\/\/\S+)$/.exec(await process.ready ?? "")?.[1];
     if (url !== undefined) return new ServerProcess(url, process);
+    process.signal("SIGKILL");
     const code = await process.ended;
     throw new Error(`Cannot start the server: it exited ${code}\n${process.lines.join("\n")}`);
   }
 
   /** Starts a server and ends it (`kill -9`) after a while, ready or not. */
   static async startAndKill(options: ServerProcessOptions, afterMs: number): Promise<void> {
-    const process = new RunningProcess(startArguments(options));
+    const process = launchServer(options);
     await new Promise((resolve) => setTimeout(resolve, afterMs));
     process.signal("SIGKILL");
     await process.ended;
@@ -56,6 +80,16 @@ export class ServerProcess {
   /** The last lines that it printed. */
   get output(): string {
     return this.#process.lines.join("\n");
+  }
+
+  /** The exit code, once all output has been read. */
+  get ended(): Promise<number> {
+    return this.#process.ended;
+  }
+
+  /** Sends a signal; does nothing after the end of the process. */
+  signal(signal: Deno.Signal): void {
+    this.#process.signal(signal);
   }
 
   /** Ends it as `kill -9` does, and waits until it is gone. */
@@ -90,17 +124,51 @@ export async function withServers(
   }
 }
 
-/** Returns the arguments of the start task, with another folder and any free port. */
-function startArguments(options: ServerProcessOptions): string[] {
-  const { dataDirectory, arguments: more = [], sourceDirectory } = options;
+/** Starts a server that may use only one folder, with its data in `data` there. Keeps all output. */
+export function spawnServe(folder: string, flags: readonly string[] = []): Promise<ServerProcess> {
+  return ServerProcess.start({
+    dataDirectory: `${folder}/data`,
+    arguments: ["--log-segment-size", "32MiB", ...flags],
+    denoFlags: folderPermissions(folder),
+    lineCountMax: Infinity,
+  });
+}
+
+/** Starts a server under a limit of file descriptors. Keeps all output. */
+export function spawnLimited(
+  folder: string,
+  descriptorCountMax: number,
+  flags: readonly string[] = [],
+): Promise<ServerProcess> {
+  return ServerProcess.start({
+    dataDirectory: `${folder}/data`,
+    arguments: flags,
+    denoFlags: ["-A"],
+    spawn: (args) =>
+      new RunningProcess(limitedArguments(descriptorCountMax, args), {
+        program: "sh",
+        lineCountMax: Infinity,
+      }),
+  });
+}
+
+function denoFlagsOf(
+  { dataDirectory, denoFlags, sourceDirectory }: ServerProcessOptions,
+): string[] {
   const path = sourceDirectory === undefined
     ? new URL("../../deno.json", import.meta.url)
     : `${sourceDirectory}/deno.json`;
   const { tasks } = JSON.parse(Deno.readTextFileSync(path)) as { tasks: { start: string } };
-  const command = tasks.start.replace(/^(.* && )?deno /, "").replaceAll("./data", dataDirectory)
-    .replace("--allow-read=.", `--allow-read=${sourceDirectory ?? "."},${dataDirectory}`)
-    .replace("server/main.ts", `${sourceDirectory ?? "."}/server/main.ts`);
+  const flags = tasks.start.replace(/^.* && /, "").split(" ").filter((word) =>
+    word.startsWith("-")
+  );
+  if (denoFlags !== undefined) {
+    return [...flags.filter((flag) => !flag.startsWith("--allow-")), ...denoFlags];
+  }
   // A permission for a folder holds only if the folder is there.
   Deno.mkdirSync(dataDirectory, { recursive: true });
-  return [...command.split(" "), "--data-dir", dataDirectory, "--listen", "127.0.0.1:0", ...more];
+  return flags.map((flag) =>
+    flag.replaceAll("./data", dataDirectory)
+      .replace("--allow-read=.", `--allow-read=${sourceDirectory ?? "."},${dataDirectory}`)
+  );
 }

@@ -4,7 +4,7 @@ import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
 import type { LogFields } from "../../../storage/env/mod.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { canUse } from "../../support/installed_programs.ts";
-import { withFolder } from "../../server/cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 import { isLongRun } from "../../support/share.ts";
 import { HeldLookups } from "../../storage/env/held_lookups.ts";
 import { secret, tcpNode, until } from "./tcp_fixture.ts";

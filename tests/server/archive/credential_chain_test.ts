@@ -3,7 +3,7 @@ import { chainPermissions } from "../../../server/archive/credential_chain.ts";
 import { sh } from "../../support/programs.ts";
 import { fewOf, isLongRun } from "../../support/share.ts";
 import { mockProxy } from "../wire/mock_proxy.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 import { printed } from "../cli/printed_command.ts";
 import { locked } from "../../support/lockfile.ts";
 

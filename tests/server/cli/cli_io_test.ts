@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { givenPath, processIo, readInput, readLines } from "../../../server/cli/cli_io.ts";
 import { fakeIo } from "./harness.ts";
-import { withFolder } from "./serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 import * as fc from "../../support/fast_check.ts";
 
 Deno.test("givenPath() starts from the folder in which the task was called", () => {

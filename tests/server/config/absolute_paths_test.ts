@@ -3,7 +3,7 @@ import { withAbsolutePaths } from "../../../server/config/absolute_paths.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import { configFields } from "../../../server/config/fields.ts";
 import { isLongRun } from "../../support/share.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 Deno.test("withAbsolutePaths() resolves every file and directory, and the default", () => {
   const files = configFields.filter(({ shape }) => shape === "FILE").map(({ name }) => name);

@@ -3,7 +3,7 @@ import { dirname } from "node:path";
 import { cgroupLimitBytes } from "../../../server/config/cgroup_memory.ts";
 import { sh, succeeds } from "../../support/programs.ts";
 import { isLongRun } from "../../support/share.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const root = new URL("../../../", import.meta.url);
 const unlimited = "9223372036854771712";

@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
 import { parseTokens, readCredentials, withNames } from "../../../server/config/credentials.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 Deno.test("parseTokens() reads tokens with and without a name", () => {
   deepEqual(parseTokens("# all\ra:b\r", "f"), [{ name: "a", token: "b" }]);

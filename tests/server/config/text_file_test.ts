@@ -6,7 +6,7 @@ import { readCredentials } from "../../../server/config/credentials.ts";
 import { readKeyFile } from "../../../server/config/key_file.ts";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { fakeIo, withStub } from "../cli/harness.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const encoders: readonly ((text: string) => Uint8Array)[] = [
   (text) => Buffer.from(`\ufeff${text}`),

@@ -1,7 +1,7 @@
 import { deepEqual, ok } from "node:assert/strict";
 import { getPriority } from "node:os";
 import { fileURLToPath } from "node:url";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 

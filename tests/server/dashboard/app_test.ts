@@ -10,7 +10,8 @@ import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, launchChromium } from "../../support/chromium.ts";
 import { isLongRun } from "../../support/share.ts";
-import { spawnServe, withFolder } from "../cli/serve_process.ts";
+import { spawnServe } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const reason = hasChromium ? "" : " (left out: there is no Chromium)";
 
@@ -65,8 +66,7 @@ function withVisit(run: (visit: Visit) => Promise<void>): Promise<void> {
     await using stack = new AsyncDisposableStack();
     const node = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
     stack.defer(async () => {
-      node.child.kill("SIGTERM");
-      await node.finish();
+      await node.stop();
     });
     const page = await stack.use(await launchChromium()).newPage({ reducedMotion: "reduce" });
     page.setDefaultTimeout(answerMsMax);

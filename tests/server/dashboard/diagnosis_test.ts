@@ -7,7 +7,8 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { isLongRun } from "../../support/share.ts";
-import { spawnServe, withFolder } from "../cli/serve_process.ts";
+import { spawnServe } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const token = "a-token-for-the-page";
 const patience = { "ankylo-timeout": "2m" };
@@ -30,8 +31,7 @@ Deno.test({
       const flags = ["--access-token-file", `${folder}/tokens`, "--slow-request", "0s"];
       const node = await spawnServe(folder, flags);
       stack.defer(async () => {
-        node.child.kill("SIGTERM");
-        await node.finish();
+        await node.stop();
       });
       const api = async (method: string, path: string, body?: unknown) => {
         const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };

@@ -10,7 +10,7 @@ import { until } from "../../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
 import type { NodeProcess } from "../../cluster/node_process.ts";
 import { isLongRun } from "../../support/share.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 interface Visit {
   readonly page: Page;

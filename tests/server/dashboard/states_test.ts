@@ -8,7 +8,8 @@ import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { isLongRun } from "../../support/share.ts";
-import { spawnServe, withFolder } from "../cli/serve_process.ts";
+import { spawnServe } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const keyPages = ["keys/shop/a", "keys/."];
 const failure = { status: 500, json: { status: 500, detail: "Planned failure" } };
@@ -23,8 +24,7 @@ Deno.test({
       await using stack = new AsyncDisposableStack();
       const node = await spawnServe(folder, []);
       stack.defer(async () => {
-        node.child.kill("SIGTERM");
-        await node.finish();
+        await node.stop();
       });
       const browser = stack.use(await launchChromium());
       const open = async (places: string[], prepare: (page: Page) => unknown, shown: string) => {

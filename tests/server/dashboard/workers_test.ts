@@ -9,7 +9,8 @@ import { connect } from "../../../client/mod.ts";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
 import { untilPasses } from "../../support/installed_programs.ts";
 import { isLongRun } from "../../support/share.ts";
-import { spawnServe, withFolder } from "../cli/serve_process.ts";
+import { spawnServe } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const token = "a-token-for-the-page";
 const patience = { "ankylo-timeout": "2m" };
@@ -32,8 +33,7 @@ Deno.test({
       await Deno.writeTextFile(`${folder}/tokens`, `page:${token}\n`);
       const node = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
       stack.defer(async () => {
-        node.child.kill("SIGTERM");
-        await node.finish();
+        await node.stop();
       });
       const api = async (method: string, path: string, body?: unknown) => {
         const response = await fetch(`${node.url}/v1/${path}`, {

@@ -25,7 +25,7 @@ import { harness } from "../../support/server/harness.ts";
 import { grant } from "../access/made_tokens.ts";
 import { smallNode, withNode } from "../cli/harness.ts";
 import { printed } from "../cli/printed_command.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 import { call, RawClient } from "./raw_http2.ts";
 
 const etcdListen = "127.0.0.1:0";

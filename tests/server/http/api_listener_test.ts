@@ -5,12 +5,13 @@
  */
 import { equal, match } from "node:assert/strict";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
-import { type ServeProcess, spawnLimited, withFolder } from "../cli/serve_process.ts";
+import { type ServerProcess, spawnLimited } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const descriptorCountMax = 200;
 
 /** Opens connections that say nothing. */
-async function crowd({ url }: ServeProcess, count: number): Promise<Deno.Conn[]> {
+async function crowd({ url }: ServerProcess, count: number): Promise<Deno.Conn[]> {
   const { hostname, port } = new URL(url);
   const connections: Deno.Conn[] = [];
   for (let at = 0; at < count; at++) {
@@ -23,24 +24,23 @@ async function crowd({ url }: ServeProcess, count: number): Promise<Deno.Conn[]>
 
 /** Puts a value. Tries again while the node drops connections. @throws if the node ends. */
 async function put(
-  node: ServeProcess,
+  node: ServerProcess,
   key: string,
   { body, client }: { body: Uint8Array<ArrayBuffer>; client?: Deno.HttpClient },
 ): Promise<number> {
-  const { child, url } = node;
+  const { url } = node;
   let isRunning = true;
-  child.status.then(() => isRunning = false);
+  node.ended.then(() => isRunning = false);
   while (isRunning) {
     const status = await fetch(`${url}/v1/kv/${key}`, { method: "PUT", body, client })
       .then(async (response) => (await response.body?.cancel(), response.status), () => 0);
     if (status !== 0) return status;
   }
-  const { code, stderr } = await node.finish();
-  throw new Error(`The node has ended with ${code}: ${stderr}`);
+  throw new Error(`The node has ended with ${await node.ended}: ${node.output}`);
 }
 
-function descriptorCount({ child }: ServeProcess): number {
-  return [...Deno.readDirSync(`/proc/${child.pid}/fd`)].length;
+function descriptorCount({ pid }: ServerProcess): number {
+  return [...Deno.readDirSync(`/proc/${pid}/fd`)].length;
 }
 
 const names = {
@@ -67,10 +67,9 @@ for (const [name, leave] of Object.entries(names)) {
       }
       for (const connection of connections) connection.close();
       await Promise.all(ends);
-      node.child.kill("SIGTERM");
-      const { code, stderr } = await node.finish();
-      equal(code, 0, stderr);
-      match(stderr, /"connections_dropped"/);
+      const code = await node.stop();
+      equal(code, 0, node.output);
+      match(node.output, /"connections_dropped"/);
     });
   });
 }
@@ -96,10 +95,9 @@ Deno.test({
       const client = Deno.createHttpClient({ caCerts: [ca] });
       equal(await put(node, "a", { body: new Uint8Array(10), client }), 200);
       client.close();
-      node.child.kill("SIGTERM");
-      const { code, stderr } = await node.finish();
-      equal(code, 0, stderr);
-      match(stderr, /"connections_dropped"/);
+      const code = await node.stop();
+      equal(code, 0, node.output);
+      match(node.output, /"connections_dropped"/);
     });
   },
 });

@@ -3,7 +3,8 @@ import { SharedBody } from "../../../server/middleware/shared_body.ts";
 import { answerRequests, passRequests } from "../../../server/threads/front_requests.ts";
 import { Port, portEnds } from "../../../server/wire/port.ts";
 import { ways } from "../../support/server/application.ts";
-import { spawnServe, withFolder } from "../cli/serve_process.ts";
+import { spawnServe } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 import { harness, idleNode } from "../../support/server/harness.ts";
 
 const streamCount = 200;
@@ -66,11 +67,10 @@ Deno.test("SharedBody keeps the answers that strangers do not read out of the me
     const serve = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`, ...fronts]);
     const residentBytes = () =>
       1_024 *
-      Number(/VmRSS:\s*(\d+)/.exec(Deno.readTextFileSync(`/proc/${serve.child.pid}/status`))?.[1]);
+      Number(/VmRSS:\s*(\d+)/.exec(Deno.readTextFileSync(`/proc/${serve.pid}/status`))?.[1]);
     await using ended = new AsyncDisposableStack();
     ended.defer(async () => {
-      serve.child.kill("SIGKILL");
-      await serve.finish();
+      await serve.kill();
     });
     for (const [path, connectionCount] of [["/dashboard/app.js", 5], ["/metrics", 31]] as const) {
       const { length } = await (await fetch(serve.url + path)).bytes();

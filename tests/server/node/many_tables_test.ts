@@ -9,7 +9,8 @@ import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
 import { isLongRun } from "../../support/share.ts";
 import { configOf } from "../../support/storage/engine_fixture.ts";
 import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
-import { spawnLimited, withFolder } from "../cli/serve_process.ts";
+import { spawnLimited } from "../../support/server_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const tableCount = 10_000;
 const keyOf = (number: number) => `k/${tableCount + number}`;
@@ -94,7 +95,6 @@ Deno.test("A node with 10,000 tables reads, writes and compacts under ulimit -n 
       ok(await liveTables() < tableCount);
       equal(await keyCount(), tableCount - 30);
     } finally {
-      node.child.kill("SIGKILL");
-      await node.finish();
+      await node.kill();
     }
   }));

@@ -3,7 +3,7 @@ import { readConfig } from "../../../server/config/config.ts";
 import { frontCountOf } from "../../../server/threads/front_count.ts";
 import { sh } from "../../support/programs.ts";
 import { isLongRun } from "../../support/share.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 import { locked } from "../../support/lockfile.ts";
 
 const ignore = Deno.build.os !== "linux";

@@ -8,7 +8,7 @@ import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { RunningProcess } from "../../support/running_process.ts";
 import { isLongRun, isWholeRun } from "../../support/share.ts";
-import { withFolder } from "../cli/serve_process.ts";
+import { withFolder } from "../../support/temporary_folder.ts";
 
 const ignore = !isLongRun || Deno.build.os !== "linux";
 

@@ -7,7 +7,7 @@ import { plainLayout } from "../../../../sharding/cluster/state/shard_layout.ts"
 import { DenoDisk, silentLogger } from "../../../../storage/env/mod.ts";
 import { Audited } from "../../access/audit_fixture.ts";
 import { cli, smallNode } from "../harness.ts";
-import { withFolder } from "../serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 const fileName = "audit/0000000000000001.jsonl";
 

@@ -2,7 +2,8 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { indexCheckObject } from "../../../../server/routes/admin/indexes.ts";
 import type { DeclaredIndex } from "../../../../server/node/mod.ts";
 import { cli, withNode, withStub } from "../harness.ts";
-import { spawnServe, withFolder } from "../serve_process.ts";
+import { spawnServe } from "../../../support/server_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 Deno.test("check finds a running node sound, and its folder taken", async () => {
   await withNode(async (run, _server, folder) => {
@@ -24,8 +25,7 @@ Deno.test("check finds damage in a folder and exits 1", async () => {
       const init = { method: "PUT", body: "x".repeat(1_000) };
       await (await fetch(`${serve.url}/v1/kv/${index}`, init)).body?.cancel();
     }
-    serve.child.kill("SIGTERM");
-    await serve.finish();
+    await serve.stop();
     const directory = `${folder}/data`;
     equal((await cli(["check", "--data-dir", directory])).exitCode, 0);
     const [segment] = [...Deno.readDirSync(`${directory}/log`)].map(({ name }) => name).sort();

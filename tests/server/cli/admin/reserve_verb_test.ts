@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { cli } from "../harness.ts";
-import { withFolder } from "../serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 Deno.test("reserve takes real room, changes its size, and gives it free", () =>
   withFolder(async (folder) => {

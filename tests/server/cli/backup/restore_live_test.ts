@@ -4,7 +4,7 @@ import { parseVersionstamp, timeText } from "../../../../server/wire/times.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { cli, fakeIo, type RunVerb, withNode } from "../harness.ts";
-import { withFolder } from "../serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 /** Runs a command that must succeed, and returns the JSON objects that it prints. */
 async function json(run: RunVerb, ...args: string[]): Promise<Record<string, string>[]> {

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { freePorts } from "../../../support/free_ports.ts";
 import { cli } from "../harness.ts";
-import { withFolder } from "../serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 const root = new URL("../../../../", import.meta.url).pathname;
 

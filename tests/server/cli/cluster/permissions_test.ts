@@ -8,7 +8,9 @@ import { configFields } from "../../../../server/config/fields.ts";
 import { freePorts } from "../../../support/free_ports.ts";
 import { isLongRun } from "../../../support/share.ts";
 import { cli } from "../harness.ts";
-import { untilReady, withFolder } from "../serve_process.ts";
+import { RunningProcess } from "../../../support/running_process.ts";
+import { ServerProcess } from "../../../support/server_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 import { printed, secrets } from "../printed_command.ts";
 
 const root = new URL("../../../../", import.meta.url).pathname;
@@ -168,7 +170,7 @@ Deno.test("narrowestCommand() runs a node that merges in its thread, takes a rep
     ]);
     ok(Deno.statSync(`${folder}/new/backup`).isDirectory);
     putToken("second");
-    node.child.kill("SIGHUP");
+    node.server.signal("SIGHUP");
     await until(async () => (await node.run("status", "second")).exitCode === 0);
     await vacuumInThread(node, "second");
     await until(async () => /full/.test((await node.run("backup list", "second")).stdout));
@@ -209,8 +211,9 @@ Deno.test({
       await until(async () => (await standby.run("get key", "root")).stdout.trim() === "new");
 
       const { command } = await printed(flagsOf("e", 6, "--log-level info"));
-      const outside = await shell(`${command} --access-token-file ${folder}/other`).output();
-      match(new TextDecoder().decode(outside.stderr), /Requires read access to ".*other"/);
+      const outside = shell(`${command} --access-token-file ${folder}/other`);
+      await outside.ended;
+      match(outside.lines.join("\n"), /Requires read access to ".*other"/);
     }),
 });
 
@@ -225,30 +228,24 @@ Deno.test({
     }),
 });
 
-function shell(command: string): Deno.Command {
+function shell(command: string): RunningProcess {
   const args = ["-c", `exec "$0" ${command.slice("deno ".length)}`, Deno.execPath()];
-  return new Deno.Command("sh", {
-    args,
-    cwd: "/",
-    stdin: "null",
-    stdout: "piped",
-    stderr: "piped",
-  });
+  return new RunningProcess(args, { program: "sh", directory: "/", lineCountMax: Infinity });
 }
 
 /** Starts a node by the printed command, in another folder. */
 async function start(flags: string[]) {
   const { command } = await printed([...flags, "--retention", "0s", "--archive-every", "100ms"]);
-  const { child, url, finish } = await untilReady(shell(command).spawn());
+  const server = await ServerProcess.whenReady(shell(command));
+  const { url } = server;
   return {
-    child,
+    server,
     url,
     run: (line: string, token: string) => cli([...line.split(" "), "--url", url, "--token", token]),
     async [Symbol.asyncDispose]() {
-      child.kill("SIGTERM");
-      const { code, stderr } = await finish();
-      equal(code, 0, stderr);
-      deepEqual(stderr.match(/.*Requires (read|write|env|sys).*/g), null);
+      const code = await server.stop();
+      equal(code, 0, server.output);
+      deepEqual(server.output.match(/.*Requires (read|write|env|sys).*/g), null);
     },
   };
 }
@@ -268,7 +265,7 @@ async function vacuumInThread(
     );
   });
   if (Deno.build.os !== "linux") return;
-  const tasks = `/proc/${node.child.pid}/task`;
+  const tasks = `/proc/${node.server.pid}/task`;
   // Other threads may end meanwhile.
   const names = await Promise.all(
     [...Deno.readDirSync(tasks)].map(({ name }) =>

@@ -6,7 +6,8 @@ import { readConfig } from "../../../../server/config/config.ts";
 import type { CliIo } from "../../../../server/cli/cli_io.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { cli, fakeIo, smallNode } from "../harness.ts";
-import { spawnServe, withFolder } from "../serve_process.ts";
+import { spawnServe } from "../../../support/server_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 Deno.test("serve --print-config shows each field's value and source, and no secret", async () => {
   await withFolder(async (folder) => {
@@ -117,7 +118,8 @@ Deno.test("runServer() stops at SIGHUP if its terminal is gone", async () => {
 
 Deno.test("a node stops with 0 though a client reads nothing of its stream and its page", async () => {
   await withFolder(async (folder) => {
-    const { child, url, finish } = await spawnServe(folder, ["--stop-timeout", "200ms"]);
+    const server = await spawnServe(folder, ["--stop-timeout", "200ms"]);
+    const { url } = server;
     const operations = Array.from({ length: 150 }, (_, index) => ({
       op: "set",
       key: `k${index}`,
@@ -136,10 +138,9 @@ Deno.test("a node stops with 0 though a client reads nothing of its stream and i
       await connection.write(new TextEncoder().encode(request));
       equal(await connection.read(new Uint8Array(1)), 1);
     }
-    child.kill("SIGTERM");
-    const { code, stderr } = await finish();
+    const code = await server.stop();
     for (const connection of connections) connection.close();
-    equal(code, 0, stderr);
-    match(stderr, /"requests_cut_off".*\n.*"server_stopped"/);
+    equal(code, 0, server.output);
+    match(server.output, /"requests_cut_off".*\n.*"server_stopped"/);
   });
 });

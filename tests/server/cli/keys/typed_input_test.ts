@@ -10,7 +10,7 @@ import { readArchives } from "../../../../server/config/archive_settings.ts";
 import { readConfig } from "../../../../server/config/config.ts";
 import { environmentNameOf } from "../../../../server/config/field.ts";
 import { cli, fakeIo, withNode } from "../harness.ts";
-import { withFolder } from "../serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 const fromFile = (text: string) => readConfig({ file: { path: "f", text } });
 const fromVariable = (name: string, text: string) =>

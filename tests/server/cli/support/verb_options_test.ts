@@ -9,7 +9,8 @@ import {
 } from "../../../../server/cli/support/verb_options.ts";
 import { certificates, hasOpenssl } from "../../../support/certificates.ts";
 import { fakeIo } from "../harness.ts";
-import { runProgram, withFolder } from "../serve_process.ts";
+import { runProgram } from "../../../support/command_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 Deno.test("wholeNumber() keeps to its bounds", () => {
   const read = wholeNumber(1, 10);

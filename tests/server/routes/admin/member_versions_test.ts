@@ -8,7 +8,7 @@ import { silentLogger } from "../../../../storage/env/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { freePorts } from "../../../support/free_ports.ts";
 import { cli, smallNode } from "../../cli/harness.ts";
-import { withFolder } from "../../cli/serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 Deno.test("a pinned member and an unpinned one each show both versions and protocols", () =>
   withFolder(async (folder) => {

@@ -6,7 +6,7 @@ import { silentLogger } from "../../../../storage/env/mod.ts";
 import { untilHolds } from "../../../cluster/cluster_life.ts";
 import { freePorts } from "../../../support/free_ports.ts";
 import { smallNode } from "../../cli/harness.ts";
-import { withFolder } from "../../cli/serve_process.ts";
+import { withFolder } from "../../../support/temporary_folder.ts";
 
 const get = async ({ url }: Server, path: string) => await (await fetch(url + path)).json();
 
