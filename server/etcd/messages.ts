@@ -107,7 +107,8 @@ const typeEnum = 14;
 const labelOptional = 1;
 const labelRepeated = 3;
 
-const registry = createFileRegistry(
+/** The descriptors of all messages and enumerations. */
+export const registry = createFileRegistry(
   create(FileDescriptorProtoSchema, {
     name: "etcd.proto",
     syntax: "proto3",

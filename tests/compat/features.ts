@@ -203,7 +203,7 @@ async function checkJobs(call: Call, { jobs }: FeatureIds): Promise<void> {
 }
 
 /** Returns a function for requests such as `PUT kv/~a`, in which `~` stands for the prefix. */
-function callerOf(url: string, prefix: string): Call {
+export function callerOf(url: string, prefix: string): Call {
   return async (request, body, contentType = "application/json") => {
     const [method, path] = request.replaceAll("~", prefix).split(" ");
     const content = body === undefined

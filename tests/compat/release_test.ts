@@ -1,12 +1,12 @@
 /**
- * The leases, patches, compound unique indexes and jobs of a release work after an upgrade, and after a restore.
+ * The features that a release has stored work after an upgrade, and after a restore.
  *
  * @module
  */
-import { equal } from "node:assert/strict";
+import { equal, match, ok } from "node:assert/strict";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
-import { createServer, readConfig } from "../../server/mod.ts";
+import { createServer, readConfig, type Server } from "../../server/mod.ts";
 import { restoreFolder } from "../../server/node/mod.ts";
 import { openStore } from "../../server/archive/open_store.ts";
 import { findMoment } from "../../server/cli/backup/archive_moment.ts";
@@ -16,7 +16,8 @@ import { cli, smallNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 import { isLongRun } from "../support/share.ts";
 import { ShiftedClock } from "../support/sharding/test_node.ts";
-import { checkFeatures } from "./features.ts";
+import { checkEtcdAndJobs, readEtcdAndJobs } from "./etcd_and_jobs.ts";
+import { callerOf, checkFeatures } from "./features.ts";
 import type { KeptRelease } from "./write_release.ts";
 
 /** A release's files in a temporary folder. */
@@ -46,17 +47,55 @@ function withRelease(name: string, test: (release: Unpacked) => Promise<void>): 
   });
 }
 
-async function checkDirectory(dataDir: string, release: Unpacked): Promise<void> {
-  const { encryptionKeyFile, clock } = release;
-  const flags = { ...smallNode, dataDir, encryptionKeyFile, listen: "127.0.0.1:0" };
+async function withServer(
+  dataDir: string,
+  { encryptionKeyFile, clock }: Unpacked,
+  check: (server: Server) => Promise<void>,
+): Promise<void> {
+  const listen = "127.0.0.1:0";
+  const flags = { ...smallNode, dataDir, encryptionKeyFile, listen, etcdListen: listen };
   const parts = { clock, logger: silentLogger };
   const server = createServer({ config: readConfig({ flags }), parts });
   await server.start();
   try {
-    await checkFeatures(server.url, release, (ms) => clock.pass(ms * 1_000));
+    await check(server);
   } finally {
     await server.stop();
   }
+}
+
+function checkDirectory(dataDir: string, release: Unpacked): Promise<void> {
+  return withServer(dataDir, release, async (server) => {
+    for (const set of release.etcdAndJobs ?? []) await checkEtcdAndJobs(server, set);
+    await checkFeatures(server.url, release, (ms) => release.clock.pass(ms * 1_000));
+  });
+}
+
+/** Verifies and restores an archive. @returns The new data directory. */
+async function restore(
+  { folder, encryptionKeyFile, clock }: Unpacked,
+  { path, to }: { readonly path: string; readonly to: string },
+): Promise<string> {
+  const url = `file://${folder}/${path}`;
+  const keys = encryptionKeyFile ? ["--encryption-key-file", encryptionKeyFile] : [];
+  const { exitCode, stderr } = await cli(["backup", "verify", "--from", url, ...keys]);
+  equal(exitCode, 0, stderr);
+  // The command would start the new cluster at today's time.
+  const archive = openStore(url, { environment: () => undefined, encryptionKeyFile });
+  const { past, version } = await findMoment(archive, to);
+  const dataDirectory = `${folder}/restored`;
+  await restoreFolder({
+    store: archive.store,
+    folder: past.folder,
+    to: version,
+    disk: new DenoDisk(undefined, readKeyRing(encryptionKeyFile)),
+    clock,
+    random: new SeededRandom(1),
+    logger: silentLogger,
+    dataDirectory,
+    nodeName: "node1",
+  });
+  return dataDirectory;
 }
 
 for (const { name } of Deno.readDirSync(releases)) {
@@ -69,26 +108,39 @@ for (const { name } of Deno.readDirSync(releases)) {
     ignore: !isLongRun,
   }, () =>
     withRelease(name, async (release) => {
-      const { folder, encryptionKeyFile, clock } = release;
-      const url = `file://${folder}/archive`;
-      const keys = encryptionKeyFile ? ["--encryption-key-file", encryptionKeyFile] : [];
-      const { exitCode, stderr } = await cli(["backup", "verify", "--from", url, ...keys]);
-      equal(exitCode, 0, stderr);
-      // The command would start the new cluster at today's time.
-      const archive = openStore(url, { environment: () => undefined, encryptionKeyFile });
-      const { past, version } = await findMoment(archive, "end");
-      const dataDirectory = `${folder}/restored`;
-      await restoreFolder({
-        store: archive.store,
-        folder: past.folder,
-        to: version,
-        disk: new DenoDisk(undefined, readKeyRing(encryptionKeyFile)),
-        clock,
-        random: new SeededRandom(1),
-        logger: silentLogger,
-        dataDirectory,
-        nodeName: "node1",
-      });
-      await checkDirectory(dataDirectory, release);
+      await checkDirectory(await restore(release, { path: "archive", to: "end" }), release);
+    }));
+
+  if (!name.includes("switchover")) continue;
+
+  Deno.test(
+    `the former primary of ${name} stays read-only, and names its successor`,
+    {
+      ignore: !isLongRun,
+    },
+    () =>
+      withRelease(
+        name,
+        (release) =>
+          withServer(`${release.folder}/former/data`, release, async (server) => {
+            ok(release.former);
+            const { code, detail } = await callerOf(server.url, "")("PUT kv/a", 1);
+            equal(code, "read_only");
+            ok(String(detail).includes(release.former.successorUrl), String(detail));
+            const { stdout } = await cli(["status", "--url", server.url, "-o", "json"]);
+            match(stdout, /"switched_over"/);
+            await readEtcdAndJobs(server, release.former.set);
+          }),
+      ),
+  );
+
+  Deno.test(`the former primary's archive of ${name} restores to a writable cluster`, {
+    ignore: !isLongRun,
+  }, () =>
+    withRelease(name, async (release) => {
+      const { former } = release;
+      ok(former);
+      const dataDir = await restore(release, { path: "former/archive", to: "latest" });
+      await withServer(dataDir, release, (server) => checkEtcdAndJobs(server, former.set));
     }));
 }

@@ -11,6 +11,7 @@ import { fileURLToPath } from "node:url";
 import { until, untilHolds } from "../cluster/cluster_life.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
+import { Gateway } from "../server/etcd/gateway_client.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { withFolder } from "../support/temporary_folder.ts";
@@ -19,17 +20,29 @@ import { isLongRun } from "../support/share.ts";
 const checkout: string = resolve(fileURLToPath(import.meta.url), "../../..");
 
 /** Runs a saved command outside the checkout, and checks a put, a get and a clean shutdown. */
-function withSavedCommand(name: string, check: (url: string) => Promise<void>): Promise<void> {
+function withSavedCommand(
+  name: string,
+  check: (url: string, etcdUrl: string) => Promise<void>,
+): Promise<void> {
   return withFolder(async (folder) => {
     const command = Deno.readTextFileSync(`${checkout}/tests/compat/commands/${name}.txt`);
-    const [port, peerPort, threadPort] = freePorts(3).map(String);
+    const [port, peerPort, threadPort, etcdPort] = freePorts(4).map(String);
     const [data, archive] = [`${folder}/data`, `${folder}/archive`];
     for (const path of [data, archive]) Deno.mkdirSync(path, { mode: 0o700 });
     const searchPath = `${dirname(Deno.execPath())}:${Deno.env.get("PATH")}`;
     const server = await ServerProcess.whenReady(
       new RunningProcess(["-uc", `exec ${command}`], {
         program: "sh",
-        environment: { PATH: searchPath, checkout, data, archive, port, peerPort, threadPort },
+        environment: {
+          PATH: searchPath,
+          checkout,
+          data,
+          archive,
+          port,
+          peerPort,
+          threadPort,
+          etcdPort,
+        },
         directory: folder,
         lineCountMax: Infinity,
       }),
@@ -38,7 +51,7 @@ function withSavedCommand(name: string, check: (url: string) => Promise<void>): 
     try {
       await request(`${url}/v1/kv/greeting`, { method: "PUT", body: "hello" });
       equal(await request(`${url}/v1/kv/greeting`), "hello");
-      await check(url);
+      await check(url, `http://127.0.0.1:${etcdPort}`);
     } finally {
       const code = await server.stop();
       equal(code, 0, server.output);
@@ -54,10 +67,10 @@ async function request(url: string, init?: RequestInit): Promise<string> {
   return body;
 }
 
-for (const release of ["ca9cb042", "bf0fbaca", "1197e045"]) {
+for (const release of ["ca9cb042", "bf0fbaca", "1197e045", "9159f226"]) {
   Deno.test(`a command printed by ${release} serves through an HTTP worker`, {
-    // Its permissions are those of bf0fbaca.
-    ignore: !isLongRun && release === "1197e045",
+    // Later permissions include those of bf0fbaca.
+    ignore: !isLongRun && !["ca9cb042", "bf0fbaca"].includes(release),
   }, () =>
     withSavedCommand(`${release}_http_worker`, async (url) => {
       await untilHolds(async () =>
@@ -77,3 +90,13 @@ for (const release of ["ca9cb042", "bf0fbaca", "1197e045"]) {
       }),
   });
 }
+
+Deno.test(
+  "a command printed by 9159f226 serves etcd's API",
+  { ignore: !isLongRun },
+  () =>
+    withSavedCommand("9159f226_etcd", async (_, etcdUrl) => {
+      const { kvs } = await new Gateway(etcdUrl).call("kv/range", { key: "greeting" });
+      equal(kvs[0].value, "hello");
+    }),
+);

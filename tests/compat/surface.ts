@@ -19,6 +19,7 @@ import { fakeIo } from "../server/cli/harness.ts";
 import { harness } from "../support/server/harness.ts";
 import { readTree } from "../lint/tree.ts";
 import { locked } from "../support/lockfile.ts";
+import { etcdEntries } from "./etcd_surface.ts";
 
 const root = new URL("../../", import.meta.url);
 const listUrl = new URL("surface.txt", import.meta.url);
@@ -57,6 +58,7 @@ export async function currentSurface(): Promise<Set<string>> {
     ]),
     ...await Array.fromAsync(httpEntries()),
     ...sourceEntries(),
+    ...await etcdEntries(),
     ...Object.entries(problemKinds).map(([code, { status }]) => `error ${code} ${status}`),
     // metrics_test.ts checks that a node reports them.
     ...Object.entries(metricCatalog).map(([path, [kind, , name = path]]) =>

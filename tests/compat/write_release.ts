@@ -1,21 +1,27 @@
 /**
- * Writes the data directory and the archive of a real server with the features of `features.ts`, packed in one file:
+ * Writes the data directory and the archive of a real server with the features of `features.ts` and `etcd_and_jobs.ts`,
+ * packed in one file:
  *
  * ```
- * deno run -A --no-check tests/compat/write_release.ts NAME SHARDS [encrypted]
+ * deno run -A --no-check tests/compat/write_release.ts NAME SHARDS [encrypted] [switchover]
  * ```
  *
  * The set `tables/` is in sstables and in the full backup. The set `log/` is only in the Raft log and in the archived
  * log, because the directory is copied while the node still runs.
  *
+ * With `switchover`, the node begins as a standby, and inherits the set `former/`. The former primary's directory and
+ * archive are saved too.
+ *
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { gzipSync } from "node:zlib";
+import type { Server } from "../../server/mod.ts";
 import { DenoDisk } from "../../storage/env/mod.ts";
 import { untilHolds } from "../cluster/cluster_life.ts";
-import { withNode } from "../server/cli/harness.ts";
+import { type RunVerb, withNode } from "../server/cli/harness.ts";
 import { withFolder } from "../support/temporary_folder.ts";
+import { type EtcdAndJobs, writeEtcdAndJobs } from "./etcd_and_jobs.ts";
 import { type FeatureIds, writeFeatures, type WrittenFeatures } from "./features.ts";
 import { filesOf } from "./write_folder.ts";
 
@@ -23,6 +29,10 @@ import { filesOf } from "./write_folder.ts";
 export interface KeptRelease extends WrittenFeatures {
   /** By relative path: `data/…`, `archive/…` and, if they are encrypted, `keys`. */
   readonly files: Readonly<Record<string, KeptFile>>;
+  /** Since 0.3.0. */
+  readonly etcdAndJobs?: readonly EtcdAndJobs[];
+  /** After a switchover, `files` also has `former/data/…` and `former/archive/…`, which contain this set. */
+  readonly former?: { readonly set: EtcdAndJobs; readonly successorUrl: string };
 }
 
 /** A file without the zeros at its end, which fill most of a log segment. */
@@ -31,21 +41,37 @@ export interface KeptFile {
   readonly sizeBytes: number;
 }
 
+interface ReleaseOptions {
+  readonly shards: number;
+  readonly isEncrypted: boolean;
+  readonly hasSwitchover: boolean;
+}
+
 async function writeRelease(
   folder: string,
-  { shards, isEncrypted }: { readonly shards: number; readonly isEncrypted: boolean },
+  { shards, isEncrypted, hasSwitchover }: ReleaseOptions,
 ): Promise<KeptRelease> {
   const encryptionKeyFile = isEncrypted ? `${folder}/keys` : undefined;
   if (encryptionKeyFile) Deno.writeTextFileSync(encryptionKeyFile, `k1:${"1a".repeat(32)}\n`);
   const sets: Record<string, FeatureIds> = {};
   let files: Record<string, string> = {};
-  const tables = () => Object.keys(files).filter((path) => /\/groups\/.*\.sst$/.test(path));
-  const places = { dataDir: `${folder}/data`, archive: `file://${folder}/archive` };
-  await withNode(async (run, { url }) => {
-    const command = async (...args: string[]) => {
-      const { exitCode, stderr } = await run(args);
-      equal(exitCode, 0, stderr);
-    };
+  const tables = () =>
+    Object.keys(files).filter((path) =>
+      path.startsWith(`${folder}/data/groups/`) && path.endsWith(".sst")
+    );
+  const etcdAndJobs: EtcdAndJobs[] = [];
+  let former: KeptRelease["former"];
+  const flagsOf = (root: string) => ({
+    dataDir: `${root}/data`,
+    archive: `file://${root}/archive`,
+    etcdListen: "127.0.0.1:0",
+    shards,
+    autovacuum: false,
+    encryptionKeyFile,
+  });
+  const write = async (run: RunVerb, server: Server): Promise<void> => {
+    const { url } = server;
+    const command = commandOf(run);
     const leases: string[] = [];
     const keepAlive = (lease: string) => void leases.push(lease);
     // A renewal that fails ends the script.
@@ -53,21 +79,50 @@ async function writeRelease(
     const timer = setInterval(renew, 400);
     await untilHolds(() => command("restore-point", "create", "empty"));
     sets["tables/"] = await writeFeatures(url, "tables/", keepAlive);
+    etcdAndJobs.push(await writeEtcdAndJobs(server, "tables/"));
     await command("vacuum");
     await untilHolds(() => command("backup", "full"));
     files = filesOf(new DenoDisk(), folder);
     const flushed = tables();
     equal(flushed.length >= shards, true, Object.keys(files).join("\n"));
     sets["log/"] = await writeFeatures(url, "log/", keepAlive);
+    etcdAndJobs.push(await writeEtcdAndJobs(server, "log/"));
     await command("restore-point", "create", "end");
     files = filesOf(new DenoDisk(), folder);
     clearInterval(timer);
     await renew();
     deepEqual(tables().filter((path) => !flushed.includes(path)), [], "the second set was flushed");
-  }, { ...places, shards, autovacuum: false, encryptionKeyFile });
+  };
+  if (hasSwitchover) {
+    const primaryFlags = flagsOf(`${folder}/former`);
+    await withNode(async (runOnPrimary, primary) => {
+      const command = commandOf(runOnPrimary);
+      await untilHolds(() => command("backup", "full"));
+      await withNode(async (run, standby) => {
+        former = { set: await writeEtcdAndJobs(primary, "former/"), successorUrl: standby.url };
+        etcdAndJobs.push(former.set);
+        await untilHolds(() => command("switchover", "--to", standby.url, "--dry-run"));
+        await command("switchover", "--to", standby.url, "--yes");
+        await write(run, standby);
+      }, { ...flagsOf(folder), follow: primaryFlags.archive });
+    }, primaryFlags);
+  } else await withNode(write, flagsOf(folder));
   const kept = Object.entries(files).filter(([path]) => !/\/(RESERVE|audit\/.*)$/.test(path))
     .map(([path, text]) => [path.slice(folder.length + 1), trimmed(Uint8Array.fromBase64(text))]);
-  return { files: Object.fromEntries(kept), sets, writtenAtMicros: Date.now() * 1_000 };
+  return {
+    files: Object.fromEntries(kept),
+    sets,
+    etcdAndJobs,
+    former,
+    writtenAtMicros: Date.now() * 1_000,
+  };
+}
+
+function commandOf(run: RunVerb): (...args: string[]) => Promise<void> {
+  return async (...args) => {
+    const { exitCode, stderr } = await run(args);
+    equal(exitCode, 0, stderr);
+  };
 }
 
 function trimmed(bytes: Uint8Array): KeptFile {
@@ -76,9 +131,13 @@ function trimmed(bytes: Uint8Array): KeptFile {
 }
 
 if (import.meta.main) {
-  const [name, shards, encrypted] = Deno.args;
+  const [name, shards, ...words] = Deno.args;
   await withFolder(async (folder) => {
-    const options = { shards: Number(shards), isEncrypted: encrypted === "encrypted" };
+    const options = {
+      shards: Number(shards),
+      isEncrypted: words.includes("encrypted"),
+      hasSwitchover: words.includes("switchover"),
+    };
     const packed = gzipSync(JSON.stringify(await writeRelease(folder, options)));
     await Deno.writeFile(new URL(`releases/${name}.json.gz`, import.meta.url), packed);
   });
