@@ -1,5 +1,5 @@
 /**
- * Builds the contents of the npm packages. npm runs this module when it installs from a Git URL.
+ * Builds the contents of the npm packages.
  *
  * The command and each kind of thread are bundled, because Deno loads no TypeScript below `node_modules` and one
  * file starts faster than hundreds. The client stays modular, so that its entry points share one `AnkyloError`.
@@ -137,5 +137,3 @@ export async function run(program: string, args: string[]): Promise<string> {
   if (code !== 0) throw new Error(`Cannot pack: ${program} ${args[0]} has ended with ${code}`);
   return new TextDecoder().decode(stdout);
 }
-
-if (import.meta.main) await buildPackage(resolve(root));

@@ -1,6 +1,7 @@
-import { deepEqual, equal, throws } from "node:assert/strict";
+import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import project from "../../deno.json" with { type: "json" };
 import { relocated } from "../../deploy/npm/build.ts";
+import { buildInputs, prepare } from "../../deploy/npm/prepare.ts";
 import manifest from "../../package.json" with { type: "json" };
 
 Deno.test("relocated() points at packed files, and refuses others", () => {
@@ -28,4 +29,29 @@ Deno.test("an installed ankylo has the permissions of the task", () => {
   deepEqual(flagsOf(script), flagsOf(project.tasks.ankylo));
   // It runs without deno.json.
   equal(script.includes("--unstable-no-legacy-abort"), true);
+});
+
+Deno.test("prepare() builds again only after a change or a failure", async () => {
+  const root = Deno.makeTempDirSync({ prefix: "ankylo_prepare_" });
+  const write = (name: string, text = "") => Deno.writeTextFileSync(`${root}/${name}`, text);
+  const build = () => Promise.resolve(manifest.files.forEach((name) => write(name)));
+  try {
+    for (const name of buildInputs) Deno.mkdirSync(`${root}/${name}`);
+    const changes = [
+      () => write("server/a.ts", "1"),
+      () => write("server/a.ts", "2"),
+      () => Deno.removeSync(`${root}/lib`),
+      async () => {
+        write("server/a.ts", "3");
+        await rejects(prepare(root, () => Promise.reject(new Error("failed"))), /failed/);
+        write("server/a.ts", "2");
+      },
+    ];
+    for (const change of changes) {
+      await change();
+      deepEqual([await prepare(root, build), await prepare(root, build)], [true, false]);
+    }
+  } finally {
+    Deno.removeSync(root, { recursive: true });
+  }
 });
