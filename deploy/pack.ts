@@ -11,20 +11,46 @@ import { buildClient, buildPackage, run } from "./npm/build.ts";
 const source = JSON.parse(Deno.readTextFileSync(new URL("../package.json", import.meta.url)));
 
 /** Writes a tarball into a directory. @returns Its path. */
-export async function pack(folder: string, { isClientOnly = false } = {}): Promise<string> {
+export function pack(folder: string, { isClientOnly = false } = {}): Promise<string> {
+  return withStage(async (stage) => {
+    await (isClientOnly ? buildClient : buildPackage)(stage);
+    return packStage(stage, { folder, manifest: isClientOnly ? clientManifest() : fullManifest() });
+  });
+}
+
+/** Writes both tarballs from one build, and adds `fields` to their manifests. @returns Their paths. */
+export function packBoth(
+  folder: string,
+  fields: object,
+): Promise<{ full: string; client: string }> {
+  return withStage(async (stage) => {
+    await buildPackage(stage);
+    return {
+      full: await packStage(stage, { folder, manifest: { ...fullManifest(), ...fields } }),
+      client: await packStage(stage, { folder, manifest: { ...clientManifest(), ...fields } }),
+    };
+  });
+}
+
+async function withStage<Result>(use: (stage: string) => Promise<Result>): Promise<Result> {
   const stage = Deno.makeTempDirSync({ prefix: "pack_" });
   try {
-    await (isClientOnly ? buildClient : buildPackage)(stage);
-    Deno.copyFileSync(new URL("npm/README.md", import.meta.url), `${stage}/README.md`);
-    Deno.copyFileSync(new URL("../LICENSE", import.meta.url), `${stage}/LICENSE`);
-    const manifest = isClientOnly ? clientManifest() : fullManifest();
-    Deno.writeTextFileSync(`${stage}/package.json`, JSON.stringify(manifest, null, 2));
-    Deno.mkdirSync(folder, { recursive: true });
-    const name = await run("npm", ["pack", "--silent", "--pack-destination", folder, stage]);
-    return `${folder}/${name.trim()}`;
+    return await use(stage);
   } finally {
     Deno.removeSync(stage, { recursive: true });
   }
+}
+
+async function packStage(
+  stage: string,
+  { folder, manifest }: { readonly folder: string; readonly manifest: object },
+): Promise<string> {
+  Deno.copyFileSync(new URL("npm/README.md", import.meta.url), `${stage}/README.md`);
+  Deno.copyFileSync(new URL("../LICENSE", import.meta.url), `${stage}/LICENSE`);
+  Deno.writeTextFileSync(`${stage}/package.json`, JSON.stringify(manifest, null, 2));
+  Deno.mkdirSync(folder, { recursive: true });
+  const name = await run("npm", ["pack", "--silent", "--pack-destination", folder, stage]);
+  return `${folder}/${name.trim()}`;
 }
 
 /** The checkout lists Deno as optional only because `deno task` would otherwise download it. */
@@ -49,8 +75,8 @@ function clientManifest(): object {
       }),
     ),
   };
-  const entryPoints = { exports, types, typesVersions };
-  return { name: "ankylo-client", version, description, license, type, engines, ...entryPoints };
+  const contents = { exports, types, typesVersions, files: ["lib/client"] };
+  return { name: "ankylo-client", version, description, license, type, engines, ...contents };
 }
 
 if (import.meta.main) {

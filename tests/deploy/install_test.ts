@@ -1,34 +1,52 @@
 /**
- * Installs the npm packages as a user does, and uses them outside the checkout. Every long run does all of it.
+ * Installs the npm packages as a user does, and uses them outside the checkout. The gate builds them once.
  *
  * @module
  */
 import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
 import { cpSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import project from "../../deno.json" with { type: "json" };
+import { buildInputs } from "../../deploy/npm/prepare.ts";
 import { pack } from "../../deploy/pack.ts";
+import { buildFiles } from "../../deploy/release/files.ts";
+import { Programs } from "../../deploy/release/programs.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isWholeRun } from "../support/share.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const deno = `"${Deno.execPath()}"`;
 
 Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) => {
   const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
-  const install = async (specifier: string): Promise<string> => {
-    const cwd = Deno.makeTempDirSync({ dir: home, prefix: "my app " });
-    Deno.writeTextFileSync(`${cwd}/package.json`, '{ "type": "module" }');
-    await sh(`npm install --no-audit --prefer-offline "${specifier}"`, { cwd });
-    return cwd;
-  };
   try {
+    const programs = new Programs({ cwd: root, env: Deno.env.toObject(), report: () => {} });
+    const { packages, assets } = await buildFiles(programs, {
+      folder: home,
+      version: project.version,
+      commit: "abc123",
+      notes: "",
+      repositoryUrl: "https://git.example/owner/ankylo",
+    });
+    await t.step("with checksums, and the origin for provenance", async () => {
+      const checked = await sh("sha256sum --check SHA256SUMS", { cwd: home });
+      equal(checked.trim().split("\n").length, assets.length - 1);
+      for (const [name, file] of Object.entries(packages)) {
+        const manifest = JSON.parse(await sh(`tar -xOf "${file}" package/package.json`));
+        deepEqual([manifest.name, manifest.gitHead, manifest.repository.url], [
+          name,
+          "abc123",
+          "git+https://git.example/owner/ankylo.git",
+        ]);
+      }
+    });
     await t.step("from the tarball", async () => {
-      const file = await pack(home);
+      const file = packages.ankylo;
       const content = await sh(`tar -xOf "${file}"`);
       ok(!content.includes(root), "the package names the checkout");
       equal(content.match(/(from |import\()"npm:.*/g), null, "every package is bundled");
-      const cwd = await install(file);
+      const cwd = await install(file, { home });
       await useCommand(cwd);
       await embed(cwd);
       await useTestServer(cwd);
@@ -38,22 +56,9 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       equal(await sh(`${command} --unknown || echo $?`, { cwd }), "2\n");
       await checkCommonJsTypes(cwd, "ankylo", "ankylo/client");
     });
-    await t.step("from a Git URL", async () => {
-      // A repository of the working tree, so that uncommitted changes are tested.
-      const source = `${home}/source`;
-      const folders = ["client", "consensus", "deploy", "server", "sharding", "storage"];
-      const files = [".gitignore", "LICENSE", "deno.json", "deno.lock", "mod.ts", "package.json"];
-      for (const name of [...folders, ...files]) {
-        cpSync(root + name, `${source}/${name}`, { recursive: true });
-      }
-      const git = "git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false";
-      await sh(`git init; git add .; ${git} commit -qm test`, { cwd: source });
-      const cwd = await install(`git+file://${source}`);
-      Deno.removeSync(source, { recursive: true });
-      await useCommand(cwd);
-    });
     await t.step("the client alone, with types", async () => {
-      const cwd = await install(await pack(home, { isClientOnly: true }));
+      const cwd = await install(packages["ankylo-client"], { home });
+      equal(await sh("ls node_modules/ankylo-client/lib", { cwd }), "client\n");
       deepEqual(await sh("ls node_modules", { cwd }), "ankylo-client\n");
       await useClient(cwd, "ankylo-client", '"http://127.0.0.1", { fetch: memory() }');
       Deno.copyFileSync(`${cwd}/app.js`, `${cwd}/typed.ts`);
@@ -62,12 +67,62 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
       const tsc = "npx -y -p typescript@5.9.3 tsc --noEmit --strict --module nodenext -t es2022";
       const errors = await sh(`${tsc} typed.ts wrong.ts || true`, { cwd });
       match(errors, /^wrong\.ts.* TS2345: .*\n$/);
-      await checkCommonJsTypes(cwd, "ankylo-client", "ankylo-client");
     });
   } finally {
     Deno.removeSync(home, { recursive: true });
   }
 });
+
+Deno.test(
+  "the client packs on its own, with types for CommonJS",
+  { ignore: !isWholeRun },
+  async () => {
+    const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
+    try {
+      const cwd = await install(await pack(home, { isClientOnly: true }), { home });
+      await checkCommonJsTypes(cwd, "ankylo-client", "ankylo-client");
+    } finally {
+      Deno.removeSync(home, { recursive: true });
+    }
+  },
+);
+
+Deno.test("an installation from a Git URL builds once", { ignore: !isWholeRun }, async () => {
+  const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
+  try {
+    // A repository of the working tree, so that uncommitted changes are tested.
+    const source = `${home}/source`;
+    for (const name of [...buildInputs, ".gitignore"]) {
+      cpSync(root + name, `${source}/${name}`, { recursive: true });
+    }
+    const git = "git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false";
+    await sh(`git init; git add .; ${git} commit -qm test`, { cwd: source });
+    // npm hides the output of scripts.
+    const shell = `${home}/shell`;
+    Deno.writeTextFileSync(shell, '#!/bin/sh\nexec sh "$@" 2>>"$0.log"\n', { mode: 0o755 });
+    const env = { npm_config_script_shell: shell };
+    const cwd = await install(`git+file://${source}`, { home, env });
+    deepEqual(Deno.readTextFileSync(`${shell}.log`).match(/^ankylo: .*/gm), [
+      "ankylo: built",
+      "ankylo: up to date",
+    ]);
+    Deno.removeSync(source, { recursive: true });
+    await useCommand(cwd);
+  } finally {
+    Deno.removeSync(home, { recursive: true });
+  }
+});
+
+/** Installs a package in a new project. @returns The project's directory. */
+async function install(
+  specifier: string,
+  { home, env }: { readonly home: string; readonly env?: Record<string, string> },
+): Promise<string> {
+  const cwd = Deno.makeTempDirSync({ dir: home, prefix: "my app " });
+  Deno.writeTextFileSync(`${cwd}/package.json`, '{ "type": "module" }');
+  await sh(`npm install --no-audit --prefer-offline "${specifier}"`, { cwd, env });
+  return cwd;
+}
 
 async function useCommand(cwd: string): Promise<void> {
   // npx does not forward signals, so the whole process group gets them.

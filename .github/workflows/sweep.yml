@@ -1,0 +1,44 @@
+name: Sweep
+
+on:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+# Each sweep continues where the previous one stopped.
+concurrency: sweep
+
+jobs:
+  sweep:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    # The same environment as in gate.yml.
+    container:
+      image: node:20-bookworm
+      options: --privileged --cgroupns=host --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # A cache entry cannot be replaced, so each run saves a new one and restores the latest.
+      - uses: actions/cache/restore@v4
+        id: rotation
+        with:
+          path: .tmp/sweep.json
+          key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: sweep-
+      - run: .ci/run sweep --minutes 120
+        timeout-minutes: 210
+      - uses: actions/cache/save@v4
+        if: always() && steps.rotation.outcome == 'success'
+        with:
+          path: .tmp/sweep.json
+          key: ${{ steps.rotation.outputs.cache-primary-key }}

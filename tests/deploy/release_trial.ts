@@ -1,0 +1,25 @@
+/**
+ * The dry run of a release, on a private Docker engine.
+ *
+ * @module
+ */
+import { equal, match } from "node:assert/strict";
+import { enginePrograms, startDocker } from "../cluster/docker_engine.ts";
+import { sh } from "../support/programs.ts";
+import { root, tell, trial } from "./trials.ts";
+
+trial("a dry run starts the image, and its files are reproducible", [
+  ...enginePrograms,
+  "npm",
+  "git",
+], async ({ stack }) => {
+  stack.use(await startDocker());
+  const dryRun = async (): Promise<string> => {
+    const report = await sh(`"${Deno.execPath()}" task -q release --dry-run 2>&1`, { cwd: root });
+    tell(report);
+    match(report, /built and started [^]*nothing was published/);
+    return Deno.readTextFileSync(`${root}.tmp/release/SHA256SUMS`);
+  };
+  // A partial release can be completed only with the same tarballs.
+  equal(await dryRun(), await dryRun());
+});

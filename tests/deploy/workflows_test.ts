@@ -1,0 +1,17 @@
+import { equal, match, ok } from "node:assert/strict";
+import manifest from "../../package.json" with { type: "json" };
+import { canUse } from "../support/installed_programs.ts";
+import { sh } from "../support/programs.ts";
+
+const root = new URL("../../", import.meta.url);
+
+Deno.test("actionlint accepts the workflows", { ignore: !canUse("actionlint") }, async () => {
+  // The verdict must not depend on which optional linters are installed.
+  equal(await sh("actionlint -shellcheck= -pyflakes= .github/workflows/*.yml", { cwd: root }), "");
+});
+
+Deno.test("the release workflow waits for the gate, and builds with the package's Deno", () => {
+  const workflow = Deno.readTextFileSync(new URL(".github/workflows/release.yml", root));
+  match(workflow, /publish:\s+needs: gate$/m);
+  ok(workflow.includes(`deno@${manifest.optionalDependencies.deno} task release`));
+});
