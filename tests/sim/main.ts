@@ -15,7 +15,13 @@ import { type DenseKind, denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
 import { missingPairs } from "./cluster/feature_pairs.ts";
 import { longestFirst } from "./cluster/run_kind.ts";
-import { coveredSeedCount, neverReached, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
+import {
+  coveredSeedCount,
+  neverReached,
+  rareFaults,
+  runSeeds,
+  type SeedTotals,
+} from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
@@ -62,6 +68,16 @@ function printTime(simulatedMs: number): void {
   const wallMs = performance.now() - startMs;
   const hours = (simulatedMs / 3_600_000).toFixed(1);
   print(`${hours} h simulated in ${Math.round(wallMs / 1_000)} s`);
+}
+
+/** Prints commits beside faults, because faults that stop all clients leave nothing to check. */
+function printCost({ faults, outcomes }: SeedTotals, seedCount: number): void {
+  const { user, system } = process.cpuUsage();
+  const cpuSeconds = (user + system) / 1e6;
+  const faultCount = faults.values().reduce((sum, count) => sum + count, 0);
+  print(`${(cpuSeconds / seedCount).toFixed(2)} CPU seconds per seed`);
+  print(`${(faultCount / cpuSeconds).toFixed(2)} faults per CPU second`);
+  print(`${((outcomes.get("committed") ?? 0) / cpuSeconds).toFixed(0)} commits per CPU second`);
 }
 
 /** A short sweep misses hundreds of pairs, so only the first are listed. */
@@ -121,8 +137,7 @@ async function runCluster(): Promise<void> {
   for (const table of [kinds, features, faults, rarities, marks, outcomes]) printCounts(table);
   printCounts(Object.entries({ seedCount, ...counts }));
   printTime(totals.simulatedMs);
-  const { user, system } = process.cpuUsage();
-  print(`${((user + system) / 1e6 / doneCount).toFixed(2)} CPU seconds per seed`);
+  printCost(totals, doneCount);
   if (doneCount > 1) print(`Never reached: ${neverReached(totals).join(", ") || "none"}`);
   if (doneCount > 1) printMissingPairs(missingPairs(totals.pairs));
   const rare = doneCount >= coveredSeedCount ? rareFaults(totals) : [];

@@ -1,12 +1,11 @@
 /**
- * Strikes a simulated cluster with faults by chance, and mends it.
+ * Lists the faults of a simulated cluster, and ends them. `fault_schedule.ts` injects them.
  *
  * @module
  */
 import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
-import { note } from "../nemesis.ts";
 import { clockFaults } from "./faults/clock_faults.ts";
-import { type ClusterNemesis, type Faults, sleep } from "./faults/fault.ts";
+import type { ClusterNemesis, Faults } from "./faults/fault.ts";
 import { lossFaults } from "./faults/loss_faults.ts";
 import { networkFaults } from "./faults/network_faults.ts";
 import { operatorFaults } from "./faults/operator_faults.ts";
@@ -34,18 +33,6 @@ export const clusterFaults: Faults = Object.assign({}, ...Object.values(faultGro
 
 /** The names of all, so that a table shows what never happened. */
 export const clusterFaultNames: readonly string[] = Object.keys(clusterFaults);
-
-/** Injects one of the given faults, and leaves the cluster a while. */
-export async function strikeCluster(
-  nemesis: ClusterNemesis,
-  names: readonly string[] = clusterFaultNames,
-): Promise<void> {
-  const name = names[nemesis.random.below(names.length)];
-  note(nemesis.table, name);
-  nemesis.note("nemesis", name);
-  await clusterFaults[name](nemesis);
-  await sleep(nemesis, nemesis.kind.quietMsMax);
-}
 
 /** Restarts the members of older protocols with the newest, which all later starts speak too. */
 export function finishUpgrade({ members }: Pick<ClusterNemesis, "members">): void {

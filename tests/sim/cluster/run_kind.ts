@@ -16,7 +16,7 @@ export interface RunKind {
   readonly clientCountMax: number;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
-  /** Longest pause between two faults; `Infinity` for a run without any. */
+  /** Longest pause between two main faults, or two of a lane; `Infinity` for a run without any. */
   readonly quietMsMax: number;
   /** Number of keys that clients use as registers. */
   readonly registerCount: number;
@@ -56,7 +56,7 @@ const usual: RunKind = {
   clientCountMin: 2,
   clientCountMax: 6,
   thinkMsMax: 200,
-  quietMsMax: 1_500,
+  quietMsMax: 1_000,
   registerCount: 4,
   earlierSizeBytes: 0,
   isNarrow: false,

@@ -2,7 +2,7 @@
  * One seed of a cluster: whole nodes below HTTP on simulated disks, a network and clocks, with clients,
  * and faults by chance.
  *
- * 1. **Safety**: faults strike while clients ask. `cluster_observer.ts` looks on.
+ * 1. **Safety**: faults strike while clients ask (`fault_schedule.ts`). `cluster_observer.ts` looks on.
  * 2. **Liveness**: everything is mended. Within a bounded time every node answers and takes writes, and
  *    has what the others have. In some runs it must then do so during a lasting partial fault as well,
  *    or without one of its zones (`zone_loss.ts`), or beside a shard that has no leader (`leaderless_shard.ts`).
@@ -45,7 +45,7 @@ import {
 } from "./cluster_clients.ts";
 import { CatalogClients } from "./catalog_clients.ts";
 import { judgeCluster, noClusterCounts } from "./cluster_judge.ts";
-import { finishUpgrade, mendCluster, strikeCluster } from "./cluster_nemesis.ts";
+import { finishUpgrade, mendCluster } from "./cluster_nemesis.ts";
 import { judgeArchive } from "./archive_judge.ts";
 import { ClusterObserver } from "./cluster_observer.ts";
 import { withMarks } from "./coverage_marks.ts";
@@ -53,6 +53,7 @@ import { simulateIdle } from "./idle/simulate_idle.ts";
 import type { ClusterReport } from "./cluster_report.ts";
 import { answersHttp } from "./http_clients.ts";
 import { liveEarlier } from "./earlier_life.ts";
+import { injectFaults } from "./fault_schedule.ts";
 import type { ClusterNemesis } from "./faults/fault.ts";
 import { rotUnread } from "./faults/rot_faults.ts";
 import { strandOracle } from "./faults/stranded_oracle.ts";
@@ -208,11 +209,7 @@ async function simulateBusy(
   const layouts = drawLeaderLayouts(new SeededRandom(seed).fork("leader layouts"));
   run.trace.note("run", `sets the leader layouts [${layouts}]`);
   clients.push(runLayoutOperator(nemesis, { layouts, durationMs: kind.durationMs }));
-  const endMs = scheduler.nowMs + kind.durationMs;
-  if (kind.quietMsMax === Infinity) await scheduler.run(kind.durationMs);
-  while (scheduler.nowMs < endMs) {
-    await scheduler.until(strikeCluster(nemesis, swarm.faults), strikeMsMax);
-  }
+  await scheduler.until(injectFaults(nemesis, swarm), kind.durationMs + strikeMsMax);
   mendCluster(nemesis);
   mended.abort();
   const easing = scheduler.after(mendedMsMax / 2, () => {
@@ -345,6 +342,7 @@ function begin(
   };
   trace.note("run", `has the workloads ${swarm.workloads.join(", ")}`);
   trace.note("run", `draws from the faults ${swarm.faults.join("; ")}`);
+  trace.note("run", `has the fault lanes [${swarm.lanes}]`);
   const network = new SimNetwork(scheduler, random.fork("network"));
   network.remembersProtocols = true;
   const notes = noClusterNotes();

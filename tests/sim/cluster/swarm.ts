@@ -8,27 +8,29 @@
  */
 import type { Random } from "../../../storage/env/mod.ts";
 import { clusterFaultNames } from "./cluster_nemesis.ts";
+import { type FaultPlan, lanes } from "./fault_schedule.ts";
 import { hasOneShard, type RunKind } from "./run_kind.ts";
 import { type WorkloadName, workloadNames, workloads } from "./workloads.ts";
 
 /** What one run enables. */
-export interface Swarm {
+export interface Swarm extends FaultPlan {
   readonly workloads: readonly WorkloadName[];
-  /** The faults that the nemesis chooses from. */
-  readonly faults: readonly string[];
 }
 
 /** One run in this many has every workload. The others have each with a probability of a half. */
 const completeShare = 8;
 
-/** A run has about ten faults. With few to choose from, each is repeated. */
+/** Each lane is off in one run in this many, because some bugs need a long-lived leader or process. */
+const laneOffShare = 5;
+
+/** A run has about five main faults. With few to choose from, each is repeated. */
 const faultCounts: readonly number[] = [3, 6, 12, 24, Infinity];
 
 /** Returns every workload that a kind of run can have, and every fault. */
 export function completeSwarm(kind: RunKind): Swarm {
   const isPossible = (name: WorkloadName): boolean =>
     workloads[name].needsShards !== true || !hasOneShard(kind);
-  return { workloads: workloadNames.filter(isPossible), faults: clusterFaultNames };
+  return { workloads: workloadNames.filter(isPossible), faults: clusterFaultNames, lanes };
 }
 
 /** Draws the subsets of one run. */
@@ -43,5 +45,6 @@ export function drawSwarm(random: Random, kind: RunKind): Swarm {
   return {
     workloads: all.workloads.filter((name) => isComplete || random.fork(name).below(2) === 0),
     faults: faults.slice(0, faultCounts[random.below(faultCounts.length)]),
+    lanes: lanes.filter((lane) => random.fork(`${lane} lane`).below(laneOffShare) > 0),
   };
 }

@@ -17,6 +17,8 @@ export interface ClusterNemesis {
   readonly random: Random;
   readonly network: SimNetwork;
   readonly kind: RunKind;
+  /** Multiplies the durations that faults draw; 1 by default. */
+  readonly durationScale?: number;
   readonly table: FaultTable;
   /** Is told what is done. */
   note(who: string, what: string): void;
@@ -152,7 +154,7 @@ export function leaderOf(nemesis: ClusterNemesis): SimMember {
 
 /** Waits for a time that is drawn. */
 export function sleep(nemesis: ClusterNemesis, mostMs: number): Promise<void> {
-  return sleepExactly(nemesis, 50 + nemesis.random.below(mostMs));
+  return sleepExactly(nemesis, 50 + nemesis.random.below(mostMs) * (nemesis.durationScale ?? 1));
 }
 
 /** Waits for a given time. */
