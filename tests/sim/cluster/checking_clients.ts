@@ -8,8 +8,7 @@
  * - A range in which no write commits lies between the rooms. Its checks must hold.
  * - A guard goes off duty on the condition that another is on duty. Write skew would leave none. It
  *   patches its document, and counts its turns in a field.
- * - One more client sends upserts and conditions on a counter (`upserting_client.ts`), and one the
- *   requests of etcd's API (`etcd_client.ts`).
+ * - One more client sends upserts and conditions on a counter (`upserting_client.ts`).
  *
  * @module
  */
@@ -35,7 +34,6 @@ import {
   think,
   versionsAheadMsMax,
 } from "./cluster_clients.ts";
-import { EtcdClient } from "./etcd_client.ts";
 import { RepeatingSender } from "./repeating_sender.ts";
 import { UpsertingClient } from "./upserting_client.ts";
 import { forkStage, keyApart, readPrefix } from "./workload_stage.ts";
@@ -60,7 +58,6 @@ export class CheckingClients {
   readonly #stage: ClusterStage;
   readonly #sender: RepeatingSender;
   readonly #upserts: UpsertingClient;
-  readonly #etcd: EtcdClient;
   readonly #history: RangeHistory = { writes: [], commits: [] };
   /** The version at which each guard had each turn. */
   readonly #turns = new Map<string, number>();
@@ -71,7 +68,6 @@ export class CheckingClients {
     this.#stage = forkStage(stage, "checking");
     this.#sender = new RepeatingSender(this.#stage, firstClientId);
     this.#upserts = new UpsertingClient(stage, firstClientId + 1);
-    this.#etcd = new EtcdClient(stage);
   }
 
   /** Transactions that have committed with a range check. */
@@ -84,17 +80,11 @@ export class CheckingClients {
     return this.#upserts.checkedCount;
   }
 
-  /** Results of etcd's requests that were verified. */
-  get etcdCount(): number {
-    return this.#etcd.checkedCount;
-  }
-
   /** Runs until the stage is over. */
   async run(): Promise<void> {
     await Promise.all([
       ...rooms.map((room) => this.#runClient(room)),
       this.#upserts.run(),
-      this.#etcd.run(),
     ]);
   }
 

@@ -48,6 +48,8 @@ export interface ClusterCounts {
   readonly leaseCount: number;
   readonly lockCount: number;
   readonly electionCount: number;
+  /** Responses of the etcd port that were compared with its model. */
+  readonly etcdCount: number;
   /** Additions that watchers had to be told of. */
   readonly watchedCount: number;
   /** Watches that went on at another node, or behind a gap that they were told of. */
@@ -94,6 +96,7 @@ export function noClusterCounts(): Record<keyof ClusterCounts, number> {
     leaseCount: 0,
     lockCount: 0,
     electionCount: 0,
+    etcdCount: 0,
     leaderlessCount: 0,
     watchedCount: 0,
     resumeCount: 0,

@@ -9,10 +9,12 @@
 import { buildApp } from "../../../server/app.ts";
 import { appConfig, type ReadPolicy } from "../../../server/http/context.ts";
 import type { Node } from "../../../server/node/mod.ts";
+import { RequestServer } from "../../../server/pipeline/serve.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import { openScratch } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import type { Scheduler } from "../scheduler.ts";
+import { withEtcdPort } from "./etcd/port.ts";
 import type { AccessToken } from "../../../server/config/credentials.ts";
 
 /** Dependencies of an application. */
@@ -35,7 +37,7 @@ export type HttpDoor = (request: Request) => Response | Promise<Response>;
 export function openDoor(
   { node, nodeName, readPolicy, tokens = [], ...parts }: DoorParts,
 ): HttpDoor {
-  const app = buildApp({
+  const server = new RequestServer({
     ...parts,
     database: node.database,
     cluster: node.cluster,
@@ -65,7 +67,8 @@ export function openDoor(
     },
     config: appConfig({ nodeName, readPolicy, tokens, slowRequestMs: Infinity }),
   });
-  return (request) => app.fetch(request);
+  const app = buildApp(server.context, server);
+  return withEtcdPort(server, (request) => app.fetch(request));
 }
 
 /** A request of a client. */

@@ -12,6 +12,7 @@ import { type ClusterStage, setPrefix } from "./cluster_clients.ts";
 import type { ClusterCounts } from "./cluster_judge.ts";
 import { runClusterWatcher, type WatcherNotes } from "./cluster_watchers.ts";
 import { ContendedClients } from "./contended_clients.ts";
+import { EtcdClients } from "./etcd/etcd_clients.ts";
 import { runExpiringKeys } from "./expiring_keys.ts";
 import { runHeapClient } from "./heap_clients.ts";
 import { runHeldVersions } from "./held_versions.ts";
@@ -82,6 +83,7 @@ const table = {
   "leases": { start: (stage) => judged(new LeaseClients(stage), "leaseCount") },
   "locks": { start: (stage) => judged(new LockClients(stage), "lockCount") },
   "elections": { start: (stage) => judged(new ElectionClients(stage), "electionCount") },
+  "etcd port": { start: (stage) => judged(new EtcdClients(stage), "etcdCount") },
 } satisfies Record<string, Workload>;
 
 /** Name of a workload, as reports print it. */

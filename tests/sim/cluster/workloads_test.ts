@@ -36,7 +36,7 @@ async function runAlone(Workload: Workload): Promise<number> {
   await scheduler.until(running, 30_000);
   await scheduler.until(workload.judge(), 90_000);
   deepEqual(stage.notes.wrongs, []);
-  if (workload instanceof CheckingClients) ok(workload.upsertCount >= 3 && workload.etcdCount >= 3);
+  if (workload instanceof CheckingClients) ok(workload.upsertCount >= 3);
   return workload.checkedCount;
 }
 
