@@ -85,6 +85,8 @@ export const buggifyPoints = [
   "round_settle_lost",
   /** A range check searches its two sources in the other order. */
   "range_search_reversed",
+  /** Small files are written and synced in pieces, as those above 256 KiB are. */
+  "sync_piece_small",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

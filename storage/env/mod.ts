@@ -29,7 +29,7 @@ export { secureRandom } from "./random_system.ts";
 export { Semaphore } from "./semaphore.ts";
 export { type SliceClock, Slices } from "./slices.ts";
 export * from "./steps.ts";
-export { SyncPacer } from "./sync_pacer.ts";
+export { pieceThreshold, SyncPacer } from "./sync_pacer.ts";
 export { isIpAddress, type Lookup, mayConnect, systemLookup } from "./lookup_deno.ts";
 export { withTimeLimit } from "./time_limit.ts";
 export { LookupSlots } from "./lookup_slots.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { invariant, Slices, SyncPacer } from "../env/mod.ts";
+import { invariant, pieceThreshold, Slices, SyncPacer } from "../env/mod.ts";
 import { isCorruption, StorageError, withWanted } from "../model/errors.ts";
 import type { Memtable } from "../memtable/memtable.ts";
 import { SstableWriter } from "../sstable/sstable_writer.ts";
@@ -71,6 +71,7 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
     writer = new SstableWriter({ disk, path, tableNumber, options: options.table });
     const slices = new Slices(clock, flushSlices);
     const syncPacer = new SyncPacer(clock);
+    const lookSizeBytes = pieceThreshold(bytesPerLook);
     let count = 0;
     let entriesSinceLook = 0;
     let bytesSinceLook = 0;
@@ -81,7 +82,7 @@ async function writeTable(tree: Tree, memtable: Memtable): Promise<TableMeta> {
       count++;
       entriesSinceLook++;
       bytesSinceLook += key.length + valueEnd - valueStart;
-      if (entriesSinceLook < entriesPerLook && bytesSinceLook < bytesPerLook) continue;
+      if (entriesSinceLook < entriesPerLook && bytesSinceLook < lookSizeBytes) continue;
       entriesSinceLook = 0;
       bytesSinceLook = 0;
       if (writer.isSyncDue(syncPacer) && !isStallNear(tree)) await writer.syncPiece(syncPacer);

@@ -16,7 +16,14 @@
  * @module
  */
 import { versionMax } from "../model/cursor.ts";
-import { type Clock, type Disk, invariant, type NamedKey, SyncPacer } from "../env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  invariant,
+  type NamedKey,
+  pieceThreshold,
+  SyncPacer,
+} from "../env/mod.ts";
 import { StorageError } from "../model/errors.ts";
 import { expirySpace, type Horizons } from "../model/key_space.ts";
 import { BlockCache } from "../cache/block_cache.ts";
@@ -225,7 +232,7 @@ class Compaction {
     const merge = this.#merge;
     const { expiryFlag } = this.#job.options.table;
     const { obsoleteExpiries } = this.#job.plan;
-    const movedBytesMax = this.#movedBytes + stepBytesMax;
+    const movedBytesMax = this.#movedBytes + pieceThreshold(stepBytesMax);
     for (let count = 0; count < stepEntryCount && this.#movedBytes < movedBytesMax; count++) {
       const { cursor } = merge;
       if (cursor === undefined) return "done";

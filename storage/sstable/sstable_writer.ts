@@ -20,10 +20,12 @@
 import type { EntryKind } from "../model/cursor.ts";
 import {
   ByteWriter,
+  coverageMark,
   type Disk,
   type DiskFile,
   type FileCipher,
   invariant,
+  pieceThreshold,
   removeQuietly,
   type SyncPacer,
 } from "../env/mod.ts";
@@ -56,6 +58,7 @@ export class SstableWriter {
   readonly #isTemporary: boolean;
   /** Grows on demand, because many tables are far smaller than one write. */
   readonly #pending = new ByteWriter(writeSizeBytes / 32);
+  readonly #writeSizeBytes = pieceThreshold(writeSizeBytes);
   readonly #block: BlockBuilder;
   readonly #index = new TableIndexBuilder();
   readonly #filter: BloomFilterBuilder;
@@ -138,6 +141,7 @@ export class SstableWriter {
       else this.abandon();
       throw error;
     }
+    coverageMark("table synced in pieces");
     this.#syncedBytes = this.#written;
   }
 
@@ -227,7 +231,7 @@ export class SstableWriter {
       compression,
       cipher: this.#cipher,
     });
-    if (this.#pending.length >= writeSizeBytes) this.#write();
+    if (this.#pending.length >= this.#writeSizeBytes) this.#write();
     return sizeBytes;
   }
 

@@ -19,7 +19,7 @@ const memtableShares = [30, 100, 1_000];
 const onShare = 3;
 
 /**
- * Points that lower a threshold on the number of shards. Half of the runs cross each threshold for good, as a large
+ * Points that lower a threshold on a size or the number of shards. Half of the runs cross each threshold for good, as a large
  * cluster does, or cross it back and forth. All nodes must agree on the leaders, so that rule does not alternate.
  * The points of rounds are on in half of the runs too, because only some runs can use rounds.
  */
@@ -29,6 +29,7 @@ const thresholdShares: Partial<Record<BuggifyPoint, readonly number[]>> = {
   closing_queued: [1, 1, 3],
   transaction_wide: [1, 1, 3],
   leaders_hashed: [1],
+  sync_piece_small: [1],
   round_joined: [3, 3, 30],
   home_nearby: [3, 3, 30],
   round_settle_lost: [3, 30, 30],
