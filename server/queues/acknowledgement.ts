@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { coverageMark } from "../../storage/env/mod.ts";
 import type { CommandResult, RequestIdentity } from "../node/mod.ts";
 import { recordKey } from "../wire/job_keys.ts";
 import { type Job, type Reading, readJob } from "./jobs.ts";
@@ -60,6 +61,7 @@ export async function acknowledgeTogether(
   const read = await Promise.all(keys.map((key) => readItem(store, key, reading)));
   const jobs = read.filter((job): job is Job => job?.terms.jobId !== undefined);
   if (jobs.length < keys.length) return undefined;
+  coverageMark("shared acknowledgement");
   return await runTogether(store, request, {
     kind: "transaction",
     checks: jobs.map(({ entry: { key, version } }) => ({ key, version })),

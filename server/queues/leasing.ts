@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { coverageMark } from "../../storage/env/mod.ts";
 import { type Check, ShardError } from "../node/mod.ts";
 import type { QueueCounts } from "../telemetry/queue_counts.ts";
 import { recordKey } from "../wire/job_keys.ts";
@@ -132,6 +133,7 @@ async function leaseTogether(
   store: QueueStore,
   group: readonly Grant[],
 ): Promise<number | undefined> {
+  coverageMark("shared take");
   try {
     const result = await moveTogether(store, group);
     return result.outcome === "committed" ? result.version : undefined;

@@ -23,6 +23,7 @@ type Depth = Readonly<Record<"ready" | "delayed" | "leased" | "dead", number>>;
 
 /** Bounds the cost of a run, however long it is. */
 const stepCount = 10;
+const burstCountMax = 3;
 const drainMsMax = 60_000;
 /** With wrong clocks a lease may last for any time, so the remaining jobs are only counted. */
 const untimedDrainMsMax = 8_000;
@@ -37,6 +38,7 @@ export class QueueClients {
   readonly #producers: QueueProducers;
   readonly #operator: QueueOperator;
   readonly #workers: QueueWorkers;
+  #burstCount = 0;
 
   constructor(stage: ClusterStage) {
     this.#ledger = new QueueLedger(forkStage(stage, "queues"));
@@ -53,7 +55,8 @@ export class QueueClients {
   /** Runs until the stage is over. */
   async run(): Promise<void> {
     const { stage } = this.#ledger;
-    const clients = [this.#producers, this.#workers, this.#workers, this.#operator];
+    const bursts = { step: () => this.#burst() };
+    const clients = [this.#producers, this.#workers, this.#workers, this.#operator, bursts];
     await Promise.all(clients.map(async (client) => {
       while (!stage.isOver) {
         await think(stage, 1 + stage.random.below(2 * stage.kind.durationMs / stepCount));
@@ -86,6 +89,15 @@ export class QueueClients {
       for (const anomaly of queueAnomalies(queue)) ledger.fail(anomaly);
     }
     await Promise.all(queues.map((queue) => this.#expectNoKeys(queue, endMs)));
+  }
+
+  /** Sometimes enqueues enough jobs for shared takes and acknowledgements. */
+  async #burst(): Promise<void> {
+    const { stage } = this.#ledger;
+    if (stage.random.below(3) > 0 || ++this.#burstCount > burstCountMax) return;
+    const queue = this.#ledger.drawQueue();
+    await Promise.all(Array.from({ length: 4 }, () => this.#producers.enqueue(queue, undefined)));
+    if (!stage.isOver) await this.#workers.stepTogether(queue);
   }
 
   #deliveries(): Delivery[] {

@@ -34,7 +34,7 @@ const receiptPrefix = "queues/receipt/";
 /** The second needs percent-encoding, and looks like a hash tag. */
 const givenIds: readonly string[] = ["invoice-1", "é/{2} %"];
 /** Bounds the cost of a run, however long it is. */
-const jobCountMax = 24;
+const jobCountMax = 36;
 
 /** Enqueues jobs, and checks the other effect of each transaction. */
 export class QueueProducers {

@@ -5,7 +5,7 @@
  */
 import { parseTime, parseVersionstamp } from "../../../server/wire/times.ts";
 import { type ClusterStage, sleep } from "./cluster_clients.ts";
-import { type Broken, HttpConnections, type HttpRequest } from "./http_door.ts";
+import { type Broken, HttpConnections, type HttpDoor, type HttpRequest } from "./http_door.ts";
 
 /** A response that tells the outcome of a request. */
 export interface Reply<Body> {
@@ -23,6 +23,8 @@ export interface CallOptions {
   readonly body?: unknown;
   /** The error codes that the request may have as its outcome. */
   readonly codes?: readonly string[];
+  /** The node to ask; any by default. */
+  readonly via?: HttpDoor;
 }
 
 /** The part of a response that every write has. */
@@ -99,6 +101,14 @@ export class QueueRequests {
     });
   }
 
+  /** As `idempotent`, for two or more operations. Returns their results once all have succeeded. */
+  async allInBatch<Body>(operations: readonly object[]): Promise<Body[] | undefined> {
+    const reply = await this.idempotent<{ results: Body[] }>(`POST ${batchTarget}`, {
+      body: { operations },
+    });
+    return reply?.body?.results;
+  }
+
   /** Reads the entries under a prefix at one version, and retries until it succeeds. */
   async list<Value>(prefix: string): Promise<Map<string, Value>> {
     for (;;) {
@@ -111,20 +121,24 @@ export class QueueRequests {
 
   async #send<Body>(
     request: HttpRequest,
-    { codes = [] }: CallOptions,
+    { codes = [], via }: CallOptions,
   ): Promise<Reply<Body> | Broken> {
     const stage = this.#stage;
     const doors = stage.members().flatMap(({ door }) => door ?? []);
     const answer = doors.length === 0
       ? "unsent"
-      : await this.#connections.send(doors[stage.random.below(doors.length)], request);
+      : await this.#connections.send(via ?? doors[stage.random.below(doors.length)], request);
     if (typeof answer === "object") {
       if (answer.status === 204) return { body: undefined };
       const whole = JSON.parse(answer.text);
       const isResult = request.target === batchTarget && answer.status === 200;
-      const body = isResult ? whole.results[0] : whole;
+      const body = isResult
+        ? whole.results.find((one: { status: number }) => one.status !== 200) ?? whole.results[0]
+        : whole;
       const status: number = isResult ? body.status : answer.status;
-      if (status === 200) return { body };
+      if (status === 200) {
+        return { body: isResult && whole.results.length > 1 ? { results: whole.results } : body };
+      }
       const { code, failedAcks } = body;
       if (codes.includes(code)) return { body: undefined, code, failedAcks };
       if (!transientStatuses.has(status) && code !== "storage_failed") {
@@ -156,6 +170,7 @@ function rememberedPart({ body, ...refusal }: Reply<unknown>, hasJobIds: boolean
   if (fields.added === false || fields.deleted === false) {
     fields.id = fields.versionstamp = undefined;
   }
+  fields.results &&= fields.results.map((body: unknown) => rememberedPart({ body }, hasJobIds));
   fields.ids &&= fields.ids.filter((_: string, at: number) => fields.added[at]);
   return JSON.stringify(Object.entries(fields).filter(([, value]) => value !== undefined));
 }

@@ -6,10 +6,10 @@
 import { deadFolder } from "../../../server/wire/queue_item.ts";
 import { isAcknowledged, leaseMsMin, mayBeAdded, mayHaveEffect } from "../shards/queue_history.ts";
 import type { Commit, Delivery, Done, Job } from "../shards/queue_history_types.ts";
-import { sleep } from "./cluster_clients.ts";
+import { memberOf, sleep } from "./cluster_clients.ts";
 import type { Item, Queue, QueueLedger } from "./queue_ledger.ts";
 import type { QueueOperator } from "./queue_operator.ts";
-import { type Committed, timeOf, versionOf } from "./queue_requests.ts";
+import { type CallOptions, type Committed, timeOf, versionOf } from "./queue_requests.ts";
 import { keyApart } from "./workload_stage.ts";
 
 /** A delivery, as its worker has it. */
@@ -24,11 +24,13 @@ export interface Lease {
 }
 
 /** Parameters of a take. */
-export interface TakeOptions {
+export interface TakeOptions extends Pick<CallOptions, "via"> {
   readonly durationMs: number;
   readonly limit: number;
   readonly waitMs: number;
 }
+
+type Deleted = Committed & { readonly deleted: boolean };
 
 /** Each acknowledging transaction adds 1 to its own key here. */
 export const effectPrefix = "queues/effect/";
@@ -61,14 +63,50 @@ export class QueueWorkers {
     }));
   }
 
+  /** Has several workers of one node take jobs at once, and acknowledge them in one batch. Both may share a commit. */
+  async stepTogether(queue: Queue): Promise<void> {
+    const { stage, requests } = this.#ledger;
+    const { random } = stage;
+    const via = memberOf(stage)?.door;
+    const takes = Array.from(
+      { length: 3 },
+      () =>
+        this.take(queue, {
+          durationMs: leasesMs[1 + random.below(2)],
+          limit: 1 + random.below(2),
+          waitMs: 500,
+          via,
+        }),
+    );
+    const leases = (await Promise.all(takes)).flat();
+    if (leases.length < 2) return;
+    // The shorter leases may expire meanwhile, and a rival then races with the batch.
+    if (random.below(3) === 0) await sleep(stage, 700);
+    const rival = this.#takeNext(queue);
+    for (const { delivery, id } of leases) {
+      delivery.acknowledgement = {};
+      queue.batchedIds.add(id);
+    }
+    const results = await requests.allInBatch<Deleted>(
+      leases.map(({ id }) => ({ op: "delete", key: `${queue.name}/${id}` })),
+    );
+    for (const [at, body] of results?.entries() ?? []) {
+      leases[at].delivery.acknowledgement = {
+        result: { ...this.#done(body), isDeleted: body.deleted },
+      };
+    }
+    for (const next of await rival) await this.finish(next);
+  }
+
   /** Returns no leases if the outcome is unknown. */
-  async take(queue: Queue, { durationMs, limit, waitMs }: TakeOptions): Promise<Lease[]> {
+  async take(queue: Queue, { durationMs, limit, waitMs, via }: TakeOptions): Promise<Lease[]> {
     const ledger = this.#ledger;
     const sentAtMs = ledger.nowMs;
     const reply = await ledger.requests.once<
       { items: (Item & { tries: number; until: string })[] }
     >(
       `POST /v1/queue/${queue.name}/take?for=${durationMs}ms&limit=${limit}&wait=${waitMs}ms`,
+      { via },
     );
     return (reply?.body?.items ?? []).flatMap((item) => {
       const job = ledger.observe(queue, item);
@@ -228,7 +266,6 @@ export class QueueWorkers {
   /** Acknowledges by the route, or as released clients do: by deleting the key in a batch. */
   async #acknowledge({ queue, delivery, id }: Lease): Promise<void> {
     const { requests, stage: { random } } = this.#ledger;
-    type Deleted = Committed & { readonly deleted: boolean };
     delivery.acknowledgement = {};
     const isBatched = random.below(2) === 0;
     if (isBatched) queue.batchedIds.add(id);
