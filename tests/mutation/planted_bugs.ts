@@ -10,6 +10,7 @@ import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
 import { archivedLinkBugs } from "./archived_link_bugs.ts";
 import { auditBugs } from "./audit_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
+import { boundaryBugs } from "./boundary_bugs.ts";
 import type { PlantedBug } from "./mutant_runner.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
@@ -688,6 +689,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...handoverBugs,
   ...lockClientBugs,
   ...queueBugs,
+  ...boundaryBugs,
   ...combinedBugs,
   ...simulatedCombinedBugs,
   ...portBugs,

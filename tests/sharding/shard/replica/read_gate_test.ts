@@ -20,6 +20,8 @@ class Fixture {
   readonly cleared: (readonly string[] | undefined)[] = [];
   /** Keys that transactions hold here to write them, since version 150. */
   readonly locked = new Set<string>();
+  /** What the leader has closed when it returns the version of a snapshot, which is 125. */
+  snapshotMark: ClosedMark | undefined;
   confirmCount = 0;
   readonly replica = {
     closedVersion: 100,
@@ -66,6 +68,10 @@ class Fixture {
         add: () => ({
           count: 1,
           response: Promise.resolve({ sentAtMs: 0, marks: [{ mark: 120, index: 12 }] }),
+        }),
+        addSnapshot: () => ({
+          place: 0,
+          response: Promise.resolve({ sentAtMs: 0, version: 125, marks: [this.snapshotMark] }),
         }),
         closeNow: () => {},
       },
@@ -440,5 +446,23 @@ Deno.test("ReadGate uses a batched mark once its entry is applied, and otherwise
       return Promise.resolve();
     };
     equal(await test.gate.version({ deadlineMs: Infinity }, "a"), isApplied ? 120 : 110);
+  }
+});
+
+Deno.test("ReadGate.snapshot() returns only a version that is closed here", async () => {
+  // A lock keeps the mark below the version, and a leader that would have to wait sends none.
+  for (const mark of [125, 120, undefined]) {
+    for (const index of [10, 12]) {
+      const fixture = new Fixture({ isOneOfMany: true, isBatched: true });
+      fixture.snapshotMark = mark === undefined ? undefined : { mark, index };
+      fixture.answer = (version) => ({ mark: version, index });
+      const reading = fixture.gate.snapshot(fixture.soon).then((
+        version,
+      ) => [version, fixture.replica.closedVersion]);
+      await settle();
+      fixture.apply(index);
+      deepEqual(await reading, [125, 125], `mark ${mark} at index ${index}`);
+      deepEqual(fixture.asked, mark === 125 ? [] : [125]);
+    }
   }
 });
