@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { combinations } from "../../../support/share.ts";
 import { HeldCommands } from "../held_commands.ts";
-import { LeaseCluster } from "../leases/lease_cluster.ts";
+import { keysOf, LeaseCluster } from "../leases/lease_cluster.ts";
 import { plainStage } from "../plain_stage.ts";
-import { etcdAnomalies, positionOf, type WatchLog } from "./history.ts";
+import { etcdAnomalies, positionOf, ttlSeconds, type WatchLog } from "./history.ts";
 import { type Operation, type Txn, under } from "./model.ts";
 import { EtcdRecorder, type WatchStream } from "./recorder.ts";
 
@@ -86,16 +86,30 @@ Deno.test("an etcd transaction sees a write that commits between its reads and i
   await script.watch();
   const keeping = [{ key, ignoreValue: true }, { key, value: "own", ignoreLease: true }]
     .map((requestPut): Txn => ({ success: [{ requestPut }] }));
+  const checking = [...dependents.filter(({ compare }) => compare !== undefined), ...keeping];
   const cases = [
-    ...combinations({ txn: dependents, exists: [false], rival: rivals.slice(0, 1) }),
-    ...combinations({ txn: [...dependents, ...keeping], exists: [true], rival: rivals }),
+    ...combinations({ txn: dependents, before: ["absent"], rival: rivals.slice(0, 1) }),
+    ...combinations({ txn: [...dependents, ...keeping], before: ["present"], rival: rivals }),
+    ...combinations({ txn: checking, before: ["retried"], rival: rivals }),
   ];
-  for (const { txn, exists, rival } of cases) {
-    await script.run({ requestDeleteRange: range });
-    if (exists) await script.run(put(key, "first"));
-    using held = new HeldCommands(cluster.scheduler);
+  for (const { txn, before, rival } of cases) {
+    const prepare = async (): Promise<void> => {
+      await script.run({ requestDeleteRange: range });
+      if (before !== "absent") await script.run(put(key, "first"));
+    };
+    await prepare();
+    using holds = new DisposableStack();
+    let held = holds.use(new HeldCommands(cluster.scheduler));
     const running = script.recorder.transact(txn);
     await held.untilHeld();
+    if (before === "retried") {
+      // The first attempt fails, and the rival meets the second.
+      await prepare();
+      const first = held;
+      held = holds.use(new HeldCommands(cluster.scheduler));
+      await first.release();
+      await held.untilHeld();
+    }
     await script.run(rival);
     await held.release();
     const isRefused = await cluster.scheduler.until(running) === undefined;
@@ -104,47 +118,96 @@ Deno.test("an etcd transaction sees a write that commits between its reads and i
   await script.finish();
 });
 
+Deno.test("an etcd read of one key has the revision of the last write to any shard", async () => {
+  using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 3 });
+  const script = new Script(cluster);
+  const keys = keysOf("r/", 6);
+  const from = await script.run({ requestRange: under("r/") });
+  for (const written of [...keys, ...keys]) {
+    await script.run(put(written, "value"));
+    for (const key of keys) await script.run({ requestRange: { key } });
+  }
+  // An earlier watch would keep the versions of idle shards current.
+  await script.watch(from);
+  await script.finish();
+});
+
+Deno.test("only a keep-alive extends an etcd lease", async () => {
+  using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 1 });
+  const { scheduler } = cluster;
+  const script = new Script(cluster);
+  await script.watch();
+  const kinds = ["KeepAlive", "TimeToLive"] as const;
+  for (const [at, kind] of kinds.entries()) {
+    await scheduler.until(script.recorder.lease("Grant", at + 1));
+    await script.run({ requestPut: { key: `r/${kind}`, value: kind, lease: at + 1 } });
+  }
+  for (let count = 0; count < 2 * ttlSeconds; count++) {
+    await scheduler.run(1_000);
+    for (const [at, kind] of kinds.entries()) {
+      await scheduler.until(script.recorder.lease(kind, at + 1));
+    }
+  }
+  deepEqual(await cluster.keys(), ["r/KeepAlive"]);
+  await script.finish();
+});
+
 Deno.test("an etcd progress report neither trails nor overtakes the events of its stream", async () => {
   using cluster = await LeaseCluster.open({ roles: ["data"], shardCount: 2 });
   const { scheduler, members: [{ node }] } = cluster;
   ok(node !== undefined);
   const { database } = node;
-  // `fresh` gives a report or a new watch its revision. `watch` starts the events of a watch.
-  const cases = combinations({
-    late: ["fresh", "watch"] as const,
-    steps: [
-      "report put",
-      "report put resume put",
-      "resume put report put",
-      "resume report resume put",
-      "start put report",
-    ],
+  const [fresh, watch] = [database.fresh.bind(database), database.watch.bind(database)];
+  const releases: (() => void)[] = [];
+  const feeds: { close(): void }[] = [];
+  let late: "revision" | "feed" | undefined;
+  const delayed = async <Result>(name: typeof late, result: Result): Promise<Result> => {
+    if (late !== name) return result;
+    late = undefined;
+    await new Promise<void>((resolve) => releases.push(resolve));
+    return result;
+  };
+  Object.assign(database, {
+    fresh: async (...given: Parameters<typeof fresh>) => delayed("revision", await fresh(...given)),
+    async watch(...given: Parameters<typeof watch>) {
+      const feed = await watch(...given);
+      feeds.push(feed);
+      return delayed("feed", feed);
+    },
   });
-  for (const { late, steps } of cases) {
+  // "revision" and "feed" hold up the next current revision or watch of the database, until a "release".
+  const schedules = [
+    "revision report put release",
+    "revision report put resume put release",
+    "revision resume put report put release",
+    "revision start put report release",
+    "feed start put report release",
+    "feed resume put report put release",
+    "feed resume report feed resume release put release",
+    "future report put report",
+    "reset put report put",
+  ];
+  for (const schedule of schedules) {
     const script = new Script(cluster);
     await script.watch();
     const first = await script.run(put(key, "first"));
     await script.run(put(key, "second"));
-    const released = Promise.withResolvers<void>();
-    const original = database[late];
-    const restore = (): void => void Object.assign(database, { [late]: original });
-    Object.assign(database, {
-      async [late](...given: unknown[]): Promise<unknown> {
-        restore();
-        const result = await Reflect.apply(original, database, given);
-        await released.promise;
-        return result;
-      },
-    });
-    for (const step of steps.split(" ")) {
-      if (step === "report") script.stream.requestProgress();
-      else if (step === "put") await script.run(put(key, "later"), put("r/out", "later"));
-      else await script.watch(step === "resume" ? first : undefined);
+    const steps: Readonly<Record<string, () => unknown>> = {
+      revision: () => late = "revision",
+      feed: () => late = "feed",
+      release: () => releases.splice(0, 1)[0](),
+      report: () => script.stream.requestProgress(),
+      put: () => script.run(put(key, "later"), put("r/out", "later")),
+      start: () => script.watch(),
+      resume: () => script.watch(first - 1),
+      future: () => script.watch(first + 500_000),
+      reset: () => feeds.splice(0).forEach((feed) => feed.close()),
+    };
+    for (const step of schedule.split(" ")) {
       await scheduler.run(50);
+      await steps[step]();
     }
-    restore();
-    released.resolve();
-    await scheduler.run(500);
+    await scheduler.run(1_000);
     await script.finish();
   }
 });

@@ -6,7 +6,13 @@ import { callPort, type UnaryCall } from "../etcd/port.ts";
 import { HeldCommands } from "../held_commands.ts";
 import { leaseKeyOf } from "../../../../storage/mod.ts";
 import { leadsShardOf } from "../workload_tools.ts";
-import { checkedEntryCount, keysOf, LeaseCluster, withLoadLimit } from "./lease_cluster.ts";
+import {
+  checkedEntryCount,
+  isolate,
+  keysOf,
+  LeaseCluster,
+  withLoadLimit,
+} from "./lease_cluster.ts";
 
 const ID = 7;
 const notFound = "404 lease_not_found";
@@ -170,6 +176,26 @@ Deno.test("a former leader's removal spares the next lease with the same ID", as
     equal((await cluster.scheduler.until(revoking)).status, 200);
     deepEqual(await cluster.keys(), []);
   }
+});
+
+// Guarantee: LEA-2
+Deno.test("a revocation whose response is lost is not repeated on the next lease with the same ID", async () => {
+  using cluster = await LeaseCluster.open({ shardCount: 1 });
+  const { scheduler, members, network } = cluster;
+  const lease = await grant(cluster, reused, ["first"]);
+  const via = cluster.keeper;
+  const [follower] = members.filter((member) => member !== via);
+  using removal = new HeldCommands(scheduler, hasAction("end"));
+  const revoking = cluster.send(`DELETE leases/${lease}`, { via: follower });
+  await removal.untilHeld();
+  isolate(cluster, follower);
+  await removal.release();
+  await cluster.ok("POST leases", reused, { via });
+  await cluster.ok(`PUT kv/next?lease=${lease}`, 1, { via });
+  await scheduler.run(3_000);
+  network.heal();
+  equal((await scheduler.until(revoking)).body.code, "outcome_unknown");
+  deepEqual(await cluster.keys(), ["next"]);
 });
 
 Deno.test("a former leader collapses no index entries of the next lease with the same ID", async () => {
