@@ -64,7 +64,7 @@ async function checkPackages(
   programs: Programs,
   { full, client, version }: Readonly<Record<"full" | "client" | "version", string>>,
 ): Promise<void> {
-  const project = Deno.makeTempDirSync({ prefix: "ankylo_release_" });
+  const project = Deno.makeTempDirSync({ prefix: "release_" });
   try {
     for (const [name, file] of [["ankylo", full], ["ankylo-client", client]]) {
       const target = `${project}/node_modules/${name}`;
