@@ -20,7 +20,14 @@ import type {
   Watch,
   WatchRequest,
 } from "../node/mod.ts";
-import { type Clock, type Disk, invariant, type Logger, within } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  invariant,
+  type Logger,
+  type Random,
+  within,
+} from "../../storage/env/mod.ts";
 import type { ThreadMeter } from "../telemetry/thread_meter.ts";
 import type { Commons } from "./commons.ts";
 import type { Port } from "../wire/port.ts";
@@ -131,6 +138,8 @@ export interface AppContext {
   /** Measures this thread. Absent where the application has no thread of its own. */
   readonly meter?: ThreadMeter;
   readonly clock: Clock;
+  /** Replaces the system's random bytes in stored request IDs, so that a simulation is reproducible. */
+  readonly random?: Random;
   readonly logger: Logger;
   readonly config: AppConfig;
   /** Without it there is no audit. */

@@ -198,7 +198,9 @@ export function grantLease(
     readonly identity?: RequestIdentity;
   },
 ): Promise<Done> {
-  const id = (identity?.id ?? crypto.getRandomValues(new Uint8Array(16))).toHex();
+  const { random } = exchange.context;
+  const id = (identity?.id ?? random?.bytes(16) ?? crypto.getRandomValues(new Uint8Array(16)))
+    .toHex();
   const request = { id, fingerprint: identity?.fingerprint.toHex() ?? id };
   const { caller: { id: token, tenant }, isShared } = exchange;
   const lease = etcdId === undefined ? id.slice(0, 8) : leaseIdOfEtcd(etcdId);

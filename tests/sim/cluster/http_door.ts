@@ -22,6 +22,7 @@ export interface DoorParts {
   readonly node: Node;
   readonly nodeName: string;
   readonly clock: Clock;
+  readonly random?: Random;
   readonly logger: Logger;
   readonly readPolicy: ReadPolicy;
   readonly tokens?: readonly AccessToken[];

@@ -359,7 +359,8 @@ export class SimMember {
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
     const { over: closing } = this.world;
     const settings = { nodeName: name, readPolicy, tokens: this.world.tokensOf?.(name) };
-    const door = openDoor({ node, ...settings, clock, logger, closing, onFatal });
+    const random = this.#random.fork(`requests ${this.startCount}`);
+    const door = openDoor({ node, ...settings, clock, random, logger, closing, onFatal });
     const whenRunning = () => new Promise<void>((resolve) => clock.whenRunning(resolve));
     process.door = async (request) => {
       await whenRunning();

@@ -2,20 +2,15 @@ import { deepEqual } from "node:assert/strict";
 import type { Command, CommandResult } from "../../../../sharding/shard/api/database.ts";
 import { onLease } from "../../../../sharding/shard/commands/lease_mutation.ts";
 import { removeLeases } from "../../../../sharding/shard/leases/members.ts";
-import { asClientResult } from "../../../../sharding/shard/model/command_result.ts";
 import { leaseIdOfEtcd, recordEntryOf } from "../../../../sharding/shard/model/lease.ts";
 import { SystemClock } from "../../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../../../support/sharding/driven_replica.ts";
-import { buildEntry, transaction } from "../../../support/sharding/entry_building.ts";
+import { transaction } from "../../../support/sharding/entry_building.ts";
 
 Deno.test("removeLeases() skips an ID that is free, or was granted again before it began", async () => {
-  const { replica } = new DrivenReplica(new SetClock());
-  const run = (command: Command): Promise<CommandResult> => {
-    const payload = buildEntry({ base: 0 }, [{ command }]);
-    replica.sealHeader(payload, 0, 1);
-    const [result] = replica.apply({ index: replica.appliedIndex + 1, term: 1, payload });
-    return Promise.resolve(asClientResult(result));
-  };
+  const driven = new DrivenReplica(new SetClock());
+  const { replica } = driven;
+  const run = (command: Command): Promise<CommandResult> => Promise.resolve(driven.run(command)[0]);
   const leases = [1n, 2n, 3n].map(leaseIdOfEtcd);
   const [, open, closed] = leases;
   for (

@@ -156,7 +156,12 @@ class Round {
     const door = memberOf(this.#stage)?.door;
     if (door === undefined) return;
     const target = `/v1/kv/${this.#prefix}${expiringSuffix}?ttl=${100 + random.below(roundMs)}ms`;
-    const request = { method: "PUT", target, headers: { "content-type": "text/plain" }, body: "x" };
+    const request = {
+      method: "PUT",
+      target,
+      headers: { "content-type": "text/plain", "idempotency-key": `etcd.${this.#leaseIds[0]}` },
+      body: "x",
+    };
     await Promise.race([
       new HttpConnections(scheduler, random, 0).send(door, request),
       sleep(this.#stage, roundMs),

@@ -106,7 +106,10 @@ export async function callPort<Body>(
     return noResponse;
   }
   if (!response.ok) return { failure: JSON.parse(bytes.toString()) };
-  if (!isGrpc) return { body: fromJson<Body>(responseName, bytes.toString()) };
+  if (!isGrpc) {
+    const text = bytes.toString();
+    return isStreamError(text) ? noResponse : { body: fromJson<Body>(responseName, text) };
+  }
   const code = Number(response.headers.get("grpc-status"));
   const message = decodeURIComponent(response.headers.get("grpc-message") ?? "");
   if (code !== 0) return { failure: { code, message } };
@@ -136,7 +139,10 @@ export function openWatch<Message>(
       if (chunk?.value === undefined || isCancelled) return;
       const lines = (rest + Buffer.from(chunk.value).toString()).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines) receive(fromJson("WatchResponse", line));
+      for (const line of lines) {
+        if (isStreamError(line)) return;
+        receive(fromJson("WatchResponse", line));
+      }
     }
   };
   return {
@@ -166,6 +172,11 @@ function frameOf(message: Uint8Array): Uint8Array<ArrayBuffer> {
   const frame = Buffer.concat([Buffer.alloc(frameHeadSizeBytes), message]);
   frame.writeUInt32BE(message.length, 1);
   return frame;
+}
+
+/** A stream may end with an error in place of a message. */
+function isStreamError(text: string): boolean {
+  return text.startsWith('{"error"');
 }
 
 /** The gateway wraps each message of a stream in `result`. */

@@ -60,6 +60,8 @@ class Script {
   async run(...success: Operation[]): Promise<number> {
     const revision = await this.#cluster.scheduler.until(this.recorder.transact({ success }));
     ok(revision !== undefined);
+    // The checker takes calls of the same instant as concurrent.
+    await this.#cluster.scheduler.run(0.01);
     return revision;
   }
 
