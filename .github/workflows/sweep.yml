@@ -14,7 +14,7 @@ concurrency: sweep
 jobs:
   sweep:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 350
     # The same environment as in gate.yml.
     container:
       image: node:20-bookworm
@@ -35,8 +35,8 @@ jobs:
           path: .tmp/sweep.json
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: sweep-
-      - run: .ci/run sweep --minutes 120
-        timeout-minutes: 210
+      - run: .ci/run sweep --minutes 300
+        timeout-minutes: 330
       - uses: actions/cache/save@v4
         if: always() && steps.rotation.outcome == 'success'
         with:

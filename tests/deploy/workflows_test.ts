@@ -1,11 +1,10 @@
 import { equal, match, ok } from "node:assert/strict";
 import manifest from "../../package.json" with { type: "json" };
-import { canUse } from "../support/installed_programs.ts";
-import { sh } from "../support/programs.ts";
+import { findProgram, sh } from "../support/programs.ts";
 
 const root = new URL("../../", import.meta.url);
 
-Deno.test("actionlint accepts the workflows", { ignore: !canUse("actionlint") }, async () => {
+Deno.test("actionlint accepts the workflows", { ignore: !findProgram("actionlint") }, async () => {
   // The verdict must not depend on which optional linters are installed.
   equal(await sh("actionlint -shellcheck= -pyflakes= .github/workflows/*.yml", { cwd: root }), "");
 });
