@@ -20,7 +20,7 @@ const allFeatures = {
 Deno.test({
   name: "nodes lose nothing and answer in one order, whatever happens to them",
   ignore: !isLongRun,
-  fn: withShare({ few: 1, ci: 1 }, async (share) => {
+  fn: withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(28))) {
       const report = await runChaos({
         seed,
@@ -46,7 +46,7 @@ Deno.test({
 Deno.test({
   name: "every node serves all shards during a lasting partial fault",
   ignore: !isLongRun,
-  fn: withShare({ few: 1, ci: 2 }, async (share) => {
+  fn: withShare({ few: 1, sweep: 2 }, async (share) => {
     for (const fault of share.of(["broken link", "one-way link", "bridge", "dead minority"])) {
       const report = await runChaos({
         ...progress,

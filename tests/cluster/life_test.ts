@@ -214,7 +214,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
 Deno.test(
   "a cluster of processes lives through",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: Infinity }, async (share, context) => {
+  withShare({ few: 1, sweep: Infinity }, async (share, context) => {
     for (const [name, live] of share.of(Object.entries(lives))) {
       if (!await context.step(name, live)) throw new Error(`The cluster did not: ${name}`);
     }

@@ -292,7 +292,7 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
 Deno.test({
   name: "linked clusters of processes live through faults",
   ignore: !isLongRun,
-  fn: withShare({ few: 1, ci: 2 }, async (share, context) => {
+  fn: withShare({ few: 1, sweep: 2 }, async (share, context) => {
     for (const [name, life] of share.of(Object.entries(lives))) {
       const ignore = name.includes("certificate") && !hasOpenssl;
       await context.step({ name, ignore, fn: () => withSite(life) });

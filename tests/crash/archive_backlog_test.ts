@@ -1,7 +1,7 @@
 /**
  * Much log, and little memory: real processes ship a backlog, and restore a week.
  *
- * The backlog has 8 GiB. That takes minutes, and three times as much disk, so only a whole `deno task long` runs it.
+ * The backlog has 8 GiB. That takes minutes, and three times as much disk, so only the sweep runs it.
  * `ANKYLO_TEST_BACKLOG_MIB=1024` runs both tests at once, with that size, and prints the figures.
  *
  * @module
@@ -13,7 +13,7 @@ import { DenoDisk } from "../../storage/env/mod.ts";
 import { RunningProcess } from "../support/running_process.ts";
 import { ServerProcess } from "../support/server_process.ts";
 import { HandArchive, write } from "../server/backup/hand_archive.ts";
-import { isLongRun, isWholeRun } from "../support/share.ts";
+import { isSweep, isWholeRun } from "../support/share.ts";
 
 const mebibyte = 1_048_576;
 const backlogMib = Number(Deno.env.get("ANKYLO_TEST_BACKLOG_MIB") ?? 0);
@@ -134,7 +134,7 @@ Deno.test("a backlog that is larger than the node's memory is shipped and restor
 });
 
 Deno.test("a week of log, in a piece for each minute, is restored in little memory", {
-  ignore: !isLongRun && backlogMib === 0,
+  ignore: !isSweep && backlogMib === 0,
 }, async () => {
   await using site = new Site();
   const minute = 60_000_000;

@@ -5,7 +5,7 @@ import { smallTree, Writers } from "./writers.ts";
 
 Deno.test(
   "kill -9 under load loses nothing acknowledged, again and again",
-  withShare({ few: 2, ci: 6 }, (share) =>
+  withShare({ few: 2, sweep: 6 }, (share) =>
     withServers(smallTree, async (start, options) => {
       const writers = new Writers();
       for (const round of share.of(numbersTo(20))) {

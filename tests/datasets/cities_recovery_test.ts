@@ -1,9 +1,9 @@
 import { ok } from "node:assert/strict";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { runRecovery } from "./cities_recovery.ts";
 
 Deno.test("a country that was deleted by mistake comes back, and all else stays", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, async () => {
   const dataDirectory = Deno.makeTempDirSync({ prefix: "ankylo_recovery_" });
   try {

@@ -1,10 +1,10 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { runCitiesOnShards } from "./cities_shards.ts";
 
 Deno.test({
   name: "171,075 real places on placed shards survive a kill, a drain and a split",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: async () => {
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_cities_" });
     const { placeCount, listCount } = await runCitiesOnShards({ directory });

@@ -2,15 +2,15 @@ import { ok } from "node:assert/strict";
 import { bytesOfText } from "../../server/node/mod.ts";
 import { createIndex } from "../support/sharding/entry_building.ts";
 import { TestNode } from "../support/sharding/test_node.ts";
-import { isLongRun, withShare } from "../support/share.ts";
+import { isSweep, withShare } from "../support/share.ts";
 
 const indexed = ["admin2", "name"];
 const encoder = new TextEncoder();
 
 Deno.test({
   name: "the statistics of 171,075 real places are within a tenth, with indexes",
-  ignore: !isLongRun,
-  fn: withShare({ few: 1, ci: 1 }, async (share) => {
+  ignore: !isSweep,
+  fn: withShare({ few: 1, sweep: 1 }, async (share) => {
     const all = (await import("./places.ts")).places(1);
     for (const shardCount of share.of([1, 4])) {
       await using test = await TestNode.open({}, { shardCount });

@@ -1,11 +1,11 @@
 import { equal, ok } from "node:assert/strict";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { runCitiesTime } from "./cities_time.ts";
 
 // Guarantee: REQ-4
 Deno.test({
   name: "real places are read back at any time, watched through kill -9, and vacuumed",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: async () => {
     const dataDirectory = Deno.makeTempDirSync({ prefix: "ankylo_cities_time_" });
     try {

@@ -9,7 +9,7 @@ import { isInstalled } from "../bench/peers.ts";
 import { startPostgres } from "../bench/postgres.ts";
 import { areProgramsRequired, untilPasses } from "../support/installed_programs.ts";
 import { ServerProcess } from "../support/server_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { Api } from "./api.ts";
 
 interface Row {
@@ -32,7 +32,7 @@ const cases: readonly (readonly [query: string, group: readonly string[], where:
 // Guarantee: QRY-4
 Deno.test({
   name: "totals of 171,075 real places equal those of PostgreSQL",
-  ignore: !isLongRun || !(areProgramsRequired || isInstalled("postgres")),
+  ignore: !isSweep || !(areProgramsRequired || isInstalled("postgres")),
   async fn() {
     await using stack = new AsyncDisposableStack();
     const dataDirectory = await Deno.makeTempDir({ prefix: "ankylo_totals_" });

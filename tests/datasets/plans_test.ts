@@ -12,7 +12,7 @@ import { bytesOfText } from "../../sharding/shard/documents/fields.ts";
 import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { withNode } from "../support/server/real_node.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { transaction } from "../support/sharding/entry_building.ts";
 import { jsonEntry } from "../sharding/shard/query/lanes.ts";
 
@@ -91,7 +91,7 @@ class Costs {
 
 Deno.test({
   name: "the planner is near the best plan on 171,075 real places, also with a stale sample",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn: () => withNode(({ node }) => tryPlans(node)),
 });
 

@@ -7,7 +7,7 @@
 import { equal, match } from "node:assert/strict";
 import { whyEngineCannotStart } from "../cluster/docker_engine.ts";
 import { findProgram } from "../support/programs.ts";
-import { isLongRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 
 const engineReason = isLongRun ? await whyEngineCannotStart() : undefined;
 
@@ -40,6 +40,7 @@ Deno.test({
 
 Deno.test({
   ...withEngine("nodes in Docker containers lose nothing under faults", "nft"),
+  ...!isSweep && { ignore: true },
   async fn() {
     const folder = Deno.makeTempDirSync({ prefix: "ankylo_chaos_" });
     try {

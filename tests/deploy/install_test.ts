@@ -13,7 +13,7 @@ import { buildFiles } from "../../deploy/release/files.ts";
 import { Programs } from "../../deploy/release/programs.ts";
 import { sh } from "../support/programs.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { isLongRun, isWholeRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const deno = `"${Deno.execPath()}"`;
@@ -75,7 +75,7 @@ Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) 
 
 Deno.test(
   "the client packs on its own, with types for CommonJS",
-  { ignore: !isWholeRun },
+  { ignore: !isSweep },
   async () => {
     const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
     try {
@@ -87,7 +87,7 @@ Deno.test(
   },
 );
 
-Deno.test("an installation from a Git URL builds once", { ignore: !isWholeRun }, async () => {
+Deno.test("an installation from a Git URL builds once", { ignore: !isSweep }, async () => {
   const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
   try {
     // A repository of the working tree, so that uncommitted changes are tested.

@@ -18,7 +18,7 @@ import { patient } from "../client/stand_ins.ts";
 import { untilPasses } from "../support/installed_programs.ts";
 import { locked } from "../support/lockfile.ts";
 import { type ServerProcess, withServers } from "../support/server_process.ts";
-import { isLongRun, isWholeRun } from "../support/share.ts";
+import { isLongRun, isSweep } from "../support/share.ts";
 
 interface Order {
   readonly id: string;
@@ -284,7 +284,7 @@ async function loadRecipes(): Promise<Recipes> {
   const path = await Deno.makeTempFile({ suffix: ".ts" });
   try {
     await Deno.writeTextFile(path, source);
-    if (isWholeRun) await checkTypes(path);
+    if (isSweep) await checkTypes(path);
     return await import(pathToFileURL(path).href);
   } finally {
     await Deno.remove(path);

@@ -165,7 +165,7 @@ const other = makeArchive(2);
 
 Deno.test(
   "a damaged archive is named by verify, and never restored wrongly",
-  withShare({ few: 20, ci: 150 }, async (share) => {
+  withShare({ few: 20, sweep: 150 }, async (share) => {
     const archive = await made;
     const { writes, end } = archive;
     const cases = damagesOf(archive, await other);

@@ -290,7 +290,7 @@ function storedLine(key: string, value: StoredValue | undefined): string {
 
 Deno.test(
   "a node equals a map of versions under any calls, flushes, VACUUM and restarts",
-  withShare({ few: 6, ci: 25 }, async (share) => {
+  withShare({ few: 6, sweep: 25 }, async (share) => {
     const steps = fc.array(step, { maxLength: 250, size: "max" });
     const property = (seed: number) =>
       fc.asyncProperty(tableOptions, steps, async (table, list) => {

@@ -308,7 +308,7 @@ Deno.test("requests that once failed are answered as the API says", async () => 
 
 Deno.test(
   "mutated requests are answered as the API says",
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     const statuses = new Set<number>();
     for (const seed of share.of(numbersTo(60))) await send(randomRequests(seed), statuses);
     if (!share.isWhole) return;

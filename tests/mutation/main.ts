@@ -4,20 +4,27 @@
  *
  * @module
  */
-import { plantEach, resultRow } from "./mutant_runner.ts";
+import { mapOnAllCores, print, stopChildrenOnSignal } from "../gate/processes.ts";
+import { MutantRunner, resultRow } from "./mutant_runner.ts";
 import { plantedBugs } from "./planted_bugs.ts";
 
-const encoder = new TextEncoder();
+/** The simulator needs minutes for some bugs, and hours to miss one with all its seeds. */
+const runMsMax = 1_800_000;
 
-function print(text: string): void {
-  Deno.stdout.writeSync(encoder.encode(`${text}\n`));
+async function main(text = ""): Promise<boolean> {
+  const named = plantedBugs.filter(({ name }) => name === text);
+  const bugs = named.length > 0 ? named : plantedBugs.filter(({ name }) => name.includes(text));
+  if (bugs.length === 0) throw new Error(`No mutant matches ${text}`);
+  using runner = new MutantRunner();
+  const results = await mapOnAllCores(bugs, async (bug) => {
+    const result = await runner.plant(bug, AbortSignal.timeout(runMsMax));
+    print(resultRow(result));
+    return result;
+  });
+  const caughtCount = results.filter(({ outcome }) => outcome === "caught").length;
+  print(`${caughtCount} of ${bugs.length} planted bugs were caught`);
+  return caughtCount === bugs.length;
 }
 
-const bugs = plantedBugs.filter(({ name }) => name.includes(Deno.args[0] ?? ""));
-let caughtCount = 0;
-for await (const result of plantEach(bugs)) {
-  print(resultRow(result));
-  if (result.outcome === "caught") caughtCount++;
-}
-print(`${caughtCount} of ${bugs.length} planted bugs were caught`);
-if (caughtCount < bugs.length) Deno.exit(1);
+stopChildrenOnSignal();
+Deno.exit(await main(Deno.args[0]) ? 0 : 1);

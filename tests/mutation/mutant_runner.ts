@@ -8,8 +8,9 @@
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { defaultSeed, environmentOf } from "../support/run_settings.ts";
-import { isLongRun, withShare } from "../support/share.ts";
+import { runProcess } from "../gate/processes.ts";
+import { simulatorFlags } from "../gate/test_run.ts";
+import { defaultSeed, environmentOf, type RunSettings } from "../support/run_settings.ts";
 
 /** A change of one place. */
 export interface Change {
@@ -52,31 +53,30 @@ const copied = [
   "tests",
 ];
 
-/** The simulator needs a minute for some bugs; with all its seeds it takes longer than this. */
-const runMsMax = 600_000;
+/** Plants bugs in copies of the tree. It reuses the copies, because Deno caches compiled modules by path. */
+export class MutantRunner implements Disposable {
+  readonly #settings: RunSettings;
+  readonly #idleRoots: string[] = [];
 
-/** Plants bugs one after another in one copy of the tree, and yields the outcome of each. */
-export async function* plantEach(bugs: Iterable<PlantedBug>): AsyncGenerator<MutantResult, void> {
-  const root = fs.mkdtempSync(join(tmpdir(), "ankylo-mutant-"));
-  try {
-    for (const name of copied) fs.cpSync(name, join(root, name), { recursive: true });
-    for (const bug of bugs) yield await plant(root, bug);
-  } finally {
-    fs.rmSync(root, { recursive: true, force: true });
+  /** @param tier The cases that may catch a bug. */
+  constructor(tier: RunSettings["tier"] = "whole") {
+    // With a fixed seed, a bug is caught in every run or in none.
+    this.#settings = { tier, seed: defaultSeed, caseNumber: 0 };
   }
-}
 
-/** Makes a long test in which each bug of a table must be caught. CI plants `ci` of them. */
-export function testBugs(title: string, bugs: readonly PlantedBug[], { ci = 1 } = {}): void {
-  Deno.test({
-    name: `planted bugs of ${title} are caught`,
-    ignore: !isLongRun,
-    fn: withShare({ few: 1, ci }, async (share) => {
-      for await (const result of plantEach(share.of(bugs))) {
-        if (result.outcome !== "caught") throw new Error(resultRow(result));
-      }
-    }),
-  });
+  /** Runs the tests of a bug until one fails. Calls may overlap. */
+  async plant(bug: PlantedBug, signal?: AbortSignal): Promise<MutantResult> {
+    const root = this.#idleRoots.pop() ?? copyTree();
+    try {
+      return await plant(root, bug, { settings: this.#settings, signal });
+    } finally {
+      this.#idleRoots.push(root);
+    }
+  }
+
+  [Symbol.dispose](): void {
+    for (const root of this.#idleRoots.splice(0)) fs.rmSync(root, { recursive: true, force: true });
+  }
 }
 
 /** Tells whether a bug can be planted in the tree below a folder, and its tests are there. */
@@ -90,7 +90,17 @@ export function fits(root: string, bug: PlantedBug): boolean {
     bug.tests.every((test) => fs.existsSync(join(root, test)));
 }
 
-async function plant(root: string, bug: PlantedBug): Promise<MutantResult> {
+function copyTree(): string {
+  const root = fs.mkdtempSync(join(tmpdir(), "ankylo-mutant-"));
+  for (const name of copied) fs.cpSync(name, join(root, name), { recursive: true });
+  return root;
+}
+
+async function plant(
+  root: string,
+  bug: PlantedBug,
+  { settings, signal }: { readonly settings: RunSettings; readonly signal?: AbortSignal },
+): Promise<MutantResult> {
   if (!fits(root, bug)) return { bug, outcome: "does_not_fit", caughtBy: "", seconds: 0 };
   using planted = new DisposableStack();
   for (const { file, find, replace } of [bug, ...bug.more ?? []]) {
@@ -100,28 +110,14 @@ async function plant(root: string, bug: PlantedBug): Promise<MutantResult> {
     planted.defer(() => fs.writeFileSync(path, before));
   }
   const filter = bug.filter === undefined ? [] : ["--filter", bug.filter];
-  const startMs = performance.now();
-  const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: [
-      "test",
-      "--lock=deno.lock",
-      "--frozen",
-      "-A",
-      "--no-check",
-      "--fail-fast",
-      ...filter,
-      ...bug.tests,
-    ],
-    cwd: root,
-    // With a fixed seed, a bug is caught in every run or in none.
-    env: { NO_COLOR: "1", ...environmentOf({ tier: "whole", seed: defaultSeed, caseNumber: 0 }) },
-    signal: AbortSignal.timeout(runMsMax),
-  }).output();
-  const seconds = (performance.now() - startMs) / 1_000;
-  const output = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
+  const flags = [simulatorFlags, "--lock=deno.lock", "--frozen", "-A", "--no-check", "--fail-fast"];
+  const { succeeded, output, seconds } = await runProcess(
+    ["deno", "test", ...flags, ...filter, ...bug.tests],
+    { cwd: root, env: { ...environmentOf(settings), ANKYLO_FRONTS: "0" }, signal },
+  );
   const failed = /^(.*?) \.\.\..*FAILED/m.exec(output)?.[1];
   // A bug that keeps the tests from being loaded proves nothing about them.
-  const outcome = success ? "missed" : output.includes("FAILED") ? "caught" : "broken";
+  const outcome = succeeded ? "missed" : output.includes("FAILED") ? "caught" : "broken";
   return { bug, outcome, caughtBy: failed ?? output.slice(-300), seconds };
 }
 

@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { fits, plantEach, type PlantedBug } from "./mutant_runner.ts";
+import { fits, MutantRunner, type PlantedBug } from "./mutant_runner.ts";
 import { plantedBugs } from "./planted_bugs.ts";
 
 Deno.test("every planted bug fits the tree", () => {
@@ -16,11 +16,14 @@ const harmless: PlantedBug = {
 };
 
 Deno.test("a change that no test minds, or that does not fit or load, is not called caught", async () => {
-  const results = await Array.fromAsync(plantEach([
+  const bugs = [
     harmless,
     { ...harmless, find: "nowhere in the file" },
     { ...harmless, find: "export class", replace: "export klass" },
     { ...harmless, find: "if (!condition)", replace: "if (condition)" },
-  ]));
-  deepEqual(results.map(({ outcome }) => outcome), ["missed", "does_not_fit", "broken", "caught"]);
+  ];
+  using runner = new MutantRunner();
+  const outcomes = [];
+  for (const bug of bugs) outcomes.push((await runner.plant(bug)).outcome);
+  deepEqual(outcomes, ["missed", "does_not_fit", "broken", "caught"]);
 });

@@ -3,6 +3,6 @@
  *
  * @module
  */
-import { loadPart } from "../support/together.ts";
+import { loadPart } from "../gate/suites.ts";
 
 await loadPart(import.meta.url);

@@ -7,13 +7,13 @@ import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { untilHolds } from "../cluster/cluster_life.ts";
 import { certificates, hasOpenssl } from "../support/certificates.ts";
 import { RunningProcess } from "../support/running_process.ts";
-import { isLongRun } from "../support/share.ts";
+import { isSweep } from "../support/share.ts";
 import { withFolder } from "../support/temporary_folder.ts";
 
 Deno.test({
   name:
     "The audit log, token and certificate reloads and HTTP workers are problems while they fail",
-  ignore: !isLongRun || !hasOpenssl || Deno.build.os !== "linux",
+  ignore: !isSweep || !hasOpenssl || Deno.build.os !== "linux",
   fn: () =>
     withFolder(async (folder) => {
       const { ca, cert, key } = await certificates("api", "IP:127.0.0.1");

@@ -91,7 +91,7 @@ async function referenceRun() {
 
 Deno.test(
   "a crash at any step of a build or a drop leaves keys and indexes as they were acknowledged",
-  withShare({ few: 1, ci: 8 }, async (share) => {
+  withShare({ few: 1, sweep: 8 }, async (share) => {
     const { changes, answeredAt } = await referenceRun();
     const wanted = wantedStates();
     const check = async (image: DiskImage, point: number, label: string) => {

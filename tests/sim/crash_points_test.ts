@@ -9,7 +9,7 @@ const partCount = 100;
 // Guarantee: DUR-2
 Deno.test(
   "a crash at any change of the disk loses nothing acknowledged",
-  withShare({ few: 1, ci: 60 }, async (share) => {
+  withShare({ few: 1, sweep: 60 }, async (share) => {
     const runs = new Map<number, ReferenceRun>();
     const counts = { caseCount: 0, compoundCount: 0 };
     const cases = combinations({ part: numbersTo(partCount), seed: [1, 3, 6, 8] });
@@ -32,7 +32,7 @@ Deno.test(
 
 Deno.test(
   "a crash with keys loses nothing, also if the next start has a new key",
-  withShare({ few: 1, ci: 15 }, async (share) => {
+  withShare({ few: 1, sweep: 15 }, async (share) => {
     const changes = [[["a"], ["a"]], [["old"], ["new", "old"]], [[], ["new"]]];
     for (
       const { part, ids } of share.of(combinations({ part: numbersTo(partCount), ids: changes }))

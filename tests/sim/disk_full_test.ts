@@ -7,7 +7,7 @@ const stepBytes = 700;
 // Guarantee: DUR-4
 Deno.test(
   "a disk that is full refuses writes, answers reads, and goes on when freed",
-  withShare({ few: 4, ci: Infinity }, async (share) => {
+  withShare({ few: 4, sweep: Infinity }, async (share) => {
     const seed = 21;
     const { usedBytes } = await runFull({ seed, capacityBytes: Infinity });
     let refusedRunCount = 0;
@@ -25,7 +25,7 @@ Deno.test(
 
 Deno.test(
   "a disk that tells only at the sync of a new file that it is full ends no node",
-  withShare({ few: 8, ci: Infinity }, async (share) => {
+  withShare({ few: 8, sweep: Infinity }, async (share) => {
     const seed = 22;
     const { usedBytes } = await runFull({ seed, capacityBytes: Infinity });
     let refusedRunCount = 0;

@@ -16,7 +16,7 @@ const failures = [
 for (const { name, times } of failures) {
   Deno.test(
     name,
-    withShare({ few: 20, ci: Infinity }, async (share) => {
+    withShare({ few: 20, sweep: Infinity }, async (share) => {
       const endings = { not_opened: 0, fatal: 0, finished: 0 };
       const healthy = await runFaulty({ ...script, rules: [], label: "healthy" });
       ok(healthy.ending === "finished" && healthy.acknowledgedCount > 30, JSON.stringify(healthy));
@@ -48,7 +48,7 @@ const kinds: readonly OperationKind[] = [
 
 Deno.test(
   "every operation of a kind may fail from some point on, and nothing acknowledged is lost",
-  withShare({ few: 15, ci: 100 }, async (share) => {
+  withShare({ few: 15, sweep: 100 }, async (share) => {
     for (const { kind, point } of share.of(combinations({ kind: kinds, point: numbersTo(60) }))) {
       const rules = [{ kinds: [kind], skipCount: point - 1, times: Infinity }];
       await runFaulty({ ...script, rules, label: `${kind} ${point} and all after it fail` });

@@ -92,6 +92,14 @@ function printMissingPairs(pairs: readonly string[]): void {
 function* seedsFrom(first: number): Generator<number, void> {
   let seed = first;
   do yield seed++; while (seed < first + seedCountMax && performance.now() < endMs);
+  if (endMs < Infinity) print(`${seed - first} seeds started`);
+}
+
+/** Returns a handler that adds the command that repeats a seed to its error. The sweep reads that command. */
+function failureOf(seed: number, flags: string): (cause: unknown) => never {
+  return (cause) => {
+    throw new Error(`Seed ${seed} failed. Again: deno task sim ${flags} --seed ${seed}`, { cause });
+  };
 }
 
 async function runNode(): Promise<void> {
@@ -100,17 +108,12 @@ async function runNode(): Promise<void> {
   const counts = noCounts();
   let simulatedMs = 0;
   for (const seed of seedsFrom(Number(values.seed))) {
-    try {
-      const report = await simulate(seed);
-      for (const [name, count] of report.faults) faults.set(name, (faults.get(name) ?? 0) + count);
-      totals.seedCount++;
-      totals.lifeCount += report.lifeCount;
-      addCounts(counts, report);
-      simulatedMs += report.simulatedMs;
-    } catch (error) {
-      const again = `Seed ${seed} failed. Again: deno task sim --lone --seed ${seed}`;
-      throw new Error(again, { cause: error });
-    }
+    const report = await simulate(seed).catch(failureOf(seed, "--lone"));
+    for (const [name, count] of report.faults) faults.set(name, (faults.get(name) ?? 0) + count);
+    totals.seedCount++;
+    totals.lifeCount += report.lifeCount;
+    addCounts(counts, report);
+    simulatedMs += report.simulatedMs;
   }
   printCounts(faults);
   printCounts(Object.entries({ ...totals, ...counts }));
@@ -151,15 +154,18 @@ async function runDense(name: string): Promise<void> {
   if (kind === undefined) throw new Error(`Kinds are: ${Object.keys(denseKinds).join(", ")}`);
   for (const seed of seedsFrom(Number(values.seed))) {
     print(`Seed ${seed}`);
-    const report = await simulateDense(seed, { kind, tell: values.trace ? print : undefined });
+    const report = await simulateDense(seed, { kind, tell: values.trace ? print : undefined })
+      .catch(failureOf(seed, `--dense '${name}'`));
     printCounts([...report.outcomes, ["splits and merges", report.reshardedCount]]);
   }
 }
 
-async function runEach(simulateSeed: typeof simulateTokens): Promise<void> {
+async function runEach(simulateSeed: typeof simulateTokens, flags: string): Promise<void> {
   for (const seed of seedsFrom(Number(values.seed))) {
     print(`Seed ${seed}`);
-    printCounts(await simulateSeed(seed, values.trace ? print : undefined));
+    printCounts(
+      await simulateSeed(seed, values.trace ? print : undefined).catch(failureOf(seed, flags)),
+    );
   }
 }
 
@@ -170,10 +176,7 @@ async function runLinks(): Promise<void> {
   let simulatedMs = 0;
   for (const seed of seedsFrom(Number(values.seed))) {
     const report = await simulate(seed, { tell: values.trace ? print : undefined })
-      .catch((cause) => {
-        const again = `Seed ${seed} failed. Again: deno task sim ${flags} --seed ${seed} --trace`;
-        throw new Error(again, { cause });
-      });
+      .catch(failureOf(seed, flags));
     for (const [name, count] of report.counts) totals.set(name, (totals.get(name) ?? 0) + count);
     simulatedMs += report.simulatedMs;
   }
@@ -183,8 +186,8 @@ async function runLinks(): Promise<void> {
 
 async function main(): Promise<void> {
   if (values.dense !== undefined) return await runDense(values.dense);
-  if (values.tokens) return await runEach(simulateTokens);
-  if (values.switchover) return await runEach(simulateSwitchover);
+  if (values.tokens) return await runEach(simulateTokens, "--tokens");
+  if (values.switchover) return await runEach(simulateSwitchover, "--switchover");
   if (values.links) return await runLinks();
   if (values.lone) return await runNode();
   if (!values.trace) return await runCluster();

@@ -14,7 +14,7 @@ for (const isClosed of [true, false]) {
   // Guarantee: DUR-5
   Deno.test(
     `rot in the folder of a node that was ${how} never shows as a wrong value`,
-    withShare({ few: 100, ci: 1_000 }, async (share) => {
+    withShare({ few: 100, sweep: 1_000 }, async (share) => {
       const specimen = await makeSpecimen({ seed: 34, commandCount: 90, isClosed });
       const strideBytes = (path: string) => /\.(sst|log)$/.test(path) ? 11 : 1;
       const rots = rotsOf(specimen.image, { strideBytes });
@@ -45,7 +45,7 @@ for (const isClosed of [true, false]) {
 
 Deno.test(
   "rot in an encrypted folder never shows as a wrong value, nor as a missing key",
-  withShare({ few: 20, ci: 200 }, async (share) => {
+  withShare({ few: 20, sweep: 200 }, async (share) => {
     const keys = ringOf("a");
     const specimen = await makeSpecimen({ seed: 34, commandCount: 90, isClosed: true, keys });
     for (const rot of share.of(rotsOf(specimen.image, { strideBytes: () => 11 }))) {

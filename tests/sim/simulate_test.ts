@@ -24,7 +24,7 @@ const least: Partial<Record<keyof LifeCounts, number>> = {
 // Guarantee: DUR-2, CON-1
 Deno.test(
   "one node keeps its word under faults by chance",
-  withShare({ few: 2, ci: Infinity }, async (share) => {
+  withShare({ few: 2, sweep: Infinity }, async (share) => {
     const faults = new Set<string>();
     const counts = noCounts();
     for (const seed of share.of(numbersTo(120))) {

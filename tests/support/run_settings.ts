@@ -7,10 +7,10 @@
 /**
  * - `default`: a few cases of each test, without the long tests.
  * - `long`: a few cases of each test, with the long tests.
- * - `ci`: the number of cases that each test declares for CI.
+ * - `sweep`: the larger sample that each test declares.
  * - `whole`: every case.
  */
-export const tiers = ["default", "long", "ci", "whole"] as const;
+export const tiers = ["default", "long", "sweep", "whole"] as const;
 
 /** The seed of a run that sets none. */
 export const defaultSeed = 1;
@@ -41,7 +41,8 @@ export function readRunSettings(variables: Pick<Deno.Env, "get">): RunSettings {
     ? "long"
     : "default";
   const name = variables.get("ANKYLO_TEST_TIER") || implied;
-  const tier = tiers.find((tier) => tier === name);
+  // Saved commands may use the former name of a tier.
+  const tier = tiers.find((tier) => tier === (name === "ci" ? "sweep" : name));
   if (tier === undefined) {
     throw new RangeError(`ANKYLO_TEST_TIER must be one of ${tiers.join(", ")}, not "${name}"`);
   }
@@ -54,6 +55,7 @@ export function environmentOf({ tier, seed, caseNumber }: RunSettings): Record<s
     ANKYLO_TEST_TIER: tier,
     ANKYLO_TEST_SEED: String(seed),
     ANKYLO_TEST_CASE: caseNumber > 0 ? String(caseNumber) : "",
+    ANKYLO_TEST_SAMPLES: "",
   };
 }
 
@@ -61,4 +63,20 @@ export function environmentOf({ tier, seed, caseNumber }: RunSettings): Record<s
 export function variablesOf(settings: RunSettings): string {
   return Object.entries(environmentOf(settings)).filter(([, value]) => value !== "")
     .map((entry) => entry.join("=")).join(" ");
+}
+
+/** Returns the shell command that runs tests with these settings. */
+export function replayCommand(
+  { tier, seed, caseNumber }: RunSettings,
+  { paths, filter }: { readonly paths: readonly string[]; readonly filter?: string },
+): string {
+  const words = ["deno", "task", "long", ...paths, "--tier", tier, "--seed", String(seed)];
+  if (caseNumber > 0) words.push("--case", String(caseNumber));
+  // With an equals sign, the name of a test may begin with a hyphen.
+  return words.map(shellWord).join(" ") + (filter ? ` --filter=${shellWord(filter)}` : "");
+}
+
+/** Quotes a word for the shell, if it needs that. */
+export function shellWord(word: string): string {
+  return /^[\w./=-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

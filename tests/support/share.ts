@@ -1,23 +1,28 @@
 /**
- * Sampled tests: those with more cases than every run has time for, such as the seeds of a simulation, the
- * points of a crash, or the mutants.
+ * Sampled tests: those with more cases than every run has time for, such as the seeds of a simulation or the
+ * points of a crash.
  *
  * The tier fixes how many cases a test runs, and the seed selects them. Neither depends on the machine's
- * speed, so a run can be repeated. A failure prints the command that does so.
+ * speed, so a run can be repeated. A failure prints the command that does so. Consecutive seeds select
+ * consecutive parts of one shuffled order, so repeated sweeps reach every case.
  *
  * @module
  */
 import { ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { SeededRandom } from "../../storage/env/mod.ts";
-import { readRunSettings, type RunSettings, variablesOf } from "./run_settings.ts";
+import { defaultSeed, readRunSettings, replayCommand, type RunSettings } from "./run_settings.ts";
 
 const settings = readRunSettings(Deno.env);
+const samplesPath = Deno.env.get("ANKYLO_TEST_SAMPLES");
 
 /** False in the default suite, which ignores the slowest tests. */
 export const isLongRun = settings.tier !== "default";
 
-/** True if every case runs, and also the tests that need gigabytes of disk or wait for a minute. */
+/** True in the tiers of the sweep, which also run the tests that are too slow for the gate. */
+export const isSweep = settings.tier === "sweep" || settings.tier === "whole";
+
+/** True if every case runs, and also the tests that need gigabytes of disk. */
 export const isWholeRun = settings.tier === "whole";
 
 /** The seed of this run. */
@@ -25,10 +30,22 @@ export const testSeed = settings.seed;
 
 /** How many cases a test runs. A plain number stands for `{ few }`. */
 export interface CaseCounts {
-  /** In the default suite: about a second of cases, and at least one. */
+  /** In the gate: about a second of cases, and at least one. */
   readonly few: number;
-  /** In CI; `Infinity` for all. Twice `few` if omitted. */
-  readonly ci?: number;
+  /** In a sweep; `Infinity` for all. Twice `few` if omitted. */
+  readonly sweep?: number;
+}
+
+/** What a sampled test has run. It appends this to the file that `ANKYLO_TEST_SAMPLES` names. */
+export interface Sample {
+  readonly path: string;
+  readonly name: string;
+  readonly drawnCount: number;
+  /** The number of cases that a sweep would draw. */
+  readonly sweepCount: number;
+  readonly totalCount: number;
+  /** The case that was in progress when the test ended, or 0. */
+  readonly failedCase: number;
 }
 
 /** The cases that one run of a test takes. */
@@ -41,6 +58,7 @@ export class Share {
   hasSkippedCheck = false;
   #totalCount = Infinity;
   readonly #countMax: number;
+  readonly #sweepCountMax: number;
   readonly #name: string;
   readonly #settings: RunSettings;
 
@@ -49,9 +67,12 @@ export class Share {
     counts: number | CaseCounts,
     options: { readonly name: string; readonly settings: RunSettings },
   ) {
-    const { few, ci = 2 * few }: CaseCounts = typeof counts === "number" ? { few: counts } : counts;
-    const byTier = { default: few, long: few, ci, whole: Infinity };
+    const { few, sweep = 2 * few }: CaseCounts = typeof counts === "number"
+      ? { few: counts }
+      : counts;
+    const byTier = { default: few, long: few, sweep, whole: Infinity };
     this.#countMax = Math.max(1, few, byTier[options.settings.tier]);
+    this.#sweepCountMax = Math.max(1, few, sweep);
     this.#name = options.name;
     this.#settings = options.settings;
   }
@@ -82,20 +103,37 @@ export class Share {
     const { seed, caseNumber } = this.#settings;
     ok(cases.length >= Math.max(1, caseNumber), `The test has ${cases.length} cases`);
     this.#totalCount = cases.length;
-    const random = new SeededRandom(crc32(`${seed} ${this.#name}`));
-    const left = caseNumber > 0 ? [caseNumber] : numbersTo(cases.length);
-    while (left.length > 0 && this.drawnCount < this.#countMax) {
-      [this.caseNumber] = left.splice(random.below(left.length), 1);
+    for (const number of caseNumber > 0 ? [caseNumber] : this.#select(seed)) {
+      this.caseNumber = number;
       this.drawnCount++;
       yield cases[this.caseNumber - 1];
     }
     this.caseNumber = 0;
   }
+
+  /** Describes what has run so far. */
+  sampleOf(path: string): Sample {
+    const { drawnCount, caseNumber: failedCase } = this;
+    const totalCount = drawnCount > 0 ? this.#totalCount : 0;
+    const sweepCount = Math.min(this.#sweepCountMax, totalCount);
+    return { path, name: this.#name, drawnCount, sweepCount, totalCount, failedCase };
+  }
+
+  #select(seed: number): number[] {
+    const total = this.#totalCount;
+    const count = Math.min(this.#countMax, total);
+    const start = (seed - defaultSeed + total) % total * count % total;
+    const random = new SeededRandom(crc32(`${defaultSeed} ${this.#name}`));
+    const left = numbersTo(total);
+    const order = numbersTo(Math.min(start + count, total))
+      .map(() => left.splice(random.below(left.length), 1)[0]);
+    return Array.from({ length: count }, (_, index) => order[(start + index) % total]);
+  }
 }
 
 /**
  * Makes the function of a sampled test for `Deno.test`. It fails if it draws no case. To keep a slow test out
- * of the default suite, declare it with `{ ignore: !isLongRun }`.
+ * of the default suite, declare it with `{ ignore: !isLongRun }`, and out of the gate, with `!isSweep`.
  */
 export function withShare(
   counts: number | CaseCounts,
@@ -103,20 +141,19 @@ export function withShare(
 ): (context: Deno.TestContext) => Promise<void> {
   return async (context) => {
     const { name, origin } = context;
+    const path = origin.slice(new URL("../../", import.meta.url).href.length);
     const share = new Share(counts, { name, settings });
     try {
       await test(share, context);
       ok(share.drawnCount > 0, "The test ran no case");
     } catch (cause) {
       const { caseNumber } = share;
-      const variables = variablesOf({ ...settings, caseNumber });
-      const path = origin.slice(new URL("../../", import.meta.url).href.length);
-      const filter = `'${name.replaceAll("'", "'\\''")}'`;
-      throw new Error(
-        `${caseNumber > 0 ? `Case ${caseNumber}` : "The test"} failed. ` +
-          `Again: ${variables} deno test -A ${path} --filter ${filter}`,
-        { cause },
-      );
+      const again = replayCommand({ ...settings, caseNumber }, { paths: [path], filter: name });
+      const subject = caseNumber > 0 ? `Case ${caseNumber}` : "The test";
+      throw new Error(`${subject} failed. Again: ${again}`, { cause });
+    } finally {
+      const line = `${JSON.stringify(share.sampleOf(path))}\n`;
+      if (samplesPath) Deno.writeTextFileSync(samplesPath, line, { append: true });
     }
     if (share.hasSkippedCheck) {
       await context.step({ name: "checks that need more cases", ignore: true, fn() {} });
@@ -125,7 +162,7 @@ export function withShare(
 }
 
 /**
- * Returns a few cases, which the seed selects, and all in a long run. It is for a table that CI must run
+ * Returns a few cases, which the seed selects, and all in a long run. It is for a table that the gate must run
  * completely, or whose rows are tests of their own.
  */
 export function fewOf<Case>(few: number, cases: readonly Case[]): readonly Case[] {

@@ -9,8 +9,13 @@ function draw(counts: number | CaseCounts, given: Partial<RunSettings> = {}): nu
 }
 
 Deno.test("Share draws the count of its tier, and at least one case", () => {
-  const tiers = ["default", "long", "ci", "whole"] as const;
-  deepEqual(tiers.map((tier) => new Set(draw({ few: 3, ci: 40 }, { tier })).size), [3, 3, 40, 100]);
+  const tiers = ["default", "long", "sweep", "whole"] as const;
+  deepEqual(tiers.map((tier) => new Set(draw({ few: 3, sweep: 40 }, { tier })).size), [
+    3,
+    3,
+    40,
+    100,
+  ]);
   deepEqual(tiers.map((tier) => draw(3, { tier }).length), [3, 3, 6, 100]);
   deepEqual(tiers.map((tier) => draw(0, { tier }).length), [1, 1, 1, 100]);
   throws(() => fewOf(1, []), /empty/);
@@ -21,6 +26,12 @@ Deno.test("Share draws by the seed, or the one case that is named", () => {
   notDeepEqual(draw(5), draw(5, { seed: 2 }));
   deepEqual(draw(5, { caseNumber: 77 }), [77]);
   throws(() => draw(5, { caseNumber: 101 }), /100 cases/);
+});
+
+Deno.test("Share reaches every case with consecutive seeds, from any seed on", () => {
+  for (const first of [0, 1, 987_654_321_012_345]) {
+    equal(new Set(numbersTo(15).flatMap((step) => draw(7, { seed: first + step - 1 }))).size, 100);
+  }
 });
 
 Deno.test("readRunSettings() has a fixed default, and rejects a malformed variable", () => {
@@ -52,7 +63,7 @@ Deno.test("withShare() fails without a case, and reports skipped checks and how 
     }).outputSync();
     const output = new TextDecoder().decode(stdout);
     ok(output.includes("The test ran no case"), output);
-    match(output, /Again: ANKYLO_TEST_TIER=default ANKYLO_TEST_SEED=9 ANKYLO_TEST_CASE=2 .*'bad'/);
+    match(output, /Again: deno task long .* --tier default --seed 9 --case 2 --filter=bad/);
     const results = readResults(Deno.readTextFileSync(`${folder}/report.xml`));
     deepEqual(Object.fromEntries(results.map(({ name, outcome }) => [name, outcome])), {
       "idle": "failed",
@@ -61,7 +72,8 @@ Deno.test("withShare() fails without a case, and reports skipped checks and how 
       "bad": "failed",
       "left": "ignored",
     });
-    deepEqual(results[1], { name: "part", path: "a_test.ts", line: 3, outcome: "passed" });
+    deepEqual([results[1].name, results[1].path, results[1].line], ["part", "a_test.ts", 3]);
+    equal(results.filter(({ isStep }) => isStep).length, 1);
   } finally {
     Deno.removeSync(folder, { recursive: true });
   }

@@ -6,9 +6,7 @@
  *
  * @module
  */
-import { crc32 } from "node:zlib";
 import { importTests } from "./attribution.ts";
-import { slowTestFiles } from "./slow_files.ts";
 
 const root = new URL("../../", import.meta.url);
 
@@ -20,24 +18,7 @@ export function testFiles(folder: string): string[] {
   }).sort();
 }
 
-/** Returns the files of the default suite. */
-export function defaultTestFiles(): string[] {
-  return testFiles("tests").filter((path) => !slowTestFiles.includes(path));
-}
-
 /** Registers the tests of several files in this isolate, each reported with its own path. */
 export async function loadTests(paths: readonly string[]): Promise<void> {
   for (const path of paths) await importTests(new URL(path, root).href, path);
-}
-
-/**
- * Declares the tests of one part. The path of a file chooses its part, so a new file moves no other.
- *
- * @param url The `import.meta.url` of a file in `runner/`.
- */
-export function loadPart(url: string): Promise<void> {
-  const parts = [...Deno.readDirSync(new URL("tests/runner/", root))].map(({ name }) => name)
-    .filter((name) => name.endsWith(".ts")).sort();
-  const isOwn = (path: string) => url.endsWith(`/${parts[crc32(path) % parts.length]}`);
-  return loadTests(defaultTestFiles().filter(isOwn));
 }

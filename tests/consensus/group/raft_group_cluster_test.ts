@@ -387,7 +387,7 @@ Deno.test("a member whose log cannot hold an entry of its leader ends, and does 
 
 Deno.test(
   "a group weathers storms",
-  withShare({ few: 2, ci: 30 }, async (share) => {
+  withShare({ few: 2, sweep: 30 }, async (share) => {
     for (const seed of share.of(numbersTo(100))) {
       const report = await weather(seed);
       ok(report.acknowledgedCount > 100, JSON.stringify(report));

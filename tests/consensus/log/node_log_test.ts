@@ -162,7 +162,7 @@ for (const isWitness of [false, true]) {
   const who = isWitness ? "a machine that keeps nothing" : "a machine";
   Deno.test(
     `a log under ${who} is what a model says, over truncation, raft snapshots, failures and power cuts`,
-    withShare({ few: 50, ci: Infinity }, async (share) => {
+    withShare({ few: 50, sweep: Infinity }, async (share) => {
       const counts: LogLife["counts"] = {
         snapshots: 0,
         failedInstalls: 0,

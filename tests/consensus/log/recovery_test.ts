@@ -257,7 +257,7 @@ Deno.test("after any failed write or sync, acknowledged entries stay and refused
 
 Deno.test(
   "after a power cut at any moment every acknowledged entry is there, in order",
-  withShare({ few: 100, ci: Infinity }, async (share) => {
+  withShare({ few: 100, sweep: Infinity }, async (share) => {
     for (const seed of share.of(numbersTo(1_000))) {
       const random = new SeededRandom(seed);
       let disk = new FaultDisk();

@@ -7,7 +7,7 @@ const roundSize = 250;
 
 Deno.test(
   "the protocol of archives holds in histories by chance",
-  withShare({ few: 1, ci: 20 }, (share) => {
+  withShare({ few: 1, sweep: 20 }, (share) => {
     for (const round of share.of(numbersTo(400))) {
       for (let seed = round * roundSize; seed < (round + 1) * roundSize; seed++) {
         equal(whyWrong(seed), undefined, `history ${seed}`);

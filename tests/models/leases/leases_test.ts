@@ -23,7 +23,7 @@ for (const [mistake, [about, scenario]] of Object.entries(mistakes)) {
 Deno.test(
   "quiet leases hold in two rounds with a fault",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: Infinity }, (share) => {
+  withShare({ few: 1, sweep: Infinity }, (share) => {
     for (const scenario of share.of(Object.values(large))) assertHolds(scenario);
   }),
 );

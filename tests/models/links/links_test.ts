@@ -1,5 +1,5 @@
 import { ok, throws } from "node:assert/strict";
-import { fewOf, isLongRun, numbersTo, withShare } from "../../support/share.ts";
+import { fewOf, isSweep, numbersTo, withShare } from "../../support/share.ts";
 import { mistakes } from "./cluster.ts";
 import { runCountedHistory, runHistory } from "./history.ts";
 import { stories } from "./stories.ts";
@@ -34,14 +34,14 @@ Deno.test(
 // Guarantee: REP-3
 Deno.test(
   "links: each increment of a field counts, or a conflict is listed",
-  withShare({ few: 100, ci: 500 }, (share) => {
+  withShare({ few: 100, sweep: 500 }, (share) => {
     for (const seed of share.of(numbersTo(10_000))) runCountedHistory(seed);
   }),
 );
 
 Deno.test({
   name: "links: a million steps find nothing wrong",
-  ignore: !isLongRun,
+  ignore: !isSweep,
   fn() {
     for (let [seed, stepCount] = [1, 0]; stepCount < 1_000_000; seed++) {
       try {

@@ -45,7 +45,7 @@ for (const [slip, [about, loss, expected]] of fewOf(1, Object.entries(slips))) {
 Deno.test(
   "recovery() holds if an older entry replaces a later one, unless the last term alone decides",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: Infinity }, (share) => {
+  withShare({ few: 1, sweep: Infinity }, (share) => {
     for (const slip of share.of([undefined, "last_term_alone"] as const)) {
       assertFinds({ ...learner, electionCountMax: 2 }, slip, slip && applied);
     }

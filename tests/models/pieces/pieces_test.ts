@@ -24,7 +24,7 @@ for (const [mistake, [about, scenario, expected]] of Object.entries(mistakes)) {
 Deno.test(
   "pipelined pieces hold in large copies",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: Infinity }, (share) => {
+  withShare({ few: 1, sweep: Infinity }, (share) => {
     for (const scenario of share.of(Object.values(large))) assertHolds(scenario);
   }),
 );

@@ -25,7 +25,7 @@ for (const mistake of fewOf(4, Object.keys(mistakes) as Mistake[])) {
 Deno.test(
   "protocol() holds in the large scenarios",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 3 }, (share) => {
+  withShare({ few: 1, sweep: 3 }, (share) => {
     for (const scenario of share.of(Object.values<Scenario>(large))) {
       assertHolds(scenario, explore(protocol(scenario)));
     }
@@ -34,7 +34,7 @@ Deno.test(
 
 Deno.test(
   "protocol() holds in runs by chance",
-  withShare({ few: 1, ci: 40 }, (share) => {
+  withShare({ few: 1, sweep: 40 }, (share) => {
     for (const seed of share.of(numbersTo(1_000))) {
       const random = new SeededRandom(seed);
       const below = (count: number) => random.below(count);

@@ -23,7 +23,7 @@ for (const [mistake, [about, scenario, expected]] of fewOf(3, Object.entries(mis
 Deno.test(
   "protocol() holds in large scenarios",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 1 }, (share) => {
+  withShare({ few: 1, sweep: 1 }, (share) => {
     for (const scenario of share.of(Object.values<Scenario>(large))) assertHolds(scenario);
   }),
 );

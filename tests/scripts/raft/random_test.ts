@@ -23,7 +23,7 @@ function run(seed: number, counts: Map<string, number>): void {
 
 Deno.test(
   "RaftNode keeps the invariants of Raft in random runs",
-  withShare({ few: 100, ci: Infinity }, (share) => {
+  withShare({ few: 100, sweep: Infinity }, (share) => {
     const counts = new Map<string, number>();
     for (const seed of share.of(numbersTo(3_000))) run(seed, counts);
     if (!share.isWhole) return;

@@ -48,7 +48,7 @@ const root = new PlainToken("root", { "": "admin" });
 // Guarantee: SEC-1
 Deno.test(
   "random rights and requests are answered as a plain model says, and nothing outside shows",
-  withShare({ few: 1, ci: 1 }, async (share) => {
+  withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(45))) {
       const cluster = await layouts[seed % layouts.length]();
       await join(cluster, "r", "router");

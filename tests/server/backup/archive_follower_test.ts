@@ -61,7 +61,7 @@ async function untilLost({ scheduler }: SimWorld, power: Power, member: Promise<
 
 Deno.test(
   "ArchiveFollower goes on where it was, wherever its node loses power",
-  withShare({ few: 4, ci: 40 }, async (share) => {
+  withShare({ few: 4, sweep: 40 }, async (share) => {
     for (const lostAt of share.of(numbersTo(240))) {
       const pairs = await PairArchive.begun();
       await pairs.log(3);
@@ -161,7 +161,7 @@ Deno.test("ArchiveFollower has another node go on once its own is gone", async (
 
 Deno.test(
   "ArchiveFollower ends a promotion though its node loses power in it",
-  withShare({ few: 4, ci: 30 }, async (share) => {
+  withShare({ few: 4, sweep: 30 }, async (share) => {
     for (const lostAfter of share.of(numbersTo(60))) {
       const pairs = await PairArchive.begun();
       await pairs.log(3);

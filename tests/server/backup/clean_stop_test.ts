@@ -64,7 +64,7 @@ Deno.test("a single node archives its last writes when it stops", async () => {
 Deno.test(
   "nodes that stop under load, together or one by one, archive every acknowledged write",
   long,
-  withShare({ few: 1, ci: 18 }, async (share) => {
+  withShare({ few: 1, sweep: 18 }, async (share) => {
     for (const seed of share.of(numbersTo(600))) {
       const random = new SeededRandom(seed);
       const layout = replicated[seed % replicated.length];
@@ -82,7 +82,7 @@ Deno.test(
 Deno.test(
   "nodes with placed shards that stop together archive every acknowledged write",
   long,
-  withShare({ few: 1, ci: 6 }, async (share) => {
+  withShare({ few: 1, sweep: 6 }, async (share) => {
     for (const seed of share.of(numbersTo(150))) {
       const random = new SeededRandom(seed);
       const cluster = await StoppingCluster.open(placed[seed % placed.length]);
@@ -96,7 +96,7 @@ Deno.test(
 Deno.test(
   "stops during the clone check lose nothing, and the timeline continues after them",
   long,
-  withShare({ few: 1, ci: 3 }, async (share) => {
+  withShare({ few: 1, sweep: 3 }, async (share) => {
     for (const seed of share.of(numbersTo(90))) {
       const random = new SeededRandom(seed);
       const layouts = [{ names: ["a"] }, ...replicated.slice(0, 2)];

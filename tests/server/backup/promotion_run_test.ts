@@ -40,7 +40,7 @@ Deno.test("a promotion is refused if the last segment disappears after the first
 Deno.test(
   "a promotion ends the same way wherever its node loses power",
   { ignore: !isLongRun },
-  withShare({ few: 6, ci: 24 }, async (share) => {
+  withShare({ few: 6, sweep: 24 }, async (share) => {
     for (const number of share.of(numbersTo(144))) {
       const kind = (["target", "forced", "refused"] as const)[number % 3];
       const power: Power = {};
@@ -78,7 +78,7 @@ Deno.test(
 Deno.test(
   "another worker completes a forced promotion, and reports the same loss",
   { ignore: !isLongRun },
-  withShare({ few: 2, ci: 6 }, async (share) => {
+  withShare({ few: 2, sweep: 6 }, async (share) => {
     for (const afterMs of share.of([0, 2, 4, 6, 8, 12, 16, 24, 500, 1_005, 1_010, 1_020, 1_040])) {
       const rig = await StandbyRig.open(["a", "b", "c"]);
       await rig.run(5_000);

@@ -9,7 +9,7 @@ import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts"
 import { until } from "../../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
 import type { NodeProcess } from "../../cluster/node_process.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 
 interface Visit {
@@ -29,7 +29,7 @@ const pageSetup = `
 
 Deno.test({
   name: "dashboard: a browser works with the data of linked clusters",
-  ignore: !hasChromium || !isLongRun,
+  ignore: !hasChromium || !isSweep,
   sanitizeOps: false,
   sanitizeResources: false,
   fn: (test) =>

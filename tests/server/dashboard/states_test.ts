@@ -7,7 +7,7 @@ import { equal } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, inspect, launchChromium } from "../../support/chromium.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { spawnServe } from "../../support/server_process.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 
@@ -16,7 +16,7 @@ const failure = { status: 500, json: { status: 500, detail: "Planned failure" } 
 
 Deno.test({
   name: "dashboard: a page without data is accessible",
-  ignore: !hasChromium || !isLongRun,
+  ignore: !hasChromium || !isSweep,
   sanitizeOps: false,
   sanitizeResources: false,
   fn: (test) =>

@@ -103,7 +103,7 @@ async function compareServers(pair: ServerPair, seed: number): Promise<string[]>
 Deno.test(
   "etcd: random requests get the same responses as from a real etcd",
   { ignore: !isLongRun || !canUse("etcd") },
-  withShare({ few: 1, ci: 2 }, async (share) => {
+  withShare({ few: 1, sweep: 2 }, async (share) => {
     for (const seed of share.of(numbersTo(30))) {
       await using nodes = new Nodes();
       const { etcdUrl } = await nodes.start({ etcdListen: "127.0.0.1:0", shards: "3" });

@@ -62,7 +62,7 @@ Deno.test("A one-way link takes nothing back", async () => {
 Deno.test(
   "A link whose pages keep failing is down on both ends, though heads pass",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 3 }, async (share) => {
+  withShare({ few: 1, sweep: 3 }, async (share) => {
     const faults = ["lost", "damaged", "too large"];
     const cases = faults.flatMap((fault) => ["east", "west"].map((giver) => [fault, giver]));
     for (const [fault, giver] of share.of(cases)) {

@@ -249,7 +249,7 @@ Deno.test("An addition that was not given before the folders were copied keeps i
 Deno.test(
   "A setback that only a silent peer knows of loses nothing",
   { ignore: !isLongRun },
-  withShare({ few: 2, ci: Infinity }, async (share) => {
+  withShare({ few: 2, sweep: Infinity }, async (share) => {
     for (const story of share.of(["one start", "two starts", "two new pasts"])) {
       await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
       const [a, b, c] = all.sites.values();

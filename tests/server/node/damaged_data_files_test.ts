@@ -90,7 +90,7 @@ const all = [...losses, ...emptied];
 // Guarantee: DUR-6
 Deno.test(
   "A member that has lost a part of its folder comes back as somebody new, with all data",
-  withShare({ few: 2, ci: Infinity }, async (share) => {
+  withShare({ few: 2, sweep: Infinity }, async (share) => {
     for (const loss of share.of(all)) {
       const world = simWorld();
       const { scheduler } = world;
@@ -115,7 +115,7 @@ Deno.test(
 // Guarantee: DUR-6
 Deno.test(
   "A lone node that has lost a part of its folder says what is missing, and what to do",
-  withShare({ few: 6, ci: Infinity }, async (share) => {
+  withShare({ few: 6, sweep: Infinity }, async (share) => {
     for (const loss of share.of(all)) {
       const world = simWorld();
       const { scheduler } = world;

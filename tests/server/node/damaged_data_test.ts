@@ -130,7 +130,7 @@ async function crashAt(lostAt: number, damage: Damage): Promise<boolean> {
 // Guarantee: DUR-6
 Deno.test(
   "A crash at any operation leaves the damaged data, or a node that comes back",
-  withShare({ few: 5, ci: Infinity }, async (share) => {
+  withShare({ few: 5, sweep: Infinity }, async (share) => {
     let crashCount = 0;
     // Such a start does some 105 operations.
     for (const lostAt of share.of(numbersTo(105))) {

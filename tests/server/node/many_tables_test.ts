@@ -6,7 +6,7 @@ import { levelCount, treeOptionsDefault } from "../../../storage/model/options.t
 import { recoverTree } from "../../../storage/lsm/recovery.ts";
 import { putText } from "../../support/sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";
-import { isLongRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { configOf } from "../../support/storage/engine_fixture.ts";
 import type { MemoryDisk } from "../../support/storage/memory_disk.ts";
 import { spawnLimited } from "../../support/server_process.ts";
@@ -62,7 +62,7 @@ function copyOut(disk: MemoryDisk, directory: string, root: string): void {
 }
 
 Deno.test("A node with 10,000 tables reads, writes and compacts under ulimit -n 1024", {
-  ignore: !isLongRun,
+  ignore: !isSweep,
 }, () =>
   withFolder(async (folder) => {
     copyOut(await diskWithTables(), dataDirectory, folder);

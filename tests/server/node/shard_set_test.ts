@@ -113,7 +113,7 @@ Deno.test("A member that was away during several jobs, and a new one, get the la
 
 Deno.test(
   "A loss of power at any operation of a split loses nothing, and the split ends",
-  withShare({ few: 4, ci: Infinity }, async (share) => {
+  withShare({ few: 4, sweep: Infinity }, async (share) => {
     const random = new SeededRandom(1);
     for (const count of share.of(numbersTo(150))) {
       const world = simWorld();
@@ -141,7 +141,7 @@ Deno.test(
 
 Deno.test(
   "recoverQuorum() gives back a cluster that has all keys and takes writes, at any moment of a split",
-  withShare({ few: 2, ci: Infinity }, async (share) => {
+  withShare({ few: 2, sweep: Infinity }, async (share) => {
     for (const step of share.of(numbersTo(30))) {
       await using cluster = await ArchivedCluster.open(names);
       await setAll(cluster, "0");

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
 import { environmentOf, variablesOf } from "../../support/run_settings.ts";
-import { isLongRun, testSeed, withShare } from "../../support/share.ts";
+import { isLongRun, isSweep, testSeed, withShare } from "../../support/share.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../../support/server/application.ts";
@@ -188,17 +188,14 @@ async function passWithFronts(count: number, paths: readonly string[]): Promise<
   ok(success && /^ok \| [1-9]/m.test(output), `Again: ${command}\n${errors}\n${left}`);
 }
 
-Deno.test("the main routes and a process pass with two fronts", { ignore: isLongRun }, async () => {
-  const routes = ["key", "transaction", "range", "watch"]
-    .map((name) => `tests/server/routes/keys/${name}_test.ts`);
-  await passWithFronts(2, ["tests/server/threads/route_tests.ts", "--", ...routes]);
+Deno.test("a process passes its main tests with two fronts", async () => {
   await passWithFronts(2, ["tests/server/main_test.ts", "--filter", "/acknowledged|NDJSON/"]);
 });
 
 Deno.test(
   "the tests of the routes pass with one front and with three",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     const paths = ["tests/server/threads/route_tests.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
@@ -206,8 +203,8 @@ Deno.test(
 
 Deno.test(
   "the tests of the process and its listener pass with fronts",
-  { ignore: !isLongRun },
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  { ignore: !isSweep },
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     const paths = ["tests/server/main_test.ts", "tests/server/http/api_listener_test.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),

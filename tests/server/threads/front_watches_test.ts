@@ -278,7 +278,7 @@ const step = fc.oneof(
 // Guarantee: REQ-4
 Deno.test(
   "every watch hears its whole history over a port that lags, in whole commits",
-  withShare({ few: 4, ci: 100 }, async (share) => {
+  withShare({ few: 4, sweep: 100 }, async (share) => {
     const steps = fc.array(step, { minLength: 40, maxLength: 120, size: "max" });
     for (const seed of share.of(numbersTo(1_000))) {
       await fc.assert(

@@ -7,7 +7,7 @@ import { equal, match, ok, rejects } from "node:assert/strict";
 import { certificates, hasOpenssl } from "../../support/certificates.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { RunningProcess } from "../../support/running_process.ts";
-import { isLongRun, isWholeRun } from "../../support/share.ts";
+import { isLongRun, isSweep } from "../../support/share.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
 
 const ignore = !isLongRun || Deno.build.os !== "linux";
@@ -102,7 +102,7 @@ test("Fronts end the process if one hangs", async (start) => {
   await ask(`${await urlOf(node)}/v1/kv/spin`);
   equal(await node.ended, 70);
   match(node.lines.join(), /An HTTP worker has been unresponsive/);
-}, !isWholeRun);
+}, !isSweep);
 
 test("Fronts all take a new certificate and new tokens", async (start, folder) => {
   const write = async (name: string) => {

@@ -120,7 +120,7 @@ for (const row of fewOf(1, rarer)) test(...row);
 Deno.test(
   "revocation and rotation hold over failovers",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 4 }, async (share) => {
+  withShare({ few: 1, sweep: 4 }, async (share) => {
     for (const seed of share.of(numbersTo(30))) await simulateTokens(seed);
   }),
 );

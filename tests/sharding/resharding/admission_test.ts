@@ -32,7 +32,7 @@ async function load(cluster: ArchivedCluster, goesOn: () => boolean): Promise<st
 // Guarantee: AVL-3
 Deno.test(
   "A load that is served on slow disks is also served during a split or merge",
-  withShare({ few: 1, ci: 1 }, async (share) => {
+  withShare({ few: 1, sweep: 1 }, async (share) => {
     const commands = [{ kind: "split", shard: 1 }, { kind: "merge", shards: [1, 2] }] as const;
     for (const command of share.of(commands)) {
       const shardCount = command.kind === "split" ? 1 : 2;

@@ -58,7 +58,7 @@ Deno.test("Clients of all nodes see no error while shards are split and merged, 
 
 Deno.test(
   "A split ends, and loses nothing, whenever its worker is lost after the cede",
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     for (const delayMs of share.of(numbersTo(16))) {
       await using cluster = await ArchivedCluster.open(names);
       await setAll(cluster, "0");
@@ -100,7 +100,7 @@ async function stampsAt(cluster: ArchivedCluster, name: string): Promise<string[
 
 Deno.test(
   "A split and a merge go on where they were after the loss of their worker, and copy nothing twice",
-  withShare({ few: 2, ci: 3 }, async (share) => {
+  withShare({ few: 2, sweep: 3 }, async (share) => {
     for (const step of share.of(numbersTo(12))) {
       const isMerge = step % 2 === 1;
       await using cluster = await ArchivedCluster.open(names, {

@@ -4,7 +4,7 @@ import { simulateCluster } from "./simulate_cluster.ts";
 
 Deno.test(
   "transactions over shards that meet all the time have one order",
-  withShare({ few: 1, ci: 3 }, async (share) => {
+  withShare({ few: 1, sweep: 3 }, async (share) => {
     for (const seed of share.of(numbersTo(200))) await simulateCluster(seed, { kind: busyKind });
   }),
 );

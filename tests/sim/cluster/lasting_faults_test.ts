@@ -48,7 +48,7 @@ async function overviewOf({ scheduler }: PlainCluster, member: SimMember) {
 // Guarantee: AVL-1
 Deno.test(
   "every node serves all shards while links stay broken, and leaders stay in place",
-  withShare({ few: 2, ci: 10 }, async (share) => {
+  withShare({ few: 2, sweep: 10 }, async (share) => {
     const cases = layouts.flatMap((layout) =>
       Object.keys(lastingLinkFaults).flatMap((fault) =>
         [1, 2].map((seed) => ({ layout, fault, seed }))
@@ -82,7 +82,7 @@ Deno.test(
 // Guarantee: AVL-1
 Deno.test(
   "every node serves all shards while a minority stays down",
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     for (const layout of share.of(layouts)) {
       using cluster = new PlainCluster(1, layout);
       await cluster.settle();

@@ -52,7 +52,7 @@ async function load(member: SimMember, clientCount: number, durationMs: number) 
 Deno.test(
   "an overloaded cluster keeps its goodput, and sheds the excess with 429",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 1 }, async (share) => {
+  withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(8))) {
       using cluster = new PlainCluster(seed);
       const member = (await cluster.settle())[seed <= 4 ? 0 : 1];

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { isLongRun, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
+import { isLongRun, isSweep, isWholeRun, numbersTo, withShare } from "../../support/share.ts";
 import { missingPairs } from "./feature_pairs.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
@@ -40,12 +40,12 @@ const seedCount = isWholeRun ? coveredSeedCount * 5 / 4 : 250;
 // Guarantee: CON-1, CON-6, REQ-1, REQ-2
 Deno.test(
   "a cluster keeps its word under faults by chance",
-  withShare({ few: 1, ci: 20 }, async (share) => {
+  withShare({ few: isLongRun ? 8 : 1, sweep: 20 }, async (share) => {
     const totals = noTotals();
     for (const seed of share.of(numbersTo(seedCount))) {
       addReport(totals, await simulateCluster(seed));
     }
-    if (!share.hasRun(20)) return;
+    if (!share.hasRun(8)) return;
     const { counts } = totals;
     const faultCount = totals.faults.values().reduce((sum, count) => sum + count);
     ok(faultCount > share.drawnCount, `${faultCount} faults`);
@@ -64,7 +64,7 @@ Deno.test(
 
 Deno.test(
   "a seed of the cluster repeats its run, line for line",
-  { ignore: !isLongRun },
+  { ignore: !isSweep },
   withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(20))) {
       const { fingerprint } = await simulateCluster(seed);

@@ -103,7 +103,7 @@ const tolerant: readonly [letters: string, layout: Layout, reserveCount: number]
 // Guarantee: AVL-1
 Deno.test(
   "a cluster in three zones takes writes without any one of them",
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     for (const [letters, layout, reserveCount] of share.of(tolerant)) {
       using cluster = await open(letters, layout);
       for (const zone of isLongRun ? "abc" : "a") {

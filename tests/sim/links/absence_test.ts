@@ -43,7 +43,7 @@ async function letPass(stage: Stage, durationMs: number): Promise<void> {
 Deno.test(
   "after a day's absence with the log gone, only differences travel",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 1 }, async (share) => {
+  withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(5))) await stayAway(seed);
   }),
 );

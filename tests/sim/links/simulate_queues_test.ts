@@ -6,7 +6,7 @@ import { simulateLinkedQueues } from "./simulate_queues.ts";
 Deno.test(
   "a job of a linked queue has one effect, in one cluster, under faults",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 1 }, async (share) => {
+  withShare({ few: 1, sweep: 1 }, async (share) => {
     for (const seed of share.of(numbersTo(50))) {
       const { counts } = await simulateLinkedQueues(seed);
       ok((counts.get("deliveries") ?? 0) > 8, `Seed ${seed} has too few deliveries`);

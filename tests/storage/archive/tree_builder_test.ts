@@ -267,7 +267,7 @@ Deno.test("buildTrees() leaves out what the tables of a full backup have beyond 
 
 Deno.test(
   "buildTrees() is durable once it resolves, and begins anew after a power cut before any operation",
-  withShare({ few: 12, ci: Infinity }, async (share) => {
+  withShare({ few: 12, sweep: Infinity }, async (share) => {
     const archive = new TestArchive();
     const keys = (level: number, step: number) =>
       Array.from({ length: 60 / step }, (_, index) => write(`k${100 + index * step}`, level, "x"));

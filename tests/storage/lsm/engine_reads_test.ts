@@ -232,7 +232,7 @@ async function settled(turnCount: number): Promise<void> {
 // Guarantee: CON-7
 Deno.test(
   "Engine agrees with a model that forgets nothing, under rules that come, count and go",
-  withShare({ few: 3, ci: Infinity }, async (share) => {
+  withShare({ few: 3, sweep: Infinity }, async (share) => {
     let droppedCount = 0;
     const property = fc.asyncProperty(
       fc.array(stepArbitrary, { minLength: 40, maxLength: 200, size: "max" }),

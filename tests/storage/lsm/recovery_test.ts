@@ -93,7 +93,7 @@ async function operationCountOf(): Promise<number> {
 
 Deno.test(
   "recoverTree() finds all durable entries after a power cut before any operation",
-  withShare({ few: 10, ci: 200 }, async (share) => {
+  withShare({ few: 10, sweep: 200 }, async (share) => {
     const operationCount = await operationCountOf();
     ok(operationCount > 200, `the script does enough: ${operationCount} operations`);
     for (const point of share.of(numbersTo(operationCount))) {
@@ -118,7 +118,7 @@ Deno.test(
 
 Deno.test(
   "recoverTree() finds all durable entries after a failure of any operation",
-  withShare({ few: 20, ci: 200 }, async (share) => {
+  withShare({ few: 20, sweep: 200 }, async (share) => {
     for (const point of share.of(numbersTo(await operationCountOf()))) {
       const scheduler = new Scheduler();
       const clock = new SimClock(scheduler);

@@ -103,7 +103,7 @@ async function operationCountOf(given: Setting): Promise<number> {
 
 Deno.test(
   "a power cut before any operation of receiving and installing leaves one tree or the other, whole",
-  withShare({ few: 8, ci: Infinity }, async (share) => {
+  withShare({ few: 8, sweep: Infinity }, async (share) => {
     const given = await setting();
     const operationCount = await operationCountOf(given);
     ok(operationCount > 60, `${operationCount} operations`);
@@ -137,7 +137,7 @@ Deno.test(
 
 Deno.test(
   "any operation of receiving and installing that fails once leaves one tree or the other, whole",
-  withShare({ few: 15, ci: Infinity }, async (share) => {
+  withShare({ few: 15, sweep: Infinity }, async (share) => {
     const given = await setting();
     const operationCount = await operationCountOf(given);
     let installedCount = 0;

@@ -155,7 +155,7 @@ class Workload {
 
 Deno.test(
   "scans that skip dead ranges agree with point reads under random operations",
-  withShare({ few: 4, ci: 20 }, async (share) => {
+  withShare({ few: 4, sweep: 20 }, async (share) => {
     using _ = { [Symbol.dispose]: () => void delete simulation.takesRareWay };
     for (const seed of share.of(numbersTo(1_000))) {
       const random = new SeededRandom(seed);

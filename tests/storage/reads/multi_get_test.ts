@@ -57,7 +57,7 @@ async function filled(
 
 Deno.test(
   "Gets and multi-gets through key caches equal a model at every version",
-  withShare({ few: 3, ci: 20 }, async (share) => {
+  withShare({ few: 3, sweep: 20 }, async (share) => {
     for (const seed of share.of(numbersTo(500))) {
       const random = new SeededRandom(seed);
       await using engine = await open({ options: stillOptions });

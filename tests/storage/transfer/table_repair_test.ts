@@ -454,7 +454,7 @@ async function damagedMembers(random: Random): Promise<{ log: TestLog; members: 
 // Guarantee: DUR-5
 Deno.test(
   "Engine.repair() mends trees that are damaged in different places, at every version that is kept",
-  withShare({ few: 2, ci: 6 }, async (share) => {
+  withShare({ few: 2, sweep: 6 }, async (share) => {
     let mendedCount = 0;
     for (const seed of share.of(numbersTo(300))) {
       const random = new SeededRandom(seed);
@@ -563,7 +563,7 @@ async function expectRight(
 
 Deno.test(
   "a power cut before any operation of a repair leaves the damage or the repaired tree",
-  withShare({ few: 6, ci: Infinity }, async (share) => {
+  withShare({ few: 6, sweep: Infinity }, async (share) => {
     const setting = await crashSetting();
     const run = async (onOperation: (disk: SimDisk, number: number) => void) => {
       const scheduler = new Scheduler();
@@ -601,7 +601,7 @@ Deno.test(
 
 Deno.test(
   "an operation of a repair that fails leaves the damage or the repaired tree",
-  withShare({ few: 10, ci: Infinity }, async (share) => {
+  withShare({ few: 10, sweep: Infinity }, async (share) => {
     const setting = await crashSetting();
     for (const point of share.of(numbersTo(400))) {
       const scheduler = new Scheduler();

@@ -20,7 +20,7 @@ const layouts = [() => loneCluster(), unplacedCluster, placedCluster];
 
 /** Returns a long test: with one shard, with two, and with placed ones. */
 export function inEachLayout(test: (cluster: ArchivedCluster) => Promise<void>) {
-  return withShare({ few: 1, ci: Infinity }, async (share) => {
+  return withShare({ few: 1, sweep: Infinity }, async (share) => {
     for (const layout of share.of([0, 1, 2])) {
       await using cluster = await layouts[layout]();
       await test(cluster);

@@ -37,7 +37,7 @@ const shapes = [
 // Guarantee: QRY-1
 Deno.test(
   "groups, totals, selections and pages through an index have the bytes that a scan gives",
-  withShare({ few: 1, ci: 4 }, async (share) => {
+  withShare({ few: 1, sweep: 4 }, async (share) => {
     for (const seed of share.of(numbersTo(100))) {
       const random = new SeededRandom(seed);
       const pick = <Item>(items: readonly Item[]) => items[random.below(items.length)];

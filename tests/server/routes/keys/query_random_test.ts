@@ -51,7 +51,7 @@ for (const [place, [layout, open]] of Object.entries(layouts).entries()) {
   // Guarantee: QRY-1
   Deno.test(
     `queries equal a naive filter on ${layout}`,
-    withShare({ few: 1, ci: 1 }, async (share) => {
+    withShare({ few: 1, sweep: 1 }, async (share) => {
       for (const seed of share.of(numbersTo(134))) {
         await using cluster = await open();
         const run = new Run(cluster, new Drawer(new SeededRandom(1_000 * place + seed)));

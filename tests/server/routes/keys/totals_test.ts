@@ -261,7 +261,7 @@ for (const [layout, open] of Object.entries(layouts)) {
   // Guarantee: QRY-4
   Deno.test(
     `totals equal integer arithmetic under every plan and at past versions, on ${layout}`,
-    withShare({ few: 1, ci: 2 }, async (share) => {
+    withShare({ few: 1, sweep: 2 }, async (share) => {
       for (const seed of share.of(numbersTo(50))) {
         const random = new SeededRandom(seed);
         const some = <Item>(draw: () => Item) => Array.from({ length: random.below(3) }, draw);

@@ -113,7 +113,7 @@ const endings = [killed, dropped, mixed, "wiped"] as const;
 
 Deno.test(
   "A founder that crashes at any operation comes back to one cluster",
-  withShare({ few: 12, ci: Infinity }, async (share) => {
+  withShare({ few: 12, sweep: Infinity }, async (share) => {
     // A founder's disk does up to 15 operations.
     const crashes = { after: endings, crashAt: numbersTo(15) };
     const cases = [
@@ -139,7 +139,7 @@ Deno.test(
 
 Deno.test(
   "A kill and then a loss of power at any operation leave one cluster",
-  withShare({ few: 20, ci: Infinity }, async (share) => {
+  withShare({ few: 20, sweep: Infinity }, async (share) => {
     const crashes = { victim: names3, crashAt: numbersTo(15), againAt: [2, 4, 8, 40] };
     for (const { victim, crashAt, againAt } of share.of(combinations(crashes))) {
       const world = new FoundingWorld(names3);
@@ -328,7 +328,7 @@ async function foundThrough(
 
 Deno.test(
   "Whole nodes come to be a cluster though one crashes at any operation",
-  withShare({ few: 6, ci: 100 }, async (share) => {
+  withShare({ few: 6, sweep: 100 }, async (share) => {
     // The disk of such a node does up to 77 operations.
     const cases = combinations({ victim: names3, lostAt: numbersTo(77), after: endings });
     let crashCount = 0;

@@ -56,7 +56,7 @@ function samples(): Write[] {
 
 Deno.test(
   "checkWrite() passes no write on which a join, a write or a tidy throws",
-  withShare({ few: 10, ci: 500 }, (share) => {
+  withShare({ few: 10, sweep: 500 }, (share) => {
     const all = samples().map(bytesOf);
     let passedCount = 0;
     for (const seed of share.of(numbersTo(5_000))) {

@@ -117,7 +117,7 @@ Deno.test("A linked KvU64 leaves nothing to a JSON counter that its key is after
 // Guarantee: REP-1
 Deno.test(
   "Linked clusters count each sum of a KvU64 once, whatever its key has held before",
-  withShare({ few: 10, ci: 100 }, (share) => {
+  withShare({ few: 10, sweep: 100 }, (share) => {
     for (const seed of share.of(numbersTo(400))) {
       const random = new SeededRandom(seed);
       const pick = <Item>(items: readonly Item[]) => items[random.below(items.length)];
@@ -192,7 +192,7 @@ Deno.test("A linked counter replays the log of an older release with doubles", (
 // Guarantee: REP-1
 Deno.test(
   "Exact linked counters agree with integer arithmetic",
-  withShare({ few: 5, ci: 50 }, (share) => {
+  withShare({ few: 5, sweep: 50 }, (share) => {
     for (const seed of share.of(numbersTo(200))) {
       const random = new SeededRandom(seed);
       const all = clusters(true);

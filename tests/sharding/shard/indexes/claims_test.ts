@@ -417,7 +417,7 @@ async function fight(seed: number): Promise<void> {
 Deno.test(
   "Writers at the same time leave no two holders, through a build, failovers and a split",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 4 }, async (share) => {
+  withShare({ few: 1, sweep: 4 }, async (share) => {
     for (const seed of share.of(numbersTo(300))) await fight(seed);
   }),
 );

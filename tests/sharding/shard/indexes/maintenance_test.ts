@@ -74,7 +74,7 @@ function drawWrite(random: Random, versions: readonly number[]): Command {
 
 Deno.test(
   "Entries follow their keys through writes of every kind, late commits and builds",
-  withShare({ few: 30, ci: 300 }, (share) => {
+  withShare({ few: 30, sweep: 300 }, (share) => {
     for (const seed of share.of(numbersTo(3_000))) {
       const random = new SeededRandom(seed);
       const shard = new IndexedShard();

@@ -66,7 +66,7 @@ Deno.test("PartitionKeeper waits until a partition has ended so long ago", async
 
 Deno.test(
   "PartitionKeeper goes on at the next leader",
-  withShare({ few: 1, ci: Infinity }, async (share) => {
+  withShare({ few: 1, sweep: Infinity }, async (share) => {
     for (const lost of share.of([0, 1, 2])) {
       await using cluster = await unplacedCluster();
       await putAll(cluster, ["e/2026-10-31/a"]);

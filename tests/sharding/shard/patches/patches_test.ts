@@ -120,7 +120,7 @@ function randomOperation(random: SeededRandom, document: unknown): Operation {
 
 Deno.test(
   "JSON Patch agrees with fast-json-patch",
-  withShare({ few: 500, ci: 10_000 }, (share) => {
+  withShare({ few: 500, sweep: 10_000 }, (share) => {
     for (const seed of share.of(seeds)) {
       const random = new SeededRandom(seed);
       let expected = randomValue(random, 3);
@@ -158,7 +158,7 @@ function merged(target: unknown, patch: unknown): unknown {
 
 Deno.test(
   "A merge patch follows the algorithm of RFC 7396",
-  withShare({ few: 500, ci: 10_000 }, (share) => {
+  withShare({ few: 500, sweep: 10_000 }, (share) => {
     for (const seed of share.of(seeds)) {
       const random = new SeededRandom(seed);
       const [target, patch] = [randomValue(random, 4), randomValue(random, 4)];
@@ -170,7 +170,7 @@ Deno.test(
 
 Deno.test(
   "scanJson() accepts the same damaged bytes as JSON.parse",
-  withShare({ few: 2_000, ci: 10_000 }, (share) => {
+  withShare({ few: 2_000, sweep: 10_000 }, (share) => {
     const bytes = [
       ...encoder.encode('{}[],:"\\u0-+.eE \0\f'),
       0x7f,

@@ -88,7 +88,7 @@ function sumOf(field: string): Query {
 
 Deno.test(
   "a query gives the same result whether it scans or parses its documents",
-  withShare({ few: 4, ci: 40 }, async (share) => {
+  withShare({ few: 4, sweep: 40 }, async (share) => {
     for (const seed of share.of(numbersTo(2_000))) {
       const random = new RandomJson(new SeededRandom(seed));
       const entries = numbersTo(80).map((number) => {
@@ -189,7 +189,7 @@ Deno.test("a scanned sum stays exact beyond the safe integers", async () => {
 
 Deno.test(
   "ExactSum adds doubles as it adds their digits",
-  withShare({ few: 100, ci: 2_000 }, (share) => {
+  withShare({ few: 100, sweep: 2_000 }, (share) => {
     for (const seed of share.of(numbersTo(2_000))) {
       const random = new RandomJson(new SeededRandom(seed));
       const [ofDoubles, ofDigits] = [new ExactSum(), new ExactSum()];

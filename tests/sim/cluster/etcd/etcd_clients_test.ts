@@ -61,7 +61,7 @@ async function simulate(seed: number, shardCount: number): Promise<void> {
 for (const [layout, shardCount] of [["one shard", 1], ["three shards", 3]] as const) {
   Deno.test(
     `the etcd port agrees with its model under faults, with ${layout}`,
-    withShare({ few: 1, ci: 6 }, async (share) => {
+    withShare({ few: 1, sweep: 6 }, async (share) => {
       for (const seed of share.of(numbersTo(100))) await simulate(seed, shardCount);
     }),
   );

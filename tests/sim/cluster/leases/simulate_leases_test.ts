@@ -14,7 +14,7 @@ Deno.test("leases hold under the faults of a fixed seed", () => check(2, 2));
 Deno.test(
   "leases never end early, and end with all their keys, under random faults",
   { ignore: !isLongRun },
-  withShare({ few: 1, ci: 4 }, async (share) => {
+  withShare({ few: 1, sweep: 4 }, async (share) => {
     for (const seed of share.of(numbersTo(20))) await check(seed, 6);
   }),
 );

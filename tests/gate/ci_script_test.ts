@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 
-const script = new URL("../.ci/run", import.meta.url).pathname;
+const script = new URL("../../.ci/run", import.meta.url).pathname;
 
 /** Runs the script with an `npx` that prints a text and ends with a code. */
 function count(printed: string, exitCode: number): { lines: string[]; code: number } {

@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { deadRangeBugs } from "./dead_range_bugs.ts";
-
-testBugs("dead range", deadRangeBugs);

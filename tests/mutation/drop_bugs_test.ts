@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { dropBugs } from "./drop_bugs.ts";
-
-testBugs("drop", dropBugs);

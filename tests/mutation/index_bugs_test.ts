@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { indexBugs } from "./index_bugs.ts";
-
-testBugs("indexes", indexBugs);

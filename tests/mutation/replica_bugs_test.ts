@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { replicaBugs } from "./replica_bugs.ts";
-
-testBugs("replicas", replicaBugs, { ci: 6 });

@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { restoreBugs } from "./restore_bugs.ts";
-
-testBugs("restores", restoreBugs);

@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { statisticsBugs } from "./statistics_bugs.ts";
-
-testBugs("statistics", statisticsBugs);

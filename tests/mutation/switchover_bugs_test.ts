@@ -1,4 +1,0 @@
-import { testBugs } from "./mutant_runner.ts";
-import { switchoverBugs } from "./switchover_bugs.ts";
-
-testBugs("switchovers", switchoverBugs);
