@@ -247,6 +247,8 @@ tests:
     input_series:
       - series: 'ankylo_http_requests_total{instance="a",class="5xx",operation="getReplicasReady"}'
         values: "0+30x30"
+      - series: 'ankylo_http_requests_total{instance="a",class="5xx",operation="etcdHealth"}'
+        values: "0+30x30"
       - series: 'ankylo_http_requests_total{instance="a",class="2xx",operation="getKey"}'
         values: "0+60x30"
     alert_rule_test:
