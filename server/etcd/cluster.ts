@@ -33,10 +33,12 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
       await call.read("Empty");
       const { cluster, config } = call.exchange.context;
       await awaitAnnouncements(call.exchange, awaitedUntilMs);
-      const members = cluster.members().flatMap(({ nodeId, name, role, etcdUrl }) => {
+      const members = cluster.members().flatMap(({ nodeId, name, role, etcdUrl, peerAddress }) => {
         const url = nodeId === cluster.identity.nodeId ? config.etcdUrl : etcdUrl;
         const isLearner = role === "learner";
-        return url ? [{ ID: BigInt(nodeId), name, clientURLs: [url], isLearner }] : [];
+        // Clients expect the form of etcd's URLs, although the peer protocol is not HTTP.
+        const peerURLs = [peerAddress ? `http://${peerAddress}` : url];
+        return url ? [{ ID: BigInt(nodeId), name, peerURLs, clientURLs: [url], isLearner }] : [];
       });
       return call.answer("MemberListResponse", { header: call.headers.of(), members });
     },

@@ -2,12 +2,20 @@
  * Errors as etcd's clients expect them. They compare the texts exactly, so never reword one that starts with
  * `etcdserver:`.
  *
+ * Go's client (`retry.go`, `watch.go` and `lease.go` in `client/v3`) decides as follows:
+ *
+ * - It repeats a read or a lease call only after UNAVAILABLE. A text that it knows overrides the code.
+ * - It repeats no write of the KV service that has reached a server.
+ * - It resumes watches only after UNAVAILABLE or INTERNAL, and never after "etcdserver: no leader". That text also ends
+ *   the keep-alives that require a leader.
+ *
  * @module
  */
 import { type ProblemBody, type ProblemCode, RequestError } from "../wire/errors.ts";
 
 /** The gRPC status codes in use. */
 export const Grpc = {
+  unknown: 2,
   invalidArgument: 3,
   deadlineExceeded: 4,
   notFound: 5,
@@ -28,6 +36,7 @@ const compacted: Status = [
   Grpc.outOfRange,
   "etcdserver: mvcc: required revision has been compacted",
 ];
+const noLeader: Status = [Grpc.unavailable, "etcdserver: no leader"];
 const timedOut: Status = [Grpc.unavailable, "etcdserver: request timed out"];
 const noSpace: Status = [Grpc.resourceExhausted, "etcdserver: mvcc: database space exceeded"];
 
@@ -44,6 +53,10 @@ const ownStatuses = {
   futureRevision: [Grpc.outOfRange, "etcdserver: mvcc: required revision is a future revision"],
   ttlTooLarge: [Grpc.outOfRange, "etcdserver: too large lease TTL"],
   authNotEnabled: [Grpc.failedPrecondition, "etcdserver: authentication is not enabled"],
+  sessionExpired: [Grpc.unknown, "mutex: session is expired"],
+  notElected: [Grpc.unknown, "election: not leader"],
+  noneElected: [Grpc.unknown, "election: no leader"],
+  missingLeaderKey: [Grpc.unknown, '"leader" field must be provided'],
 } as const satisfies Record<string, Status>;
 
 /** A status with the text of etcd, or only a code, which keeps Ankylo's own text. */
@@ -56,7 +69,7 @@ const statuses: Partial<Record<ProblemCode, Status | number>> = {
   version_abandoned: compacted,
   value_too_large: [Grpc.invalidArgument, "etcdserver: request is too large"],
   overloaded: [Grpc.resourceExhausted, "etcdserver: too many requests"],
-  no_leader: [Grpc.unavailable, "etcdserver: no leader"],
+  no_leader: noLeader,
   stopping: [Grpc.unavailable, "etcdserver: server stopped"],
   contended: timedOut,
   deadline_exceeded: timedOut,
@@ -65,7 +78,6 @@ const statuses: Partial<Record<ProblemCode, Status | number>> = {
   quota_exceeded: noSpace,
   request_too_large: Grpc.resourceExhausted,
   lease_limit_exceeded: Grpc.resourceExhausted,
-  request_timeout: Grpc.deadlineExceeded,
 };
 
 /** By the HTTP status of the remaining problems. */
@@ -106,10 +118,28 @@ export function statusError(code: ProblemCode, grpcStatus: Status): RequestError
 }
 
 /** Returns the gRPC status of a problem. */
-export function statusOf({ grpcStatus, code, status, detail }: ProblemBody): Status {
-  const known = grpcStatus as Status | undefined ?? statuses[code] ?? fallbackCodes[status] ??
-    Grpc.internal;
+export function statusOf({ grpcStatus, code, status, detail, retryable }: ProblemBody): Status {
+  const known = grpcStatus as Status | undefined ?? statuses[code] ??
+    (retryable ? Grpc.unavailable : fallbackCodes[status] ?? Grpc.internal);
   return typeof known === "number" ? [known, detail] : known;
+}
+
+/** Returns the error for a call that has asked not to wait for a leader. */
+export function noLeaderError(): RequestError {
+  return statusError("no_leader", noLeader);
+}
+
+/**
+ * Rewords a transient problem whose usual status would make a client give up.
+ *
+ * @param isResumed Set for a stream that its client should open again while there is no leader.
+ */
+export function asRetryable(problem: ProblemBody, isResumed: boolean): ProblemBody {
+  const { code, detail, grpcStatus } = problem;
+  const isFinal = code === "overloaded" || (code === "no_leader" && isResumed);
+  if (!isFinal || grpcStatus !== undefined) return problem;
+  const text = code === "overloaded" ? `too many requests: ${detail}` : detail;
+  return { ...problem, grpcStatus: [Grpc.unavailable, text] };
 }
 
 /** Returns the HTTP status with which the gateway reports a gRPC code. */

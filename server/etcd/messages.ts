@@ -4,7 +4,7 @@
  * The descriptors are built from a table of field numbers, so no generated code is needed. A `oneof` is declared as
  * separate fields, which has the same encoding.
  *
- * Source: `rpc.proto` and `kv.proto` of etcd 3.5.
+ * Source: `rpc.proto`, `kv.proto`, `v3lock.proto` and `v3election.proto` of etcd 3.5, and gRPC's `health.proto`.
  *
  * @module
  */
@@ -77,13 +77,25 @@ const messages = {
   LeaseTimeToLiveRequest: "ID int64, keys bool",
   LeaseTimeToLiveResponse: `${header}, ID int64, TTL int64, grantedTTL int64, keys bytes[]`,
   LeaseLeasesResponse: `${header}, leases LeaseRequest[]`,
-  Member: "ID uint64, name string, clientURLs string[] 4, isLearner bool",
+  Member: "ID uint64, name string, peerURLs string[], clientURLs string[], isLearner bool",
   MemberListResponse: `${header}, members Member[]`,
   StatusResponse: `${header}, version string, dbSize int64, leader uint64, raftIndex uint64, ` +
     "raftTerm uint64, raftAppliedIndex uint64, errors string[], dbSizeInUse int64",
   AlarmRequest: "action AlarmAction",
   AuthenticateRequest: "name string, password string",
   AuthenticateResponse: `${header}, token string`,
+  LockRequest: "name bytes, lease int64",
+  LockResponse: `${header}, key bytes`,
+  UnlockRequest: "key bytes",
+  LeaderKey: "name bytes, key bytes, rev int64, lease int64",
+  CampaignRequest: "name bytes, lease int64, value bytes",
+  CampaignResponse: `${header}, leader LeaderKey`,
+  ProclaimRequest: "leader LeaderKey, value bytes",
+  ResignRequest: "leader LeaderKey",
+  LeaderRequest: "name bytes",
+  LeaderResponse: `${header}, kv KeyValue`,
+  HealthCheckRequest: "service string",
+  HealthCheckResponse: "status int32",
 };
 
 /** The name of a message. */
@@ -100,6 +112,14 @@ const enumeratedFields: ReadonlyMap<string, string> = new Map([
   ["filters", enumerations.Filter],
   ["action", enumerations.AlarmAction],
 ]);
+
+/** The JSON fields that hold 64-bit integers. */
+const integerFields: ReadonlySet<string> = new Set(
+  Object.values(messages).join().match(/\w+(?= u?int64)/g)
+    ?.flatMap((name) => [name, jsonNameOf(name)]),
+);
+/** A valid integer has at most 20 characters. Converting millions of digits would block the thread for seconds. */
+const integerLengthMax = 64;
 
 // Values of `FieldDescriptorProto.Type` and `.Label`.
 const typeMessage = 11;
@@ -164,9 +184,12 @@ function schemaOf(name: MessageName): DescMessage {
   return schema;
 }
 
-/** Keeps large integers exact, and rejects the misspelled enumeration values that the library would skip. */
+/** Keeps large integers exact. Rejects overlong ones, and the misspelled enumeration values that the library would skip. */
 function revive(name: string, value: unknown, context?: { readonly source?: string }): unknown {
-  if (typeof value === "number" && !Number.isSafeInteger(value)) return context?.source ?? value;
+  if (typeof value === "number" && !Number.isSafeInteger(value)) value = context?.source ?? value;
+  if (typeof value === "string" && value.length > integerLengthMax && integerFields.has(name)) {
+    throw new SyntaxError(`${name} is too long for a 64-bit integer`);
+  }
   const known = enumeratedFields.get(name)?.split(" ");
   if (known === undefined) return value;
   for (const one of [value].flat()) {
@@ -174,6 +197,10 @@ function revive(name: string, value: unknown, context?: { readonly source?: stri
     throw new SyntaxError(`${name} must be one of ${known.join(", ")}`);
   }
   return value;
+}
+
+function jsonNameOf(name: string): string {
+  return name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
 }
 
 function describeFields(fields: string): {
@@ -192,7 +219,7 @@ function describeFields(fields: string): {
     number = given === undefined ? number + 1 : Number(given);
     return {
       name,
-      jsonName: name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
+      jsonName: jsonNameOf(name),
       number,
       label: declared === typeName ? labelOptional : labelRepeated,
       type: scalar ?? (typeName in enumerations ? typeEnum : typeMessage),
