@@ -329,6 +329,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       lockWaits: () => node.lockWaits(),
       indexFigures: (versions) => node.indexFigures(versions),
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
+      releaseHistory: () => node.releaseHistory(),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       encryption: () => node.encryption(),
@@ -531,6 +532,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
     Math.ceil(config.number(name) / config.number("dataThreads"));
   return {
     retentionMs: config.number("retention"),
+    historySizeBytesMax: partOf("etcdHistoryMax"),
     upkeepMs: config.number("vacuumInterval"),
     handOverMs: config.number("handOver"),
     clockOffsetMsMax: config.number("clockOffsetMax"),

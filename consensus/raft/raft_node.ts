@@ -529,6 +529,7 @@ export class RaftNode {
       syncMs: progress.syncMs,
       heardAtMs: progress.heardOrAwaitedAtMs,
       isFull: progress.isFull,
+      isShort: progress.isShort,
     }));
   }
 

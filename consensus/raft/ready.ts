@@ -114,4 +114,6 @@ export interface FollowerStatus {
   readonly heardAtMs: number;
   /** Its disk has no room. */
   readonly isFull: boolean;
+  /** Set if it still appends entries, but has no disk space for ordinary writes. */
+  readonly isShort?: boolean;
 }

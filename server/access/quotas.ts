@@ -43,6 +43,8 @@ const moveFactor = 4;
 const moveSizeBytes = 67_108_864;
 /** Renewals continue beyond that, even if moves have overshot their limit between two measurements. */
 const renewalSizeBytes = 1_073_741_824;
+/** Usage from which etcd's history is released, early enough for VACUUM to prevent refusals. */
+const nearlyFullRatio = 0.9;
 
 /** The quotas, as one node knows them. */
 export class Quotas {
@@ -129,6 +131,9 @@ export class Quotas {
   }
 
   #judge(): void {
+    const earlier = new Map(
+      this.uses.filter(isNearlyFull).map((use) => [use.prefix, use.usedBytes]),
+    );
     const backlogs = new Map(this.uses.map(({ prefix, backlogBytes }) => [prefix, backlogBytes]));
     this.take(this.#quotas.map((quota) => {
       const known = this.#shards.filter(({ byPrefix }) => byPrefix.has(quota.prefix));
@@ -146,6 +151,10 @@ export class Quotas {
         backlogBytes: isExceeded ? lowestBytes : undefined,
       };
     }));
+    // A full prefix that nobody writes gains nothing from further releases.
+    if (this.uses.some((use) => isNearlyFull(use) && use.usedBytes !== earlier.get(use.prefix))) {
+      this.#context.node.releaseHistory?.();
+    }
     this.onUses?.();
   }
 
@@ -154,6 +163,10 @@ export class Quotas {
     this.uses = uses;
     this.refusalOf = refusalUnder(this.uses.filter(({ isExceeded }) => isExceeded));
   }
+}
+
+function isNearlyFull({ usedBytes, sizeBytesMax }: QuotaUse): boolean {
+  return usedBytes > nearlyFullRatio * sizeBytesMax;
 }
 
 function refusalUnder(uses: readonly QuotaUse[]): Quotas["refusalOf"] {

@@ -19,7 +19,7 @@ import { durationHint, durationText, parseDurationMs } from "../wire/durations.t
 import { archiveUrls } from "./archive_url.ts";
 import { correctionOf } from "./corrections.ts";
 import { type ConfigField, type ConfigValue, environmentNameOf, flagOf, namesOf } from "./field.ts";
-import { configFields, etcdValueSizeBytesDefault } from "./fields.ts";
+import { configFields, etcdHistoryBytesDefault, etcdValueSizeBytesDefault } from "./fields.ts";
 import { memorySettings } from "./memory_settings.ts";
 import {
   isSetting,
@@ -164,6 +164,11 @@ export function readConfig(sources: ConfigSources): ServerConfig {
   const hasEtcd = settings.get("etcdListen" satisfies SettingName)?.value !== undefined;
   if (hasEtcd && valueSize.source === "default") {
     settings.set(valueSize.field.name, { ...valueSize, value: etcdValueSizeBytesDefault });
+  }
+  const history = settings.get("etcdHistoryMax" satisfies SettingName) as Setting;
+  const hasRetention = settings.get("retention" satisfies SettingName)?.source !== "default";
+  if (hasEtcd && !hasRetention && history.source === "default") {
+    settings.set(history.field.name, { ...history, value: etcdHistoryBytesDefault });
   }
   const config = new ServerConfig(settings);
   refuseExposure(config);

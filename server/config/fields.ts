@@ -575,6 +575,9 @@ const securityFields = [
 /** The default of `valueSizeMax` with `etcdListen`. It is etcd's request limit, which a full ConfigMap needs. */
 export const etcdValueSizeBytesDefault = 1.5 * mebibyte;
 
+/** The default of `etcdHistoryMax` with `etcdListen`, unless `retention` is set. */
+export const etcdHistoryBytesDefault = 1_024 * mebibyte;
+
 const etcdFields = [
   {
     name: "etcdListen",
@@ -591,6 +594,14 @@ const etcdFields = [
       "URL advertised to etcd clients in the member list (default: derived from --etcd-listen)",
     pattern: /^https?:\/\/\S{1,1000}$/,
     format: { rule: "an HTTP or HTTPS URL", example: "https://db1.example:2379" },
+  },
+  {
+    name: "etcdHistoryMax",
+    kind: "size",
+    description: "space for versions older than the retention period, which are kept until an " +
+      "etcd client compacts them; --etcd-listen raises the default to 1GiB unless --retention is set",
+    default: nodeOptionsDefault.historySizeBytesMax,
+    bounds: [0, 1_048_576 * mebibyte],
   },
   {
     name: "etcdClientCa",

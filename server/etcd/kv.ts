@@ -6,6 +6,7 @@
 import { submit } from "../access/gate.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
+import { compactionField } from "../node/mod.ts";
 import { runCommand } from "../routes/keys/commands.ts";
 import { transactionSizeBytesMax } from "../wire/limits.ts";
 import type { Call, Method } from "./call.ts";
@@ -20,7 +21,6 @@ import type {
 import { putOneKey, readOneKey } from "./single_key.ts";
 import {
   compactedRevision,
-  compactionField,
   compactionKey,
   currentRevision,
   isOneKey,

@@ -11,6 +11,8 @@ import type { AppDatabase } from "../http/context.ts";
 import {
   type Command,
   type CommandResult,
+  compactedRevisionIn,
+  compactionKey,
   etcdIdOf,
   type KeyRange,
   type SnapshotHold,
@@ -39,11 +41,7 @@ export type Entry = StoredValue & { readonly key: string };
 /** A range with a first key. It is empty if its end is not above that. */
 export type Span = KeyRange & { readonly start: string };
 
-/** The key that records the last compaction. Stored: never change. */
-export const compactionKey = "\0";
-
-/** The field of its JSON document. Stored: never change. */
-export const compactionField = "etcdCompactedRevision";
+export { compactionKey };
 
 const firstKey = `${compactionKey}\0`;
 const pageCountMax = 2_000;
@@ -122,9 +120,7 @@ export async function compactedRevision(
   { database, deadlineMs }: Pick<Store, "database" | "deadlineMs">,
 ): Promise<number> {
   const { value } = await database.get(compactionKey, { deadlineMs });
-  const [, digits = 0] = new RegExp(`"${compactionField}":\\s*(\\d+)`)
-    .exec(value === undefined ? "" : keyOf(value.bytes)) ?? [];
-  return Number(digits);
+  return compactedRevisionIn(value);
 }
 
 /** Checks that a revision can be read by a request at the `current` one. @throws {RequestError} */

@@ -137,8 +137,8 @@ class WatchStream {
     this.#endReport();
     this.#watches.set(id, watch);
     this.#send(watch, revision, { created: true });
-    if (start < compacted) this.#cancel(watch, { compactRevision: BigInt(compacted) });
-    else this.#stream.run(this.#follow(watch));
+    if (start >= compacted) return this.#stream.run(this.#follow(watch));
+    this.#cancel(watch, { compactRevision: BigInt(await watcher.compactRevision(compacted)) });
   }
 
   /** Returns the keys of a new watch. @throws if it is refused. */

@@ -8,6 +8,7 @@
 import type { AppContext } from "../http/context.ts";
 import { ShardError, type Watch, type WatchEvent, type WatchRequest } from "../node/mod.ts";
 import { callMsDefault } from "./call.ts";
+import { compactedRevision, currentRevision } from "./snapshot.ts";
 
 /** Receives the changes of a {@linkcode Watcher}. */
 export interface WatchSink {
@@ -81,8 +82,9 @@ export class Watcher {
       } catch (error) {
         if (!(error instanceof ShardError)) throw error;
         if (error.code === "version_vacuumed" || error.code === "version_abandoned") {
-          const restored = error.code === "version_abandoned" ? database.abandoned?.before : 0;
-          return Math.max(this.position + 1, error.oldestVersion ?? 0, restored ?? 0) + 1;
+          const oldest = Math.max(this.position + 1, error.oldestVersion ?? 0);
+          if (error.code === "version_vacuumed") return await this.#lastingVersion(oldest) + 1;
+          return await this.compactRevision(Math.max(oldest, database.abandoned?.before ?? 0) + 1);
         }
         if (!isTransient(error)) throw error;
         sink.interrupted(error);
@@ -94,7 +96,45 @@ export class Watcher {
     return undefined;
   }
 
-  /** Returns the oldest version after which a watch may start, if this one has lost changes. */
+  /** Returns the `compact_revision` to report for a compaction: a later one if VACUUM has passed it. */
+  async compactRevision(compacted: number): Promise<number> {
+    const { oldestVersion } = this.#retention();
+    return compacted > oldestVersion ? compacted : await this.#lastingVersion(oldestVersion) + 1;
+  }
+
+  /**
+   * Returns a version after which a watch can start now, and for half the retention period. The oldest readable one
+   * may be gone with the next write.
+   */
+  async #lastingVersion(oldest: number): Promise<number> {
+    const { database, clock } = this.#context;
+    const source = { database, deadlineMs: clock.monotonicMs() + callMsDefault };
+    const recent = database.versionNow - Math.floor(this.#retention().periodMicros / 2);
+    try {
+      // The client may also read at the reported revision.
+      const readable = Math.min(recent, await currentRevision(source) - 1);
+      return Math.max(oldest, readable, await compactedRevision(source) - 1);
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return Math.max(oldest, recent);
+    }
+  }
+
+  /** Returns the newest horizon and the shortest retention period of the watched keys. */
+  #retention(): { oldestVersion: number; periodMicros: number } {
+    const { start = "", end } = this.#request.range;
+    const { rules, oldestVersion, retentionMicros } = this.#context.database.retention();
+    const own = rules.filter(({ prefix }) =>
+      (end === undefined || prefix < end) && (start <= prefix || start.startsWith(prefix))
+    );
+    const periods = own.map(({ term }) => term.kind === "duration" ? term.retentionMicros : 0);
+    return {
+      oldestVersion: Math.max(oldestVersion, ...own.map((rule) => rule.oldestVersion)),
+      periodMicros: Math.min(retentionMicros, ...periods),
+    };
+  }
+
+  /** Returns a version after which a watch may start, if this one has lost changes. */
   async #followOnce(sink: WatchSink): Promise<number | undefined> {
     const { database, clock } = this.#context;
     const { position: from } = this;
@@ -106,7 +146,9 @@ export class Watcher {
       const batch = await watch.next();
       if (batch === undefined) break;
       if (batch.kind === "reset") {
-        return batch.reason === "vacuumed" ? batch.oldestVersion : undefined;
+        return batch.reason === "vacuumed"
+          ? await this.#lastingVersion(batch.oldestVersion)
+          : undefined;
       }
       const events = batch.kind === "events" ? batch.events : [];
       // A drop does not list its keys, so the client has to list the range again.

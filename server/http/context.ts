@@ -91,6 +91,8 @@ export interface NodeView {
   readonly lockWaits: Node["lockWaits"];
   /** Returns the bytes of prefixes in the shards that the node leads. */
   readonly prefixBytes: Node["prefixBytes"];
+  /** Gives up the history that is kept for etcd's clients. */
+  readonly releaseHistory?: Node["releaseHistory"];
   /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */
   checkVacuum(): void;
   /** Drops versions that nobody can read any more. */

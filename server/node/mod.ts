@@ -143,6 +143,7 @@ export {
   patchWorkBytesMax,
 } from "../../sharding/shard/patches/limits.ts";
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
+export { compactedRevisionIn, compactionField, compactionKey } from "./compaction_record.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
 export { isHolderCheck, leaseCheckOf } from "../../sharding/shard/commands/holder_check.ts";
 export { clientPolicyOf, footprint, rewriteKindOf } from "../../sharding/shard/commands/command.ts";

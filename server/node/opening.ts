@@ -16,6 +16,7 @@
  *
  * @module
  */
+import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
 import type { Engine } from "../../storage/mod.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
 import { Archives, type ArchivesConfig } from "../backup/archives.ts";
@@ -48,6 +49,7 @@ import type { NodeConfig } from "./node_config.ts";
 
 /** The parts of a running node. */
 export interface NodeParts extends StatisticsSources {
+  readonly history: KeptHistory;
   readonly control: ClusterControl;
   readonly offsets: OffsetRecorder;
   /** The state of the meta group on this node. */
@@ -211,7 +213,7 @@ export async function openParts(
   if (holdsData) resharder.start();
   time.observe((view) => control.noteClock(view));
   if (damage !== undefined) control.noteDamage(damage);
-  const { log, memory, blockCache, raftCache } = stores;
+  const { log, memory, blockCache, raftCache, history } = stores;
   return {
     ...{ log, memory, blockCache, raftCache, oracle, host, machine, metaGroup, identity, channel },
     ...{ clock, time, offsets, startedMs, holdsData, router, control, archives, standby, sampler },
@@ -222,6 +224,7 @@ export async function openParts(
       return shards.all.map(({ engine }) => engine);
     },
     shardSet: shards,
+    history,
     calls,
     cleanStop,
     writes,

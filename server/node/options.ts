@@ -18,6 +18,8 @@ const mebibyte = 1_048_576;
 export interface NodeOptions {
   /** Time for which old versions stay readable. */
   readonly retentionMs: number;
+  /** Space for older versions, which are kept until an etcd client compacts them; 0 keeps none. */
+  readonly historySizeBytesMax: number;
   /** Time between two looks for old versions that VACUUM may drop. */
   readonly upkeepMs: number;
   /** Open watches at most. */
@@ -73,6 +75,7 @@ export const valueSizeBytesBounds: readonly [number, number] = [1, valueSizeByte
 /** The default options. */
 export const nodeOptionsDefault: NodeOptions = {
   retentionMs: 600_000,
+  historySizeBytesMax: 0,
   upkeepMs: 5_000,
   watchCountMax: watchOptionsDefault.watchCountMax,
   watchLagMsMax: watchOptionsDefault.watchLagMsMax,
@@ -108,6 +111,7 @@ export const nodeOptionsDefault: NodeOptions = {
 export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   const options = { ...nodeOptionsDefault, ...given };
   within("retentionMs", options.retentionMs, [0, 2 ** 40]);
+  within("historySizeBytesMax", options.historySizeBytesMax, [0, 2 ** 50]);
   within("upkeepMs", options.upkeepMs, [1, 2 ** 31]);
   within("watchCountMax", options.watchCountMax, watchCountBounds);
   within("watchLagMsMax", options.watchLagMsMax, [1, 2 ** 40]);

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
 import {
   type ClusterTime,
   EntryCacheBudget,
@@ -82,6 +83,8 @@ export interface Stores {
   removeTree(tree: ShardTree): Promise<void>;
   /** The log as far as it is archived. Nothing is vacuumed before it is started. */
   readonly archived: ArchivePositions;
+  /** `history_keeper.ts` advances it. */
+  readonly history: KeptHistory;
   /** The shards on other nodes, as the trees here need them. Set once the router is there. */
   readonly elsewhere: { current: Elsewhere };
 }
@@ -181,6 +184,7 @@ export async function openStores(
   const oracle = new Oracle({ clock, time, newestVersion: () => newestVersion });
   opened.defer(() => oracle.stop());
   const archived = new ArchivePositions();
+  const history = { version: options.historySizeBytesMax > 0 ? 0 : Infinity };
   const openTree = async (record: ShardRecord, isServing = false): Promise<ShardTree> => {
     const { groupId } = record;
     const engine = await Engine.open({
@@ -208,6 +212,7 @@ export async function openStores(
       versions,
       retentionMs,
       archived,
+      history,
       isTarget,
       heldInServing,
       onVersion,
@@ -257,6 +262,7 @@ export async function openStores(
     trees,
     oracle,
     archived,
+    history,
     elsewhere,
     openTree,
     closeTree,

@@ -47,6 +47,7 @@ import { type ClusterFeatures, uncheckedFeatures } from "./api/features.ts";
 import { checkDeadline, isLogBlocked, toShardError } from "./model/failures.ts";
 import { treeKeyOf } from "./model/key_codec.ts";
 import { type Attempt, retryingAfter } from "./model/repair_retry.ts";
+import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import { documentForm, documentOf } from "./documents/fields.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
@@ -92,6 +93,7 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   /** Decides the versions of reads. */
   readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach">;
   readonly watches: { watch(request: WatchRequest): Watch };
+  readonly history?: KeptHistory;
   /** Runs the reads once shards are placed. Absent in the database of a single shard. */
   readonly placed?: PlacedExecutor;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
@@ -386,7 +388,7 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   holders(): readonly Holder[] {
-    return holdersOf(this.#replica, this.#clock.monotonicMs());
+    return holdersOf(this.#replica, this.#clock.monotonicMs(), this.#config.history);
   }
 
   releaseHolder(id: string): boolean {

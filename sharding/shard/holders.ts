@@ -6,6 +6,7 @@
  */
 import type { Holder, RetentionTerm, RetentionView, SnapshotHolder } from "./api/database.ts";
 import { userKeyOf } from "./model/key_codec.ts";
+import type { KeptHistory } from "./replica/horizon_drawing.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
 
 const retentionId = "retention";
@@ -17,9 +18,11 @@ const linkIdStart = "link:";
 export function holdersOf(
   replica: ReplicaView,
   nowMs: number,
+  history?: KeptHistory,
 ): Holder[] {
   const { closedVersion, retentionMicros, watermark, holders, archives } = replica;
-  const retained = Math.max(watermark, closedVersion - retentionMicros);
+  const expired = Math.max(watermark, closedVersion - retentionMicros);
+  const retained = Math.max(watermark, Math.min(expired, history?.version ?? Infinity));
   const snapshots = holders.map((holder): Holder => ({
     id: String(holder.id),
     kind: holder.kind as SnapshotHolder["kind"],
@@ -47,7 +50,7 @@ export function holdersOf(
     {
       id: retentionId,
       kind: "retention",
-      owner: "",
+      owner: retained < expired ? "etcd history" : "",
       version: retained,
       ageMs: undefined,
       isHoldingBack: oldest === retained,

@@ -32,8 +32,15 @@ export interface HorizonSources {
   /** Returns the smallest version at which a transaction over several shards may still write. */
   oldestLocked?(): number;
   readonly archived?: ArchivedLog;
+  readonly history?: KeptHistory;
   /** Returns the oldest version that any node holds in placed shards; `Infinity` if none does. */
   heldInCluster?(): number;
+}
+
+/** History that is kept beyond the retention period. */
+export interface KeptHistory {
+  /** The watermark does not pass it; `Infinity` if none is kept. */
+  version: number;
 }
 
 /** The version up to which an archive has the log, or the peer of a link. */
@@ -66,6 +73,7 @@ export class HorizonDrawing {
   readonly #versions: ReplicaVersionSource;
   readonly #oldestLocked: () => number;
   readonly #archived: ArchivedLog;
+  readonly #history: KeptHistory;
   readonly #heldInCluster: HorizonSources["heldInCluster"];
   #watermarkDrawn: number;
   /** Horizons of rules that were drawn and may not be applied yet, by prefix. */
@@ -75,6 +83,7 @@ export class HorizonDrawing {
     const { engine, versions, retentionMicros, oldestLocked, archived } = sources;
     this.#oldestLocked = oldestLocked ?? (() => Infinity);
     this.#archived = archived ?? nothingArchived;
+    this.#history = sources.history ?? { version: Infinity };
     this.#heldInCluster = sources.heldInCluster;
     this.#engine = engine;
     this.#versions = versions;
@@ -128,6 +137,7 @@ export class HorizonDrawing {
       closedVersion: Math.min(
         Math.min(expired, lastVersion) + this.retentionMicros,
         this.#oldestLocked() - 1,
+        this.#history.version + this.retentionMicros,
       ),
       retentionMicros: this.retentionMicros,
       oldestHeldVersion,

@@ -69,6 +69,7 @@ import {
   type ArchivedLog,
   type ArchivePosition,
   HorizonDrawing,
+  type KeptHistory,
   nothingArchived,
 } from "./horizon_drawing.ts";
 import { type KeyRange, treeRange } from "../model/key_codec.ts";
@@ -132,6 +133,7 @@ export interface ReplicaConfig {
   readonly retentionMs: number;
   /** The archives of the cluster, if there may be any. */
   readonly archived?: ArchivedLog;
+  readonly history?: KeptHistory;
   /** Set if a split or a merge makes this shard. */
   readonly isTarget?: boolean;
   /** Returns the oldest version that is held in the shards that serve on this node; undefined if none is. */
@@ -195,6 +197,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       versions: source,
       retentionMicros: Math.floor(config.retentionMs * 1_000),
       archived,
+      history: config.history,
       heldInCluster: config.heldInCluster,
     });
     this.#recoverIdleSpans();

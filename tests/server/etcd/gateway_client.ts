@@ -7,9 +7,9 @@ import type { Json } from "../../conformance/caller.ts";
 
 const byteFields = new Set(["key", "range_end", "value"]);
 
-const toJson = (body: object) =>
+export const toJson = (body: object): string =>
   JSON.stringify(body, (name, value) => byteFields.has(name) ? btoa(value) : value);
-const fromJson = (text: string) =>
+export const fromJson = (text: string): Json =>
   JSON.parse(text, (name, value) => byteFields.has(name) ? atob(value) : value);
 
 /** Returns the fields that select a prefix. */

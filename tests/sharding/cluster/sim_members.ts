@@ -82,6 +82,8 @@ export class SimMember {
       readonly cacheSizeBytes?: number;
       /** Retention of keys without a rule. */
       readonly retentionMs?: number;
+      /** Further options of the node. */
+      readonly options?: NodeConfig["options"];
       readonly memtableSizeBytesMax?: number;
       /** A command has to fit into one. */
       readonly segmentSizeBytes?: number;
@@ -116,6 +118,7 @@ export class SimMember {
       standby,
       clockAheadMs,
       indexWork,
+      options,
       diskLatencyMs = 0.2,
       logger = silentLogger,
       ...others
@@ -150,6 +153,7 @@ export class SimMember {
         tree: { memtableSizeBytesMax },
         retentionMs,
         ...indexWork,
+        ...options,
       },
       executor: new InlineCompactionExecutor({ disk, clock }),
       ...standby,
