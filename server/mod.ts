@@ -210,7 +210,7 @@ class NodeServer implements Server {
         onFatal: (error) => this.#fail(error),
       });
     } catch (error) {
-      await Promise.all([listener?.shutdown(), this.#etcd?.relay.shutdown()]);
+      await Promise.all([listener?.shutdown(), this.#etcd?.listener.shutdown()]);
       throw error;
     }
     const { logger, requests: server, frontHost: host, threads } = this.#assembly;
@@ -274,7 +274,7 @@ class NodeServer implements Server {
         bodies.listenerClosedAtMs = Infinity;
         try {
           await this.#listener?.renew(tls);
-          this.#etcd?.relay.renew(tls);
+          this.#etcd?.listener.renew(tls);
         } finally {
           bodies.listenerClosedAtMs = clock.monotonicMs();
         }
@@ -311,7 +311,7 @@ class NodeServer implements Server {
         handle: (request, info) => this.#answer(request, info),
         isOutOfMemory: () => {
           const isOut = this.#isOutOfMemory();
-          if (isOut) this.#etcd?.relay.dropConnections(outOfMemory);
+          if (isOut) this.#etcd?.listener.dropConnections(outOfMemory);
           return isOut;
         },
         logger: () => this.#assembly?.logger,
@@ -384,7 +384,7 @@ class NodeServer implements Server {
         if (!isOver) timers.add(clock.setTimer(delayMs, () => resolve(true)));
       });
     const isCut = await Promise.race([
-      Promise.all([listener?.shutdown() ?? requests.idle(), this.#etcd?.relay.shutdown()])
+      Promise.all([listener?.shutdown() ?? requests.idle(), this.#etcd?.listener.shutdown()])
         .then(() => false),
       cutAfter(limitMs),
       Promise.all([requests.idle(), fronts?.idle()]).then(() => cutAfter(readMsMax)),
@@ -395,7 +395,7 @@ class NodeServer implements Server {
     const inWork = (frontHost?.gauges ?? [])
       .reduce((sum, { requestsInWork }) => sum + requestsInWork, requests.inWorkCount);
     fronts?.close();
-    this.#etcd?.relay.dropConnections();
+    this.#etcd?.listener.dropConnections();
     if (isCut) logger.log("warn", "requests_cut_off", { inWork });
   }
 

@@ -25,6 +25,8 @@ const unscannedBytesMin = 32_768;
 const residentRatioMax = 0.88;
 /** V8 may enlarge its young generation during a large request. */
 const heapGrowthBytes = 16 * mebibyte;
+/** No token has this name. */
+const connectionsTenant = "(connections)";
 
 /** Peak memory for each byte of a body. */
 export const bodyExpansions = {
@@ -130,6 +132,12 @@ export class RequestMemory {
       "Cannot accept the body: this node is too near its memory limit for one of that size; " +
         "split the request, or raise the limit",
     );
+  }
+
+  /** Counts a change in the memory of connections, which requests then cannot reserve. */
+  countConnections(addedBytes: number): void {
+    if (addedBytes > 0) this.#supply.take(connectionsTenant, addedBytes);
+    else this.#supply.give(connectionsTenant, -addedBytes);
   }
 
   /** Ends the reservation of a request, if it has one. */

@@ -7,7 +7,9 @@ import { hash } from "node:crypto";
 import type { AppContext } from "../http/context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
+import type { HeaderList } from "../wire/deno_internals.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
+import { RequestHeaders } from "../wire/fast_request.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
 import { etcdError, gatewayStatusOf, Grpc, type Status, statusError, statusOf } from "./errors.ts";
 import {
@@ -38,6 +40,9 @@ export const smallRequestSizeBytesMax = 65_536;
 /** The time for a call without `grpc-timeout`, and the longest for a write: its client may then try another node. */
 export const callMsDefault = 10_000;
 
+/** The content type of gRPC's responses. */
+export const grpcType = "application/grpc";
+
 const msByUnit: Readonly<Record<string, number>> = {
   H: 3_600_000,
   M: 60_000,
@@ -46,7 +51,6 @@ const msByUnit: Readonly<Record<string, number>> = {
   u: 1e-3,
   n: 1e-6,
 };
-const grpcType = "application/grpc";
 const jsonType = "application/json";
 const noUser: Status = [Grpc.invalidArgument, "etcdserver: user name is empty"];
 
@@ -173,7 +177,8 @@ export function framed(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
 }
 
 /** Returns the `Authorization` that a request's token stands for. etcd's clients send it without a scheme. */
-export function authorizationOf({ headers }: Request): string | null {
+export function authorizationOf(request: Request): string | null {
+  const headers = new RequestHeaders(request);
   const token = headers.get("token") || headers.get("authorization") ||
     headers.get("grpc-metadata-token");
   if (!token) return null;
@@ -193,15 +198,21 @@ export function answerProblem(exchange: Exchange, problem: ProblemBody): Respons
   const tokenless: Status = exchange.connection?.certifiedName === undefined
     ? noUser
     : [Grpc.permissionDenied, problem.detail];
-  const [code, text] = hasNoToken ? tokenless : statusOf(problem);
+  const status = hasNoToken ? tokenless : statusOf(problem);
   const response = exchange.response.empty(problem.status);
-  response.headers.set("grpc-status", String(code));
-  response.headers.set("grpc-message", percentEncoded(text));
-  // etcd's text may not name the cause, such as the key that is forbidden or the quota that is exceeded.
-  if (text !== problem.detail) {
-    response.headers.set("ankylo-detail", percentEncoded(problem.detail));
-  }
+  for (const field of statusFields(status, problem.detail)) response.headers.set(...field);
   return response;
+}
+
+/** Returns the headers or trailers that report a failure. */
+export function statusFields([code, text]: Status, detail: string): HeaderList {
+  const fields: HeaderList = [["grpc-status", String(code)], [
+    "grpc-message",
+    percentEncoded(text),
+  ]];
+  // etcd's text may not name the cause, such as the key that is forbidden or the quota that is exceeded.
+  if (text !== detail) fields.push(["ankylo-detail", percentEncoded(detail)]);
+  return fields;
 }
 
 /** Converts a response of `answerProblem` to the form of the protocol. Returns any other unchanged. */
@@ -229,5 +240,5 @@ function isGatewayPath(path: string): boolean {
 }
 
 function percentEncoded(text: string): string {
-  return text.slice(0, 1_000).toWellFormed().replace(/[^ -$&-~]+/g, encodeURIComponent);
+  return text.slice(0, 1_000).trim().toWellFormed().replace(/[^ -$&-~]+/g, encodeURIComponent);
 }

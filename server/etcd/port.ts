@@ -7,14 +7,18 @@ import type { ServerConfig } from "../config/config.ts";
 import { formatHostPort, parseHostPort } from "../config/values.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
-import { Relay, type RelayOptions } from "./relay.ts";
+import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";
+
+/** The part of the node's memory for requests that connections may take, and its upper bound. */
+const memoryRatio = 0.5;
+const memoryBytesMax = 2 ** 31;
 
 /** A bound port. It answers 503 until `open` is called. */
 export interface EtcdPort {
   /** The URL that is advertised to clients. */
   readonly url: string;
-  readonly relay: Relay;
+  readonly listener: EtcdListener;
   /** Begins to serve requests. */
   open(server: RequestServer): void;
 }
@@ -22,26 +26,34 @@ export interface EtcdPort {
 /** Binds the port. @throws {Error} with a message of one line. */
 export async function listenForEtcd(
   config: ServerConfig,
-  parts: Pick<RelayOptions, "tls" | "logger" | "whyOverloaded">,
+  parts: Pick<ListenerOptions, "tls" | "logger" | "whyOverloaded">,
 ): Promise<EtcdPort> {
   const listen = config.word("etcdListen");
   const address = parseHostPort(listen);
   if (address === undefined) throw new TypeError(`Invalid listen address ${listen}`);
   let handle: Handler = answerStarting;
-  const relay = new Relay({
+  const listener = new EtcdListener({
     ...parts,
     connectionCountMax: config.number("etcdConnectionsMax"),
+    streamCountMax: config.number("watchesMax") + config.number("requestsMax"),
     handle: (request, connection) => handle(request, connection),
   });
-  await relay.listen(address).catch((error: NodeJS.ErrnoException) => {
+  await listener.listen(address).catch((error: NodeJS.ErrnoException) => {
     const reason = error.code === "EADDRINUSE" ? "the port is in use" : error.message;
     throw new Error(`Cannot listen for etcd clients on ${listen}: ${reason}`, { cause: error });
   });
   const scheme = parts.tls === undefined ? "http" : "https";
   return {
-    url: config.text("etcdAdvertise") ?? `${scheme}://${formatHostPort(relay.address)}`,
-    relay,
-    open: (server) => void (handle = etcdHandler(server)),
+    url: config.text("etcdAdvertise") ?? `${scheme}://${formatHostPort(listener.address)}`,
+    listener,
+    open(server) {
+      listener.memory.limitBytes = Math.min(
+        memoryRatio * server.memory.budgetBytes,
+        memoryBytesMax,
+      );
+      listener.memory.onChange = (addedBytes) => server.memory.countConnections(addedBytes);
+      handle = etcdHandler(server);
+    },
   };
 }
 

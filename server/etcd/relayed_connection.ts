@@ -1,23 +1,20 @@
 /**
- * One client of the etcd port, piped to the loopback listener with backpressure in both directions.
+ * One HTTP/1.1 client of the etcd port, piped to the loopback listener with backpressure in both directions.
  *
  * @module
  */
 import { randomInt } from "node:crypto";
 import { connect, type Socket } from "node:net";
 import { mayConnect } from "../../storage/env/mod.ts";
+import type { Holder, MemoryAccount } from "../http2/memory.ts";
 import type { Connection } from "../middleware/exchange.ts";
-import { clientName } from "./acceptor.ts";
-import { FrameRewriter } from "./frames.ts";
 
 /** The address of the inner listener. */
 export const innerHost = "127.0.0.1";
-/** The limit of concurrent HTTP/2 streams that `Deno.serve` announces. It cannot be configured. */
-export const streamCountMax = 200;
 
 /** Time limits of a connection. */
 export interface ConnectionTimeouts {
-  /** For the first request headers or the HTTP/2 preface, and for any later headers once they have begun. */
+  /** For the first request headers, and for any later headers once they have begun. */
   readonly headersMs: number;
   /** Without traffic, if no request is open or the client does not read. */
   readonly idleMs: number;
@@ -29,20 +26,25 @@ export interface ConnectionHost {
   innerPort(): number;
   /** Registers the local address of an inner socket. Returns false if it was in use too recently. */
   claim(address: string, connection: RelayedConnection): boolean;
-  /** Reports a client with `streamCountMax` streams. Returns false to be called again later. */
-  onStreamLimit(client: string): boolean;
+}
+
+/** What the listener knows about a client. */
+export interface RelayedOptions {
+  /** The bytes that it has already read. */
+  readonly first: Uint8Array;
+  readonly certifiedName: string | undefined;
+  readonly memory: Pick<MemoryAccount, "hold">;
 }
 
 /** Relays a connection, and describes its client to the handler. */
 export class RelayedConnection implements Connection {
   readonly remoteAddr: { readonly hostname: string };
   readonly certifiedName: string | undefined;
+  readonly memory: Pick<MemoryAccount, "hold">;
   readonly #host: ConnectionHost;
   readonly #client: Socket;
-  readonly #frames = new FrameRewriter();
   #inner: Socket | undefined;
   #isClosed = false;
-  #streamLimit: "below" | "reached" | "reported" = "below";
   /** These three follow HTTP/1.1 through the handler, so that the relay need not parse it. */
   #requestCount = 0;
   #openRequestCount = 0;
@@ -51,22 +53,32 @@ export class RelayedConnection implements Connection {
   #incompleteMs = 0;
   #lastProgress = 0;
 
-  constructor(client: Socket, host: ConnectionHost, certifiedName?: string) {
+  constructor(
+    client: Socket,
+    host: ConnectionHost,
+    { first, certifiedName, memory }: RelayedOptions,
+  ) {
     this.remoteAddr = { hostname: client.remoteAddress ?? "" };
     this.certifiedName = certifiedName;
     this.#host = host;
     this.#client = client;
     client.on("error", () => this.destroy());
     client.on("close", () => this.destroy());
-    // A silent client, such as a TCP health check, needs no inner connection.
-    client.once("data", (first: Uint8Array) => {
-      client.pause();
-      this.#dial(first);
-    });
-  }
-
-  get isHttp2(): boolean {
-    return this.#frames.protocol === "http2";
+    // There is one request at a time, and only closing frees what the runtime has taken of its response.
+    let current: Holder | undefined;
+    const shed = (): void => {
+      current?.shed();
+      this.destroy();
+    };
+    const own: Holder = { shed };
+    this.memory = {
+      hold(holder, sizeBytes) {
+        current = holder;
+        memory.hold(own, sizeBytes);
+      },
+    };
+    client.pause();
+    this.#dial(first);
   }
 
   get isClosed(): boolean {
@@ -84,7 +96,6 @@ export class RelayedConnection implements Connection {
 
   /** Notes a request that has reached the handler. */
   began(info: { readonly completed: Promise<void> }): void {
-    if (this.isHttp2) return;
     this.#isRequestPending = false;
     this.#requestCount++;
     this.#openRequestCount++;
@@ -95,24 +106,20 @@ export class RelayedConnection implements Connection {
   /** Applies the time limits. It counts ticks, so that a stalled event loop is not held against the client. */
   tick(elapsedMs: number): void {
     const { headersMs, idleMs } = this.#host.timeouts;
-    const [client, frames] = [this.#client, this.#frames];
-    const progress = frames.progress + this.#requestCount;
-    const isIncomplete = this.isHttp2 ? frames.isIncomplete : this.#isRequestPending;
-    const isStuck = isIncomplete && progress === this.#lastProgress && !client.isPaused();
+    const client = this.#client;
+    const progress = this.#requestCount;
+    const isStuck = this.#isRequestPending && progress === this.#lastProgress && !client.isPaused();
     this.#lastProgress = progress;
     this.#incompleteMs = isStuck ? this.#incompleteMs + elapsedMs : 0;
     this.#quietMs += elapsedMs;
-    this.#reportStreamLimit();
     if (this.#incompleteMs > headersMs) return this.destroy();
     if (this.#quietMs <= idleMs) return;
     if (this.#isClosed || client.writableLength > 0) return this.destroy();
-    if (frames.streamCount + this.#openRequestCount > 0) return;
-    if (this.isHttp2) client.write(frames.goAway());
-    this.#end();
+    if (this.#openRequestCount === 0) this.#end();
   }
 
   /** Closes the connection unless it has reached the inner listener, which then ends it. */
-  closeIfUnused(): void {
+  shutdown(): void {
     if (this.#inner === undefined || this.#inner.connecting) this.destroy();
   }
 
@@ -148,32 +155,23 @@ export class RelayedConnection implements Connection {
   }
 
   #pipe(inner: Socket, first: Uint8Array): void {
-    const [client, frames] = [this.#client, this.#frames];
+    const client = this.#client;
     const forward = (chunk: Uint8Array): void => {
       if (this.#isClosed) return;
       this.#quietMs = 0;
       if (this.#openRequestCount === 0) this.#isRequestPending = true;
-      frames.fromClient(chunk);
       if (!inner.write(chunk)) client.pause();
-      if (frames.streamCount < streamCountMax || this.#streamLimit !== "below") return;
-      this.#streamLimit = "reached";
-      this.#reportStreamLimit();
     };
     inner.setNoDelay(true);
     inner.on("data", (chunk: Uint8Array) => {
       if (this.#isClosed) return;
       this.#quietMs = 0;
-      if (!client.write(frames.fromServer(chunk))) inner.pause();
+      if (!client.write(chunk)) inner.pause();
     });
     inner.on("drain", () => client.resume());
     client.on("drain", () => inner.resume());
     client.on("data", forward).resume();
     forward(first);
-  }
-
-  #reportStreamLimit(): void {
-    if (this.#streamLimit !== "reached") return;
-    if (this.#host.onStreamLimit(clientName(this.#client))) this.#streamLimit = "reported";
   }
 }
 

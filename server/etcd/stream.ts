@@ -1,13 +1,17 @@
 /**
  * A call with a stream of messages in each direction.
  *
- * An open stream cannot carry a gRPC status. It fails by a reset, after which clients reconnect.
+ * A failure errors the body of a gRPC response, which the transport reports in the trailers. The gateway sends it as
+ * the last message.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
+import { STATUS_CODES } from "node:http";
 import { InvariantError } from "../../storage/env/mod.ts";
-import type { TimeLimited } from "../middleware/timeouts.ts";
+import { tokenEnded } from "../access/caller.ts";
+import type { Holder } from "../http2/memory.ts";
+import type { TimeLimited, TimeoutReason } from "../middleware/timeouts.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import {
   type Call,
@@ -16,10 +20,14 @@ import {
   frameSizeOf,
   smallRequestSizeBytesMax,
 } from "./call.ts";
+import { gatewayStatusOf, Grpc, statusError, statusOf } from "./errors.ts";
 import { encodeMessage, messageJson, type MessageName } from "./messages.ts";
 
 /** Senders wait while this much is unsent. */
 const unsentSizeBytesMax = 65_536;
+/** The memory of a queued message besides its bytes. */
+const messageOverheadBytes = 200;
+const noBytes = new Uint8Array(0);
 const encoder = new TextEncoder();
 
 /** Both directions of one streaming call. */
@@ -27,8 +35,16 @@ export class MessageStream {
   readonly #call: Call;
   readonly #ended = new AbortController();
   readonly #limit: TimeLimited;
+  readonly #holder: Holder = { shed: () => this.#shed() };
   #unsent: Uint8Array[] = [];
   #unsentBytes = 0;
+  /** The size of the last chunk, while `Deno.serve` has it. HTTP/2 counts its own. */
+  #sendingBytes = 0;
+  /** Input that has not been decoded yet. */
+  #received: Uint8Array = noBytes;
+  #receivedBytes = 0;
+  #isShed = false;
+  #isCancelled = false;
   #isFinishing = false;
   #failure: unknown;
   /** Set while the runtime waits for something to send. */
@@ -38,10 +54,8 @@ export class MessageStream {
 
   constructor(call: Call, kind: "watch" | "stream") {
     this.#call = call;
-    const onTimeout = (reason: string): void => {
-      // A client that does not read would otherwise keep its versions and memory.
-      this.fail(new RequestError("request_timeout", `The stream has ended: ${reason}`));
-    };
+    // A client that does not read would otherwise keep its versions and memory.
+    const onTimeout = (reason: TimeoutReason): void => this.fail(timeoutError(reason, call));
     this.#limit = { kind, endsAtMs: Infinity, onTimeout };
   }
 
@@ -52,7 +66,7 @@ export class MessageStream {
 
   /** True if the client does not keep up. Senders should wait for `drained`. */
   get isCongested(): boolean {
-    return this.#unsentBytes >= unsentSizeBytesMax;
+    return this.#unsentBytes >= unsentSizeBytesMax || (this.#isShed && !this.ended.aborted);
   }
 
   /**
@@ -72,10 +86,14 @@ export class MessageStream {
     request.signal.addEventListener("abort", () => this.#end(), { signal: this.ended });
     this.ended.addEventListener("abort", exchange.resources.countStream("watches"));
     timeouts.add(this.#limit, caller);
+    if (request.signal.aborted) this.#end();
     this.run(this.#receiveAll(name, receive).then(onInputEnd));
     const body = new ReadableStream<Uint8Array>({
       pull: (controller) => this.#pull(controller),
-      cancel: () => this.#end(),
+      cancel: () => {
+        this.#isCancelled = true;
+        this.#end();
+      },
     }, { highWaterMark: 0 });
     const response = exchange.answer(200, contentType, body);
     response.headers.append("x-accel-buffering", "no");
@@ -89,12 +107,13 @@ export class MessageStream {
 
   /** Queues a message. @param encoded Further fields in protobuf, which several streams may share. Not for JSON. */
   send(name: MessageName, fields: object, encoded: readonly Uint8Array[] = []): void {
-    if (this.ended.aborted) return;
+    if (this.ended.aborted || this.#isShed) return;
     const bytes = this.#call.isJson
       ? encoder.encode(`{"result":${messageJson(name, fields)}}\n`)
       : framed([encodeMessage(name, fields), ...encoded]);
     this.#unsent.push(bytes);
     this.#unsentBytes += bytes.length;
+    this.#account();
     if (this.#wakeReader !== undefined) return this.#wakeReader();
     const { clock, config } = this.#call.exchange.context;
     if (this.#unsent.length === 1) this.#limit.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
@@ -111,7 +130,7 @@ export class MessageStream {
     this.#wakeReader?.();
   }
 
-  /** Resets the stream. */
+  /** Ends the call with the status of an error, and drops the queued messages. */
   fail(error: unknown): void {
     const { logger, onFatal } = this.#call.exchange.context;
     if (error instanceof InvariantError) onFatal(error);
@@ -127,31 +146,67 @@ export class MessageStream {
     this.#ended.abort();
     this.#call.exchange.timeouts.remove(this.#limit);
     this.#input?.cancel().catch(() => {});
-    this.#takeUnsent();
+    this.#dropBuffers();
     this.#wakeReader?.();
   }
 
-  #takeUnsent(): Uint8Array[] {
-    const unsent = this.#unsent;
-    this.#unsent = [];
-    this.#unsentBytes = 0;
+  /** It fails later, because a caller of `send` does not expect the listeners of `ended` to run. */
+  #shed(): void {
+    this.#isShed = true;
+    this.#dropBuffers();
+    queueMicrotask(() => this.fail(interruption("the node's buffers are full")));
+  }
+
+  #dropBuffers(): void {
+    this.#received = noBytes;
+    this.#receivedBytes = this.#sendingBytes = 0;
+    this.#takeUnsent(Infinity);
+    this.#account();
+  }
+
+  #account(): void {
+    const sizeBytes = this.#unsentBytes + this.#unsent.length * messageOverheadBytes +
+      this.#sendingBytes + this.#receivedBytes;
+    this.#call.exchange.connection?.memory?.hold(this.#holder, sizeBytes);
+  }
+
+  #takeUnsent(count: number): Uint8Array[] {
+    const { clock, config } = this.#call.exchange.context;
+    const taken = this.#unsent.splice(0, count);
+    for (const { length } of taken) this.#unsentBytes -= length;
+    if (this.#unsent.length > 0) {
+      this.#limit.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
+      return taken;
+    }
     this.#limit.endsAtMs = Infinity;
     this.#drained?.resolve();
     this.#drained = undefined;
-    return unsent;
+    return taken;
   }
 
   async #pull(controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> {
+    const { isJson, exchange } = this.#call;
+    this.#sendingBytes = 0;
+    this.#account();
     if (this.#unsent.length === 0 && !this.#isFinishing && !this.ended.aborted) {
       await new Promise<void>((resolve) => this.#wakeReader = resolve);
       // The other watches of this commit then share the write.
-      await this.#call.exchange.context.clock.yield();
+      await exchange.context.clock.yield();
       this.#wakeReader = undefined;
     }
-    if (this.ended.aborted) return controller.error(this.#failure);
-    const unsent = this.#takeUnsent();
-    if (unsent.length > 0) {
-      return controller.enqueue(unsent.length === 1 ? unsent[0] : Buffer.concat(unsent));
+    if (this.#isShed) await this.drained();
+    if (this.#isCancelled) return;
+    // Some clients of the gateway parse each HTTP chunk as one document.
+    const taken = this.#takeUnsent(isJson ? 1 : Infinity);
+    if (taken.length > 0) {
+      const chunk = taken.length === 1 ? taken[0] : Buffer.concat(taken);
+      if (exchange.connection?.isHttp2 !== true) this.#sendingBytes = chunk.length;
+      controller.enqueue(chunk);
+      return this.#account();
+    }
+    if (this.#failure !== undefined) {
+      if (!isJson) return controller.error(this.#failure);
+      controller.enqueue(gatewayFailure(this.#failure));
     }
     controller.close();
     this.#end();
@@ -162,28 +217,70 @@ export class MessageStream {
     receive: (message: Message) => Promise<void>,
   ): Promise<void> {
     const call = this.#call;
-    let rest: Uint8Array = new Uint8Array(0);
-    for (;;) {
-      const chunk = await this.#input?.read().catch(() => this.#end());
-      if (chunk?.value === undefined) break;
-      rest = Buffer.concat([rest, chunk.value]);
-      for (;;) {
-        const sizeBytes = call.isJson ? jsonObjectSizeOf(rest) : frameSizeOf(rest);
-        if ((sizeBytes ?? rest.length) > smallRequestSizeBytesMax) {
-          throw new RequestError("request_too_large", "A message of the stream is too large");
-        }
-        if (sizeBytes === undefined || sizeBytes > rest.length) break;
-        const bytes = rest.subarray(call.isJson ? 0 : frameHeadSizeBytes, sizeBytes);
-        rest = rest.subarray(sizeBytes);
+    while (await this.#readChunk()) {
+      for (let sizeBytes; (sizeBytes = this.#nextSizeBytes()) !== undefined;) {
         await this.drained();
-        if (this.ended.aborted) return;
+        if (this.ended.aborted || this.#isShed) return;
+        // A copy, because the message may outlive the chunk.
+        const start = call.isJson ? 0 : frameHeadSizeBytes;
+        const bytes = new Uint8Array(this.#received.subarray(start, sizeBytes));
+        this.#received = this.#received.subarray(sizeBytes);
         await receive(call.decode<Message>(name, bytes));
       }
+      if (this.#received.every((byte) => call.isJson && byte <= 0x20)) this.#keepInput(noBytes);
     }
-    if (rest.some((byte) => !call.isJson || byte > 0x20)) {
-      throw new RequestError("invalid_request", "The stream ends inside a message");
+    if (this.#received.length > 0) {
+      throw new RequestError(
+        "invalid_request",
+        `Cannot decode ${name}: it is malformed or incomplete`,
+      );
     }
   }
+
+  /** Returns false at the end of the input. */
+  async #readChunk(): Promise<boolean> {
+    const chunk = (await this.#input?.read().catch(() => this.#end()))?.value;
+    if (chunk === undefined || this.ended.aborted || this.#isShed) return false;
+    this.#keepInput(this.#received.length === 0 ? chunk : Buffer.concat([this.#received, chunk]));
+    return true;
+  }
+
+  #keepInput(bytes: Uint8Array): void {
+    this.#received = bytes;
+    this.#receivedBytes = bytes.length;
+    this.#account();
+  }
+
+  /** Returns the size of the next message; undefined if it is incomplete. @throws {RequestError} */
+  #nextSizeBytes(): number | undefined {
+    const bytes = this.#received;
+    const sizeBytes = this.#call.isJson ? jsonObjectSizeOf(bytes) : frameSizeOf(bytes);
+    if ((sizeBytes ?? bytes.length) > smallRequestSizeBytesMax) {
+      throw new RequestError("request_too_large", "A message of the stream is too large");
+    }
+    return sizeBytes !== undefined && sizeBytes <= bytes.length ? sizeBytes : undefined;
+  }
+}
+
+function timeoutError(reason: TimeoutReason, { exchange }: Call): Error {
+  if (reason === "closing") return new RequestError("stopping", "The server is stopping");
+  if (reason === "expired") return interruption("the client does not read it");
+  // A certificate may still name a token, which only a new call can tell.
+  const isCertified = exchange.connection?.certifiedName !== undefined;
+  return isCertified ? interruption("its token has changed") : tokenEnded();
+}
+
+/** Returns an error after which clients open the stream again. */
+function interruption(reason: string): RequestError {
+  return statusError("request_timeout", [Grpc.unavailable, `The stream has ended: ${reason}`]);
+}
+
+/** Returns the last message of a failed stream, in the form of etcd's gateway. */
+function gatewayFailure(failure: unknown): Uint8Array {
+  const [code, message] = statusOf(problemOf(failure).problem);
+  const status = gatewayStatusOf(code);
+  const error = { grpc_code: code, http_code: status, message, http_status: STATUS_CODES[status] };
+  return encoder.encode(`${JSON.stringify({ error })}\n`);
 }
 
 /** Returns the size of the first JSON object in some bytes; undefined if it is incomplete. */

@@ -17,6 +17,7 @@ import { type Caller, stranger } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
 import type { RequestView } from "../access/request_view.ts";
 import type { AppContext } from "../http/context.ts";
+import type { MemoryAccount } from "../http2/memory.ts";
 import { parseBoolean } from "../wire/booleans.ts";
 import {
   type ProblemBody,
@@ -65,6 +66,8 @@ export interface Connection {
   readonly certifiedName?: string;
   /** Known only on the etcd port. */
   readonly isHttp2?: boolean;
+  /** Counts the buffers of a stream. Only the etcd port has it. */
+  readonly memory?: Pick<MemoryAccount, "hold">;
 }
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;

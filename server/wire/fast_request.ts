@@ -12,6 +12,7 @@ import {
   retainHeaders,
   servedRequest,
 } from "./deno_internals.ts";
+import { DirectRequest } from "./direct_request.ts";
 
 /** The headers of one request. They must not change any more. */
 export class RequestHeaders {
@@ -21,18 +22,19 @@ export class RequestHeaders {
   readonly #filter: number = 0;
 
   constructor(request: Request) {
-    const list = this.#list = servedHeaders(request);
+    const isDirect = request instanceof DirectRequest;
+    const list = this.#list = isDirect ? request.headerList : servedHeaders(request);
     if (list === undefined) {
       this.#headers = request.headers;
       // This loads all headers together. Otherwise each `get` is a call into the runtime.
       this.#headers.has("a");
       return;
     }
-    retainHeaders(request, list);
+    if (!isDirect) retainHeaders(request, list);
     for (let at = 0; at < list.length; at++) this.#filter |= bitOf(list[at][0]);
   }
 
-  /** True if the request is known to come from `Deno.serve` in this thread. */
+  /** True if the request is known to come from a socket of this thread. */
   get isServed(): boolean {
     return this.#list !== undefined;
   }
@@ -47,6 +49,9 @@ export class RequestHeaders {
 
 /** Consumes a body that arrived together with its headers. Returns undefined for any other, and leaves it unread. */
 export function takeBufferedBody(request: Request): Uint8Array<ArrayBuffer> | undefined {
+  if (request instanceof DirectRequest) {
+    return request.source instanceof Uint8Array ? request.source : undefined;
+  }
   try {
     const source = hasInternals ? servedRequest(request)?.body?.streamOrStatic : undefined;
     if (source === undefined || !("consumed" in source)) return undefined;

@@ -66,6 +66,7 @@ const layers: readonly (readonly string[])[] = [
 
   ["client"],
 
+  ["server/http2"],
   ["server/wire"],
   ["server/config"],
   ["server/telemetry"],

@@ -73,7 +73,7 @@ export class Responses {
     this.#reader = body?.getReader();
   }
 
-  /** Returns the next one; undefined at the end. Rejects after a reset. */
+  /** Returns the next one; undefined at the end. Rejects with the `code` and `message` of a failure. */
   async next(): Promise<Json> {
     while (!this.#text.includes("\n")) {
       const chunk = await this.#reader?.read();
@@ -82,7 +82,9 @@ export class Responses {
     }
     const [line] = this.#text.split("\n", 1);
     this.#text = this.#text.slice(line.length + 1);
-    return fromJson(line).result;
+    const { result, error } = fromJson(line);
+    if (error === undefined) return result;
+    throw Object.assign(new Error(error.message), { code: error.grpc_code });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -5,7 +5,7 @@ import tls from "node:tls";
 import { assemble } from "../../../server/assemble.ts";
 import { readClusterSetup } from "../../../server/config/cluster_settings.ts";
 import { readCredentials } from "../../../server/config/credentials.ts";
-import { Relay } from "../../../server/etcd/relay.ts";
+import { EtcdListener } from "../../../server/etcd/listener.ts";
 import type { AppConfig } from "../../../server/http/context.ts";
 import type { Connection } from "../../../server/middleware/exchange.ts";
 import { route } from "../../../server/middleware/route.ts";
@@ -26,7 +26,7 @@ import { grant } from "../access/made_tokens.ts";
 import { smallNode, withNode } from "../cli/harness.ts";
 import { printed } from "../cli/printed_command.ts";
 import { withFolder } from "../../support/temporary_folder.ts";
-import { call, RawClient } from "./raw_http2.ts";
+import { call, RawClient } from "../raw_http2.ts";
 
 const etcdListen = "127.0.0.1:0";
 const configOf = (flags: Record<string, unknown>) => readConfig({ flags });
@@ -287,13 +287,14 @@ Deno.test("a certificate of a made token waits while the node may lack a revocat
 
 Deno.test("an open node accepts any authority from gRPC clients, and no page", async () => {
   const { ask, handle } = pipeline({ etcdHost: "etcd.example" });
-  const relay = new Relay({
+  const listener = new EtcdListener({
+    streamCountMax: 100,
     tls: undefined,
     connectionCountMax: 9,
     handle,
     logger: () => undefined,
   });
-  await relay.listen({ host: "127.0.0.1", port: 0 });
+  await listener.listen({ host: "127.0.0.1", port: 0 });
   try {
     const rebound = { ":authority": "page.example:2379" };
     const json = { "content-type": "application/json" };
@@ -307,12 +308,12 @@ Deno.test("an open node accepts any authority from gRPC clients, and no page", a
       [{ ...json, ":authority": "etcd.example:2379" }, /^id=$/],
     ] as const;
     const calls = cases.map(([headers], index) => call(2 * index + 1, "/", headers));
-    await using client = await RawClient.http2(relay.address.port, ...calls);
+    await using client = await RawClient.http2(listener.address.port, ...calls);
     for (const [index, [, expected]] of cases.entries()) {
       match(await client.text(2 * index + 1), expected);
     }
     equal(await ask({ "content-type": "application/grpc" }, {}, "page.example"), "forbidden");
   } finally {
-    await relay.shutdown();
+    await listener.shutdown();
   }
 });

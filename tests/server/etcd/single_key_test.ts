@@ -1,5 +1,4 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { repairAuthority } from "../../../server/etcd/authority.ts";
 import { framed } from "../../../server/etcd/call.ts";
 import { decodeMessage, encodeMessage } from "../../../server/etcd/messages.ts";
 import { type Json, rootToken } from "../../conformance/caller.ts";
@@ -40,21 +39,3 @@ for (const shards of ["1", "2"]) {
     deepEqual([await call("Range", { key }, token), await call("Put", { key }, token)], ["7", "7"]);
   });
 }
-
-Deno.test("repairAuthority() changes only the separator of a URL", () => {
-  const repaired = (hex: string) => {
-    const bytes = Uint8Array.fromHex(hex);
-    repairAuthority(bytes, 0, bytes.length);
-    return bytes.toHex();
-  };
-  // From RFC 7541, C.4.1 and C.6.1: "www.example.com" and "https://www.example.com".
-  const [host, url] = ["8cf1e3c2e5f23a6ba0ab90f4ff", "919d29ad171863c78f0b97c8e9ae82ae43d3"];
-  equal(
-    repaired(`828684${"41" + url}`),
-    `828684${"41" + url.replace("9d29ad171863", "9d29ad1e565b")}`,
-  );
-  // The last is a truncated field.
-  for (const hex of [`82868441${host}`, `828644${url}`, `41${url.slice(0, -2)}`]) {
-    equal(repaired(hex), hex);
-  }
-});

@@ -1,5 +1,5 @@
 /**
- * HTTP/2 frames by hand, for tests of the relay. The runtime's `node:http2` can abort the process.
+ * HTTP/2 frames by hand. The runtime's `node:http2` can abort the process.
  *
  * @module
  */

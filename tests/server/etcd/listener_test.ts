@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import tls from "node:tls";
-import { Relay, type RelayOptions } from "../../../server/etcd/relay.ts";
+import { EtcdListener, type ListenerOptions } from "../../../server/etcd/listener.ts";
 import { RelayedConnection } from "../../../server/etcd/relayed_connection.ts";
 import { RequestError } from "../../../server/wire/errors.ts";
 import type { LogFields } from "../../../storage/env/mod.ts";
@@ -17,6 +17,7 @@ import {
   DATA,
   encode,
   END_STREAM,
+  fields,
   GOAWAY,
   HEADERS,
   okTrailers,
@@ -25,18 +26,20 @@ import {
   RawClient,
   RESET,
   SETTINGS,
-} from "./raw_http2.ts";
+} from "../raw_http2.ts";
 
 const get = (path: string) => `GET ${path} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`;
+const grpc = { headers: { "content-type": "application/grpc" } };
 const block = new Uint8Array(65_536);
 
-/** Starts a relay. `/stream` stays open, `/flood` is endless, and `/upload` reads nothing until `gate` resolves. */
-async function start(options: Partial<RelayOptions> = {}) {
+/** Starts a listener. `/stream` stays open, `/flood` is endless, and `/upload` reads nothing until `gate` resolves. */
+async function start(options: Partial<ListenerOptions> = {}) {
   const lines: (LogFields & { event: string })[] = [];
   const streams: ReadableStreamDefaultController<Uint8Array>[] = [];
   const counts = { requests: 0, cancelled: 0, flooded: 0 };
   const gate = Promise.withResolvers<void>();
-  const relay = new Relay({
+  const listener = new EtcdListener({
+    streamCountMax: 300,
     tls: undefined,
     connectionCountMax: 100,
     logger: () => ({ log: (_level, event, fields) => void lines.push({ event, ...fields }) }),
@@ -55,6 +58,7 @@ async function start(options: Partial<RelayOptions> = {}) {
               },
               cancel,
             }),
+            grpc,
           );
         case "/flood":
           return new Response(
@@ -70,20 +74,23 @@ async function start(options: Partial<RelayOptions> = {}) {
           await gate.promise;
           return new Response(`got ${(await request.bytes()).length}`);
         default:
-          return new Response(`${connection?.remoteAddr.hostname} ${connection?.certifiedName}`);
+          return new Response(
+            `${connection?.remoteAddr.hostname} ${connection?.certifiedName}`,
+            grpc,
+          );
       }
     },
     ...options,
   });
-  await relay.listen({ host: "127.0.0.1", port: 0 });
+  await listener.listen({ host: "127.0.0.1", port: 0 });
   const closeAll = async () => {
     gate.resolve();
-    const stopped = relay.shutdown();
-    relay.dropConnections();
+    const stopped = listener.shutdown();
+    listener.dropConnections();
     await stopped;
   };
-  const { port } = relay.address;
-  return { relay, port, lines, streams, counts, gate, [Symbol.asyncDispose]: closeAll };
+  const { port } = listener.address;
+  return { listener, port, lines, streams, counts, gate, [Symbol.asyncDispose]: closeAll };
 }
 
 /** Returns a number once it has stopped changing. */
@@ -97,7 +104,7 @@ function connectTls(port: number, ca: string, own?: Certificates, session?: Buff
   return tls.connect({ host: "127.0.0.1", port, ...own, ca, session });
 }
 
-Deno.test("Relay ends a response with trailers, leaves an error alone and resets a failed stream", async () => {
+Deno.test("EtcdListener ends responses and failed streams with their status", async () => {
   await using served = await start();
   const calls = [call(1, "/"), call(3, "/error"), call(5, "/stream")];
   await using client = await RawClient.http2(served.port, ...calls);
@@ -107,11 +114,13 @@ Deno.test("Relay ends a response with trailers, leaves an error alone and resets
   deepEqual((await client.response(3)).map(({ type }) => type), [HEADERS]);
   await client.until(() => client.frames.some(({ type, stream }) => type === DATA && stream === 5));
   served.streams[0].error(new RequestError("stopping", "expected"));
-  equal((await client.response(5)).at(-1)?.type, RESET);
+  const status = fields({ "grpc-status": "14" });
+  const [, , trailers] = await client.response(5);
+  deepEqual(trailers.payload.subarray(0, status.length), status);
   deepEqual(served.lines, []);
 });
 
-Deno.test("Relay serves fetch over HTTP/1.1 and HTTP/2, with large bodies", async () => {
+Deno.test("EtcdListener serves fetch over HTTP/1.1 and HTTP/2, with large bodies", async () => {
   await using served = await start({ handle: async (one) => new Response(await one.bytes()) });
   const body = Uint8Array.from({ length: 1_500_000 }, (_, index) => index % 251);
   for (const http2 of [false, true]) {
@@ -123,7 +132,7 @@ Deno.test("Relay serves fetch over HTTP/1.1 and HTTP/2, with large bodies", asyn
   }
 });
 
-Deno.test("Relay finishes the open calls of a client that has sent GOAWAY", async () => {
+Deno.test("EtcdListener finishes the open calls of a client that has sent GOAWAY", async () => {
   await using served = await start();
   await using client = await RawClient.http2(served.port, call(1, "/upload"));
   client.send({ type: GOAWAY, payload: Buffer.alloc(8) }, { type: PING, payload: Buffer.alloc(8) });
@@ -133,7 +142,7 @@ Deno.test("Relay finishes the open calls of a client that has sent GOAWAY", asyn
 });
 
 Deno.test({
-  name: "Relay tells the handler the address of the client",
+  name: "EtcdListener tells the handler the address of the client",
   ignore: Deno.build.os !== "linux",
   async fn() {
     await using served = await start();
@@ -145,13 +154,15 @@ Deno.test({
   },
 });
 
-Deno.test("Relay refuses connections to its inner listener that it did not make", async () => {
+Deno.test("EtcdListener refuses connections to its inner listener that it did not make", async () => {
   await using served = await start();
   await using relayed = await RawClient.http2(served.port, call(1, "/"));
   await relayed.response(1);
   for (const http2 of [false, true]) {
     using client = Deno.createHttpClient({ http1: !http2, http2 });
-    const response = await fetch(`http://127.0.0.1:${served.relay.innerPort}`, { client });
+    const response = await fetch(`http://127.0.0.1:${served.listener.relay.innerPort()}`, {
+      client,
+    });
     deepEqual([response.status, await response.text()], [403, ""]);
   }
   equal(served.counts.requests, 1);
@@ -162,15 +173,14 @@ Deno.test("RelayedConnection dials again for a used address, and gives up one th
   const server = createServer((socket) => accepted.push(socket.on("error", () => {})));
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
-  await using _client = await RawClient.open(port, "x");
+  await using _client = await RawClient.open(port);
   await untilPasses(() => equal(accepted.length, 1));
   const claims: string[] = [];
   const connection = new RelayedConnection(accepted[0], {
     timeouts: { headersMs: 0, idleMs: 0 },
     innerPort: () => port,
     claim: (address) => claims.push(address) > 1,
-    onStreamLimit: () => true,
-  }, "name");
+  }, { first: Buffer.from("x"), certifiedName: "name", memory: { hold() {} } });
   await untilPasses(() => equal(accepted[2].read()?.toString(), "x"));
   deepEqual([claims.length, accepted[1].bytesRead], [2, 0]);
   equal(claims[1], `${accepted[2].remoteAddress} ${accepted[2].remotePort}`);
@@ -188,7 +198,7 @@ Deno.test("RelayedConnection dials again for a used address, and gives up one th
 
 for (const isTls of [false, true]) {
   Deno.test({
-    name: `Relay applies backpressure in both directions${isTls ? " over TLS" : ""}`,
+    name: `EtcdListener applies backpressure in both directions${isTls ? " over TLS" : ""}`,
     ignore: isTls && !hasOpenssl,
     async fn() {
       const own = isTls ? await issue("node", { issuer: await authority("ca") }) : undefined;
@@ -225,12 +235,13 @@ for (const isTls of [false, true]) {
   });
 }
 
-Deno.test("Relay closes connections whose headers stay incomplete", async () => {
+Deno.test("EtcdListener closes connections whose headers stay incomplete", async () => {
   await using served = await start({ timeouts: { tickMs: 10, headersMs: 200 } });
   const http2 = Buffer.concat([preface, encode({ type: SETTINGS }, call(1, "/stream"))]);
   const beginnings = [
     undefined,
     "GET / HTTP/1.1\r\nHost: a",
+    "PR",
     preface.subarray(0, 10),
     Buffer.concat([http2, encode(call(3, "/")).subarray(0, 20)]),
     Buffer.concat([
@@ -248,7 +259,7 @@ Deno.test("Relay closes connections whose headers stay incomplete", async () => 
   equal(served.counts.requests, 3);
 });
 
-Deno.test("Relay closes idle connections, but none with an open stream", async () => {
+Deno.test("EtcdListener closes idle connections, but none with an open stream", async () => {
   await using served = await start({ timeouts: { tickMs: 10, idleMs: 200 } });
   await using watch2 = await RawClient.http2(served.port, call(1, "/stream"));
   await using watch1 = await RawClient.open(served.port, get("/stream"));
@@ -266,29 +277,29 @@ Deno.test("Relay closes idle connections, but none with an open stream", async (
   await untilPasses(() => equal(served.counts.cancelled, 2));
 });
 
-Deno.test("Relay closes a connection whose client has stopped reading", async () => {
+Deno.test("EtcdListener closes a connection whose client has stopped reading", async () => {
   await using served = await start({ timeouts: { tickMs: 10, idleMs: 200 } });
   using reader = await Deno.connect({ hostname: "127.0.0.1", port: served.port });
   await reader.write(Buffer.from(get("/flood")));
   await untilPasses(() => equal(served.counts.cancelled, 1));
 });
 
-Deno.test("Relay names a client that reaches the stream limit, once", async () => {
+Deno.test("EtcdListener names a client that reaches the stream limit, once", async () => {
   await using served = await start();
-  const calls = Array.from({ length: 201 }, (_, index) => call(2 * index + 1, "/stream"));
-  await using client = await RawClient.http2(served.port, ...calls.slice(0, 199));
-  await untilPasses(() => equal(served.streams.length, 199));
+  const calls = Array.from({ length: 301 }, (_, index) => call(2 * index + 1, "/stream"));
+  await using client = await RawClient.http2(served.port, ...calls.slice(0, 299));
+  await untilPasses(() => equal(served.streams.length, 299));
   equal(served.lines.length, 0);
-  client.send(calls[199]);
-  await untilPasses(() => equal(served.streams.length, 200));
-  client.send(calls[200]);
-  deepEqual((await client.response(401)).map(({ type }) => type), [RESET]);
+  client.send(calls[299]);
+  await untilPasses(() => equal(served.streams.length, 300));
+  client.send(calls[300]);
+  deepEqual((await client.response(601)).map(({ type }) => type), [RESET]);
   deepEqual(served.lines.map(({ event, client, limit }) => [event, client, limit]), [
-    ["etcd_stream_limit", `127.0.0.1:${client.socket.localPort}`, 200],
+    ["etcd_stream_limit", `127.0.0.1:${client.socket.localPort}`, 300],
   ]);
 });
 
-Deno.test("Relay closes connections above its limit", async () => {
+Deno.test("EtcdListener closes connections above its limit", async () => {
   await using served = await start({ connectionCountMax: 1 });
   {
     await using first = await RawClient.http2(served.port, call(1, "/"));
@@ -303,7 +314,7 @@ Deno.test("Relay closes connections above its limit", async () => {
   });
 });
 
-Deno.test("Relay drops its connections under overload, and then serves again", async () => {
+Deno.test("EtcdListener drops its connections under overload, and then serves again", async () => {
   let overload: string | undefined;
   await using served = await start({ timeouts: { tickMs: 10 }, whyOverloaded: () => overload });
   await using client = await RawClient.http2(served.port, call(1, "/stream"));
@@ -322,7 +333,7 @@ Deno.test("Relay drops its connections under overload, and then serves again", a
   });
 });
 
-Deno.test("Relay.shutdown() answers open requests, and closes idle connections", async () => {
+Deno.test("EtcdListener.shutdown() answers open requests, and closes idle connections", async () => {
   await using served = await start();
   const url = `http://127.0.0.1:${served.port}`;
   await using _silent = await RawClient.open(served.port);
@@ -332,7 +343,7 @@ Deno.test("Relay.shutdown() answers open requests, and closes idle connections",
   await (await fetch(url, { client: idle2 })).text();
   const open = [{}, { client }].map(async (init) => (await fetch(`${url}/upload`, init)).text());
   await untilPasses(() => equal(served.counts.requests, 4));
-  const stopped = served.relay.shutdown();
+  const stopped = served.listener.shutdown();
   served.gate.resolve();
   deepEqual(await Promise.all(open), ["got 0", "got 0"]);
   await Promise.all([stopped, idle.closed]);
@@ -340,7 +351,7 @@ Deno.test("Relay.shutdown() answers open requests, and closes idle connections",
 });
 
 Deno.test({
-  name: "Relay limits the TLS handshake, and negotiates both protocols",
+  name: "EtcdListener limits the TLS handshake, and negotiates both protocols",
   ignore: !hasOpenssl,
   async fn() {
     const own = await issue("node", { issuer: await authority("ca") });
@@ -364,7 +375,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Relay admits only valid client certificates, and passes their common name on",
+  name: "EtcdListener admits only valid client certificates, and passes their common name on",
   ignore: !hasOpenssl,
   async fn() {
     const issuer = await authority("ca");

@@ -1,0 +1,126 @@
+/**
+ * Serves an HTTP/2 stream with a handler of `Request` and `Response`, and adds gRPC's trailers.
+ *
+ * A gRPC body that ends gets the status OK, and one that fails gets the status of its error. A response without a body
+ * has its status among the headers.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { ErrorCode } from "../http2/frames.ts";
+import type { Http2Stream } from "../http2/stream.ts";
+import type { Connection } from "../middleware/exchange.ts";
+import type { Handler } from "../middleware/page_access.ts";
+import { hasInternals, type HeaderList, innerResponse } from "../wire/deno_internals.ts";
+import { DirectRequest } from "../wire/direct_request.ts";
+import { problemOf } from "../wire/errors.ts";
+import { grpcType, statusFields } from "./call.ts";
+import { statusOf } from "./errors.ts";
+
+/** What the calls of a connection share. */
+export interface CallHost {
+  readonly connection: Connection;
+  readonly handle: Handler;
+  /** Called if the handler throws or rejects. */
+  onError(error: unknown): void;
+}
+
+const okTrailers: HeaderList = [["grpc-status", "0"]];
+/** Most calls repeat the previous URL, which the pipeline then need not split again. */
+let latest = { authority: "", path: "", url: "" };
+
+/** One call. */
+export class Http2Call {
+  readonly #stream: Http2Stream;
+  readonly #request: DirectRequest;
+  #input: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
+  #output: ReadableStreamDefaultReader<Uint8Array> | undefined;
+
+  constructor(stream: Http2Stream) {
+    this.#stream = stream;
+    const body = stream.isInputOver ? stream.read() : this.#openInput();
+    this.#request = new DirectRequest(stream.head, urlOf(stream.head), body);
+    stream.onAbort = this.#abort.bind(this);
+  }
+
+  /** Runs the handler, and sends its response. */
+  serve(host: CallHost): void {
+    try {
+      const response = host.handle(this.#request as unknown as Request, host.connection);
+      if (!(response instanceof Promise)) return this.#respond(response);
+      response.then((ready) => this.#respond(ready), (error) => this.#fail(host, error));
+    } catch (error) {
+      this.#fail(host, error);
+    }
+  }
+
+  #fail(host: CallHost, error: unknown): void {
+    host.onError(error);
+    this.#stream.respond(500, [], true);
+  }
+
+  #abort(): void {
+    this.#request.abort();
+    this.#input?.error(new Error("The stream was reset"));
+    this.#output?.cancel().catch(() => {});
+    this.#stream.onDrain?.();
+  }
+
+  #openInput(): ReadableStream<Uint8Array<ArrayBuffer>> {
+    const stream = this.#stream;
+    const pull = (): void => {
+      // Closing has dropped the unread input, so the body must not seem complete.
+      if (stream.isClosed) return this.#input?.error(new Error("The stream is closed"));
+      const bytes = stream.read();
+      stream.onInput = bytes.length === 0 ? pull : undefined;
+      if (bytes.length > 0) this.#input?.enqueue(bytes);
+      else if (stream.isInputOver) this.#input?.close();
+    };
+    return new ReadableStream({
+      start: (controller) => void (this.#input = controller),
+      pull,
+      cancel: () => this.#input = stream.onInput = undefined,
+    }, { highWaterMark: 0 });
+  }
+
+  #respond(response: Response): void {
+    const stream = this.#stream;
+    const inner = hasInternals ? innerResponse(response) : undefined;
+    const source = inner?.body?.streamOrStatic;
+    const body = source !== undefined && "consumed" in source ? source.body : response.body;
+    const headers = inner?.headerList ?? [...response.headers];
+    const isGrpc = headers.some((field) => field[0] === "content-type" && field[1] === grpcType);
+    stream.respond(response.status, headers, body === null);
+    if (typeof body === "string" || body instanceof Uint8Array) {
+      stream.write(typeof body === "string" ? Buffer.from(body) : body);
+      stream.end(isGrpc ? okTrailers : []);
+    } else if (body !== null) {
+      this.#pipe(body, isGrpc).catch((error) => {
+        if (!isGrpc) return stream.reset(ErrorCode.internal);
+        const { problem } = problemOf(error);
+        stream.end(statusFields(statusOf(problem), problem.detail));
+      });
+    }
+  }
+
+  async #pipe(body: ReadableStream<Uint8Array>, isGrpc: boolean): Promise<void> {
+    const stream = this.#stream;
+    const reader = this.#output = body.getReader();
+    // The chunk is no variable of this loop, which would keep it alive while the stream is quiet.
+    const send = (read: ReadableStreamReadResult<Uint8Array>): Promise<void> | void => {
+      if (read.done) return stream.end(isGrpc ? okTrailers : []);
+      if (!stream.write(read.value)) return new Promise((resolve) => stream.onDrain = resolve);
+    };
+    while (!stream.isClosed) await reader.read().then(send);
+    await reader.cancel();
+  }
+}
+
+/** gRPC clients send URLs and lists of addresses as the authority. It must not run on into the path. */
+function urlOf({ authority, path }: Http2Stream["head"]): string {
+  if (authority !== latest.authority || path !== latest.path) {
+    const url = `http://${authority.replace(/[/?#]/g, encodeURIComponent)}${path}`;
+    latest = { authority, path, url };
+  }
+  return latest.url;
+}
