@@ -533,6 +533,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
   return {
     retentionMs: config.number("retention"),
     historySizeBytesMax: partOf("etcdHistoryMax"),
+    keepsLocalSnapshot: config.text("etcdListen") !== undefined,
     upkeepMs: config.number("vacuumInterval"),
     handOverMs: config.number("handOver"),
     clockOffsetMsMax: config.number("clockOffsetMax"),

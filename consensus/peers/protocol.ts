@@ -132,6 +132,9 @@ export const protocolSince = {
   leaderLayout: 16,
   /** Write counters in values, leases with chosen IDs, and members' etcd URLs (`server/etcd/`). */
   etcd: 16,
+
+  /** A transaction can compare an attribute of a key (`sharding/shard/commands/compare_check.ts`). */
+  compareChecks: 17,
 } as const;
 
 /** The name of a protocol feature. */

@@ -91,8 +91,6 @@ export class RequestMemory {
   reserve(user: MemoryUser, bodyBytes: number, heapBytes = 0): void {
     if (bodyBytes <= unreservedBytesMax && heapBytes <= unreservedHeapBytesMax) return;
     const totalBytes = bodyBytes + heapBytes;
-    const addedBytes = totalBytes - user.workingSizeBytes;
-    if (addedBytes <= 0) return;
     if (totalBytes > this.budgetBytes) {
       throw new RequestError(
         "request_too_large",
@@ -100,6 +98,13 @@ export class RequestMemory {
           "split the request, or raise the limit",
       );
     }
+    if (!this.tryReserve(user, totalBytes)) throw overloaded();
+  }
+
+  /** Raises a reservation of any size. If that does not fit now, ends it and returns false. */
+  tryReserve(user: MemoryUser, totalBytes: number): boolean {
+    const addedBytes = totalBytes - user.workingSizeBytes;
+    if (addedBytes <= 0) return true;
     const supply = this.#supply;
     const { tenant } = user.caller;
     // A tenant's share is half of what is free. Its only request may take more, or retrying would never help.
@@ -109,10 +114,11 @@ export class RequestMemory {
     if (!fits) {
       // At once: bodies that arrive side by side would otherwise all be refused in the same turn.
       this.release(user);
-      throw overloaded();
+      return false;
     }
     supply.take(tenant, addedBytes);
     user.workingSizeBytes = totalBytes;
+    return true;
   }
 
   /**

@@ -3,8 +3,6 @@
  *
  * @module
  */
-import { submit } from "../access/gate.ts";
-import type { Exchange } from "../middleware/exchange.ts";
 import { traits } from "../middleware/route_traits.ts";
 import { compactionField } from "../node/mod.ts";
 import { runCommand } from "../routes/keys/commands.ts";
@@ -18,6 +16,8 @@ import type {
   RequestOp,
   TxnRequest,
 } from "./requests.ts";
+import { RequestStore } from "./request_store.ts";
+import { isSerializable } from "./serializable.ts";
 import { putOneKey, readOneKey } from "./single_key.ts";
 import {
   compactedRevision,
@@ -26,15 +26,12 @@ import {
   isOneKey,
   type Span,
   spanOf,
-  type Store,
 } from "./snapshot.ts";
-import { deleteRange, runTxn, type TxnResponse } from "./txn.ts";
+import { deleteRange, readTxn, runTxn, type TxnResponse } from "./txn.ts";
 import { validateTxn } from "./validation.ts";
 
 /** A value just above the limit gets etcd's error for that, rather than gRPC's for a large message. */
 const requestSlackBytes = 524_288;
-/** Smaller results are not counted as query memory. */
-const uncountedSizeBytesMax = 65_536;
 
 const reading = { ...traits.dataRead, latencySeries: ["read"] } as const;
 const writing = { ...traits.dataWrite, latencySeries: ["write"] } as const;
@@ -48,7 +45,8 @@ export const kvMethods: readonly Method[] = [{
   handle: (call) =>
     whenRead(
       call.read<RangeRequest>("RangeRequest"),
-      (requestRange) => readOneKey(call, requestRange) ?? runAlone(call, { requestRange }),
+      (requestRange) =>
+        readOneKey(call, requestRange, runAlone) ?? runAlone(call, { requestRange }),
     ),
 }, {
   name: "KV/Put",
@@ -69,8 +67,10 @@ export const kvMethods: readonly Method[] = [{
     const requestDeleteRange = await call.read<DeleteRangeRequest>("DeleteRangeRequest");
     using store = new RequestStore(call.exchange);
     validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
-    const { revision, ...result } = await deleteRange(requestDeleteRange, store);
-    return call.answer("DeleteRangeResponse", { header: call.headers.of(revision), ...result });
+    return await store.answer(call, "DeleteRangeResponse", async () => {
+      const { revision, ...result } = await deleteRange(requestDeleteRange, store);
+      return { header: call.headers.of(revision), ...result };
+    });
   },
 }, {
   name: "KV/Txn",
@@ -81,7 +81,7 @@ export const kvMethods: readonly Method[] = [{
     const sizeBytesMax = Math.max(transactionSizeBytesMax, putSizeBytesMax(call));
     const txn = await call.read<TxnRequest>("TxnRequest", sizeBytesMax);
     using store = new RequestStore(call.exchange);
-    return call.answer("TxnResponse", await run(call, txn, store));
+    return await store.answer(call, "TxnResponse", () => run(call, txn, store));
   },
 }, {
   name: "KV/Compact",
@@ -112,48 +112,6 @@ export const kvMethods: readonly Method[] = [{
   },
 }];
 
-/** The database, with the permissions, quotas and memory limits of one request. */
-class RequestStore implements Store {
-  readonly database: Store["database"];
-  readonly clock: Store["clock"];
-  /** The version of its commit, if any. */
-  committedAt: number | undefined;
-  readonly #exchange: Exchange;
-  #memory: ReturnType<Exchange["resources"]["queryMemory"]> | undefined;
-  #keptBytes = 0;
-
-  constructor(exchange: Exchange) {
-    this.#exchange = exchange;
-    ({ database: this.database, clock: this.clock } = exchange.context);
-  }
-
-  get deadlineMs(): number {
-    return this.#exchange.deadlineMs;
-  }
-
-  get owner(): string {
-    return this.#exchange.owner;
-  }
-
-  async submit(command: Parameters<Store["submit"]>[0]): ReturnType<Store["submit"]> {
-    const result = await submit(this.#exchange, command);
-    if (result.outcome === "committed") {
-      this.#exchange.sawVersion(this.committedAt = result.version, command);
-    } else this.#keptBytes = 0;
-    return result;
-  }
-
-  keep(sizeBytes: number): void {
-    this.#keptBytes += sizeBytes;
-    if (this.#keptBytes <= uncountedSizeBytesMax) return;
-    (this.#memory ??= this.#exchange.resources.queryMemory()).need(this.#keptBytes);
-  }
-
-  [Symbol.dispose](): void {
-    this.#memory?.end();
-  }
-}
-
 /** Continues at once if the message has arrived with its headers. */
 function whenRead<Message>(
   message: Message | Promise<Message>,
@@ -165,10 +123,11 @@ function whenRead<Message>(
 /** Answers a Range or a Put. */
 async function runAlone(call: Call, operation: RequestOp): Promise<Response> {
   using store = new RequestStore(call.exchange);
-  const [{ responseRange, responsePut }] = (await run(call, txnOf(operation), store)).responses;
-  return responseRange === undefined
-    ? call.answer("PutResponse", responsePut ?? {})
-    : call.answer("RangeResponse", responseRange);
+  const name = operation.requestRange === undefined ? "PutResponse" : "RangeResponse";
+  return await store.answer(call, name, async () => {
+    const [{ responseRange, responsePut }] = (await run(call, txnOf(operation), store)).responses;
+    return responseRange ?? responsePut ?? {};
+  });
 }
 
 async function run(
@@ -179,10 +138,13 @@ async function run(
   const reads = readsOf(txn);
   exchange.touched = reads;
   exchange.resources.countOperations(validateTxn(txn, exchange.caller.rights));
-  return await runTxn(txn, store, (revision) => {
+  const headerOf = (revision: number): object => {
     if (store.committedAt === undefined) exchange.sawVersion(revision, reads.at(0) ?? {});
     return headers.of(revision);
-  });
+  };
+  if (!isSerializable(txn)) return await runTxn(txn, store, headerOf);
+  using snapshot = await store.shared.serializable.snapshot(txn, store);
+  return await readTxn(txn, snapshot, headerOf);
 }
 
 /** Returns the keys and ranges that a transaction may read, for the audit log. */

@@ -49,17 +49,21 @@ export async function readRange(
     snapshot.store.keep(sizeOf(matching));
     for (const entry of matching) kvs.push(keyValueOf(entry.key, entry));
   };
+  const sign = reverse ? -1 : 1;
+  const sort = (): KeyValue[] =>
+    kvs.sort((a, b) => sign * order(a[field], b[field]) || order(a.key, b.key));
   for await (const page of snapshot.pages(span, options)) {
     take(isOverlaid ? page.filter(({ key }) => overlay?.has(key) !== true) : page);
+    if (!isInOrder && kvs.length > 2 * limit) {
+      const dropped = sort().splice(limit + 1);
+      snapshot.store.keep(-sizeOf(dropped.map(({ key, value }) => ({ key, bytes: value }))));
+    }
     if (!isInOrder || kvs.length <= limit) continue;
     count = await snapshot.count(span);
     break;
   }
   if (isOverlaid && overlay !== undefined) take(writtenIn(span, overlay));
-  if (!isInOrder) {
-    const sign = reverse ? -1 : 1;
-    kvs.sort((a, b) => sign * order(a[field], b[field]) || order(a.key, b.key));
-  }
+  if (!isInOrder) sort();
   const more = kvs.length > limit;
   if (more) kvs.length = limit;
   if (request.keysOnly) kvs = kvs.map((kv) => ({ ...kv, value: noBytes }));
@@ -77,7 +81,7 @@ export async function readAll(span: Span, snapshot: Snapshot, keysOnly: boolean)
 }
 
 /** Compares two numbers, or two byte strings. */
-export function order(left: bigint | Uint8Array, right: bigint | Uint8Array): number {
+function order(left: bigint | Uint8Array, right: bigint | Uint8Array): number {
   if (left instanceof Uint8Array && right instanceof Uint8Array) return Buffer.compare(left, right);
   return left < right ? -1 : Number(left > right);
 }
@@ -102,7 +106,10 @@ function writtenIn(span: Span, overlay: Overlay): Entry[] {
   );
 }
 
-function sizeOf(entries: readonly Entry[]): number {
+/** Returns the memory that entries count as. */
+export function sizeOf(
+  entries: readonly { key: string | Uint8Array; bytes: Uint8Array }[],
+): number {
   return entries.reduce(
     (sum, { key, bytes }) => sum + entryOverheadBytes + key.length + bytes.length,
     0,

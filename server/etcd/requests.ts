@@ -30,6 +30,7 @@ export interface RangeRequest extends KeySpan {
   readonly revision: bigint;
   readonly sortOrder: number;
   readonly sortTarget: number;
+  readonly serializable?: boolean;
   readonly keysOnly: boolean;
   readonly countOnly: boolean;
   readonly minModRevision: bigint;

@@ -13,7 +13,8 @@ import { runCommand } from "../routes/keys/commands.ts";
 import { jsonStepSizeBytes } from "../wire/json_validity.ts";
 import { keySizeBytesMax } from "../wire/limits.ts";
 import { type Call, frameHeadSizeBytes } from "./call.ts";
-import type { PutRequest, RangeRequest } from "./requests.ts";
+import { sharedStateOf, smallResultBytesMax } from "./request_store.ts";
+import type { PutRequest, RangeRequest, RequestOp } from "./requests.ts";
 import { compactionKey, currentRevision, keyOf, keyValueOf } from "./snapshot.ts";
 import { contentTypeOf } from "./txn.ts";
 
@@ -35,10 +36,11 @@ const reusedSizeBytesMax = 16_384;
 const out = new ByteWriter(1_024);
 const nested = new ByteWriter(1_024);
 
-/** Answers a Range of one key. */
+/** Answers a Range of one key. @param runAlone Takes over if the value is so large that it needs a reservation. */
 export function readOneKey(
   call: Call,
   request: RangeRequest,
+  runAlone: (call: Call, operation: RequestOp) => Promise<Response>,
 ): Response | Promise<Response> | undefined {
   const { exchange } = call;
   const isPlain = request.rangeEnd.length === 0 && !request.countOnly && !request.keysOnly &&
@@ -50,16 +52,22 @@ export function readOneKey(
   const { context: { database, cluster }, deadlineMs } = exchange;
   exchange.touched = [key];
   exchange.caller.rights.checkKey("read", key);
-  const answer = ({ value, version }: GetResult): Response => {
+  const answer = ({ value, version }: GetResult): Response | Promise<Response> => {
+    if (value !== undefined && value.bytes.length > smallResultBytesMax) {
+      return runAlone(call, { requestRange: request });
+    }
     exchange.sawVersion(version, key);
     return answerValue(call, { key, keyBytes: request.key, value, revision: version });
   };
   // With several shards, the version of a key's shard is not the cluster's revision.
   const found = cluster.shardMap.count === 1 ? database.getNow(key) : undefined;
   if (found !== undefined && found.version > 0) return answer(found);
-  return Promise.resolve(currentRevision({ database, deadlineMs })).then(async (at) =>
-    answer({ value: (await database.get(key, { at, deadlineMs })).value, version: at })
-  );
+  if (request.serializable) return undefined;
+  const { reads } = sharedStateOf(exchange.context);
+  return Promise.resolve(currentRevision({ database, deadlineMs })).then(async (at) => {
+    const { value } = await reads.run(() => database.get(key, { at, deadlineMs }));
+    return answer({ value, version: at });
+  });
 }
 
 /** Answers a Put of a small value without options. */

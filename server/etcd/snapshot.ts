@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
+import { type Clock, latin1Bytes, latin1Decode, type Semaphore } from "../../storage/env/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import {
   type Command,
@@ -14,6 +14,7 @@ import {
   compactedRevisionIn,
   compactionKey,
   etcdIdOf,
+  type Freshness,
   type KeyRange,
   type SnapshotHold,
   type StoredValue,
@@ -21,6 +22,7 @@ import {
 } from "../node/mod.ts";
 import { etcdError } from "./errors.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
+import type { Turns } from "./turns.ts";
 
 /** The database as one request uses it. */
 export interface Store {
@@ -31,8 +33,19 @@ export interface Store {
   readonly owner: string;
   /** Runs a command with the permissions and quotas of the request. */
   submit(command: Command): Promise<CommandResult>;
-  /** Accounts for entries that the request keeps in memory. @throws {RequestError} `overloaded`. */
+  /** Accounts for entries that the request keeps in memory, or drops if negative. @throws {RequestError} */
   keep(sizeBytes: number): void;
+  /** Notes that it has dropped all entries. Their memory stays reserved. */
+  forget?(): void;
+  /** Limits the reads in progress on the node, and orders the transactions that conflict. */
+  readonly shared?: { readonly reads: Semaphore; readonly keyTurns: Turns };
+}
+
+/** How a snapshot is read without a leader. */
+interface LocalState {
+  readonly freshness?: Freshness;
+  /** A key that has been read at its version. */
+  readonly known?: { readonly key: string; readonly value: StoredValue | undefined };
 }
 
 /** A value with its key. */
@@ -43,17 +56,21 @@ export type Span = KeyRange & { readonly start: string };
 
 export { compactionKey };
 
+/** The size of one read of a range, unless a value is larger. */
+export const pageSizeBytesMax = 1_048_576;
+
 const firstKey = `${compactionKey}\0`;
 const pageCountMax = 2_000;
-const pageSizeBytesMax = 4_194_304;
 
 /** The state of the database at one version. */
 export class Snapshot {
   readonly store: Store;
   readonly version: number;
+  readonly local: LocalState | undefined;
   readonly #holds = new Map<KeyRange | undefined, SnapshotHold>();
 
-  constructor(store: Store, version: number) {
+  constructor(store: Store, version: number, local?: LocalState) {
+    this.local = local;
     this.store = store;
     this.version = version;
   }
@@ -68,7 +85,10 @@ export class Snapshot {
   async get(key: string): Promise<Entry | undefined> {
     if (key === compactionKey) return undefined;
     const { database, deadlineMs } = this.store;
-    const { value } = await database.get(key, { at: this.version, deadlineMs });
+    const known = this.local?.known;
+    const { value } = known?.key === key
+      ? known
+      : await limitedRead(this.store, () => database.get(key, { at: this.version, deadlineMs }));
     return value && { key, ...value };
   }
 
@@ -94,10 +114,14 @@ export class Snapshot {
       !isEmpty(rest);
       limit = pageCountMax
     ) {
-      const page = await database.scan(rest, { ...options, limit, sizeBytesMax: pageSizeBytesMax });
+      const page = await limitedRead(
+        this.store,
+        () => database.scan(rest, { ...options, limit, sizeBytesMax: pageSizeBytesMax }),
+      );
       yield page.entries;
       if (!page.hasMore) return;
       await this.hold(span);
+      await this.store.clock.yield();
       const { key } = page.entries[page.entries.length - 1];
       rest = reverse ? { ...rest, end: key } : { ...rest, start: `${key}\0` };
     }
@@ -106,6 +130,14 @@ export class Snapshot {
   [Symbol.dispose](): void {
     for (const hold of this.#holds.values()) hold.release();
   }
+}
+
+/** Runs a read whose result has no memory reserved yet. */
+export function limitedRead<Result>(
+  { shared }: Store,
+  read: () => Promise<Result>,
+): Promise<Result> {
+  return shared === undefined ? read() : shared.reads.run(read);
 }
 
 /** Returns the revision that a linearizable read of all keys sees. Naming the range keeps it above 0. */
@@ -118,15 +150,18 @@ export function currentRevision(
 /** Returns the revision of the last compaction, or 0. */
 export async function compactedRevision(
   { database, deadlineMs }: Pick<Store, "database" | "deadlineMs">,
+  freshness?: Freshness,
 ): Promise<number> {
-  const { value } = await database.get(compactionKey, { deadlineMs });
+  const { value } = await database.get(compactionKey, { deadlineMs, freshness });
   return compactedRevisionIn(value);
 }
 
 /** Checks that a revision can be read by a request at the `current` one. @throws {RequestError} */
 export async function checkRevision(revision: bigint, current: Snapshot): Promise<void> {
   if (revision > current.version) throw etcdError("futureRevision");
-  if (revision < await compactedRevision(current.store)) throw etcdError("compacted");
+  if (revision < await compactedRevision(current.store, current.local?.freshness)) {
+    throw etcdError("compacted");
+  }
 }
 
 /** Returns bytes as a key. */

@@ -5,33 +5,40 @@
  * 2. Commit the writes, with a check of everything that they depend on. If a check fails, start again.
  * 3. Read ranges and previous values just below the commit's version, under the transaction's earlier writes.
  *
+ * The first attempt checks the versions of the compared keys. Later ones check only that each compare has the same
+ * result, so writers of a hot key no longer conflict, whichever nodes they use. Those that still do, or whose cluster
+ * lacks such checks, queue on their node.
+ *
  * @module
  */
 import { isUtf8 } from "node:buffer";
 import { InvariantError, runSteps, type Steps } from "../../storage/env/mod.ts";
 import {
+  acceptsValue,
   type Check,
+  type CommandResult,
+  Compared,
   leaseIdOfEtcd,
   type Mutation,
   type NewValue,
+  ShardError,
   writeCountersOf,
 } from "../node/mod.ts";
 import { refusalOf } from "../routes/keys/commands.ts";
 import { RequestError } from "../wire/errors.ts";
 import { firstJsonByteOf, isValidJsonInSteps } from "../wire/json_validity.ts";
 import { keySizeBytesMax, rangeDeleteKeyCountMax } from "../wire/limits.ts";
+import { checkOf, negated, outlastsPuts } from "./compares.ts";
 import { etcdError } from "./errors.ts";
-import { order, type RangeResult, readAll, readRange } from "./range.ts";
-import {
-  type Compare,
-  compareFields,
-  CompareResult,
-  type DeleteRangeRequest,
-  type KeyValue,
-  type PutRequest,
-  type RangeRequest,
-  type RequestOp,
-  type TxnRequest,
+import { type RangeResult, readAll, readRange, sizeOf } from "./range.ts";
+import type {
+  Compare,
+  DeleteRangeRequest,
+  KeyValue,
+  PutRequest,
+  RangeRequest,
+  RequestOp,
+  TxnRequest,
 } from "./requests.ts";
 import {
   checkRevision,
@@ -76,6 +83,11 @@ interface Outcome {
 
 type Responder<Response = ResponseOp> = (outcome: Outcome) => Promise<Response>;
 
+type Decision = Extract<CommandResult, { outcome: "committed" | "check_failed" }>;
+
+/** Every replica applies a deletion into one memtable, and a watch gets it as one batch. */
+const deletedCountMax = 250_000;
+const deletedSizeBytesMax = 33_554_432;
 const pauseMsMax = 50;
 /** Each costs a scan of recent changes in every shard. */
 const rangeCheckCountMax = 128;
@@ -92,36 +104,53 @@ export async function runTxn(
   headerOf: (revision: number) => object,
 ): Promise<TxnResponse> {
   const { clock, deadlineMs } = store;
+  const turns = store.shared?.keyTurns;
   const isBlind = txn.compare.length === 0 && txn.success.length > 0 &&
     txn.success.every(isBlindPut);
-  for (let failureCount = 0;; failureCount++) {
-    using snapshot = new Snapshot(store, isBlind ? 0 : await currentRevision(store));
-    const attempt = new Attempt(snapshot);
-    const respond = await attempt.plan(txn);
-    const { checks, mutations } = attempt;
-    const outcomeAt = (revision: number, before: Snapshot): Outcome => (
-      { before, revision, header: headerOf(revision), overlay: new Map() }
-    );
-    if (mutations.length === 0) return await respond(outcomeAt(snapshot.version, snapshot));
-    if (checks.filter((check) => "range" in check).length > rangeCheckCountMax) {
-      throw etcdError("tooManyOperations");
-    }
-    if (attempt.readsAfterCommit) await snapshot.hold();
-    const command = { kind: "transaction", checks, mutations, reads: [] } as const;
-    const result = await store.submit(command);
-    if (result.outcome === "committed") {
-      using before = new Snapshot(store, result.version - 1);
-      return await afterCommit(respond(outcomeAt(result.version, before)));
-    }
-    if (result.outcome !== "check_failed") throw refusalOf(result, { command });
-    if (clock.monotonicMs() >= deadlineMs) {
-      throw new RequestError(
-        "contended",
-        "Other writes changed the compared keys until the deadline",
-      );
-    }
-    if (failureCount > 0) await clock.sleep(Math.min(2 ** failureCount, pauseMsMax));
+  let canCompare = true;
+  let failureCount = 0;
+  let turn: Disposable | undefined;
+  try {
+    do {
+      store.forget?.();
+      using snapshot = new Snapshot(store, isBlind ? 0 : await currentRevision(store));
+      const attempt = new Attempt(snapshot, canCompare && (failureCount > 0 || turn !== undefined));
+      const respond = await attempt.plan(txn);
+      const { checks, mutations } = attempt;
+      if (mutations.length === 0) return await respond(outcomeOf(snapshot, headerOf));
+      // A newcomer would make the transaction at the head of a queue fail.
+      let conflict = turn
+        ? undefined
+        : checks.find((one) => "key" in one && turns?.lengthOf(one.key));
+      if (conflict === undefined) {
+        const result = await attempt.commit();
+        if (result?.outcome === "committed") {
+          turn?.[Symbol.dispose]();
+          using before = new Snapshot(store, result.version - 1);
+          return await afterCommit(respond(outcomeOf(before, headerOf, result.version)));
+        }
+        canCompare &&= result !== undefined;
+        if (++failureCount === 1) continue;
+        conflict = checks.at(result?.failedChecks[0] ?? 0);
+      }
+      if (turns !== undefined && conflict !== undefined && "key" in conflict) {
+        turn ??= await turns.take(conflict.key, deadlineMs);
+      } else await clock.sleep(Math.min(2 ** failureCount, pauseMsMax));
+    } while (clock.monotonicMs() < deadlineMs);
+  } finally {
+    turn?.[Symbol.dispose]();
   }
+  throw new RequestError("contended", "Other writes changed the compared keys until the deadline");
+}
+
+/** Runs a valid transaction without writes at a snapshot. @throws {RequestError} @throws {ShardError} */
+export async function readTxn(
+  txn: TxnRequest,
+  snapshot: Snapshot,
+  headerOf: (revision: number) => object,
+): Promise<TxnResponse> {
+  const respond = await new Attempt(snapshot, false).plan(txn);
+  return await respond(outcomeOf(snapshot, headerOf));
 }
 
 /** Deletes a range with one command, which has no checks that concurrent writers could keep failing. */
@@ -135,12 +164,24 @@ export async function deleteRange(
   const needsSnapshot = isNothing || request.prevKv;
   using snapshot = new Snapshot(store, needsSnapshot ? await currentRevision(store) : 0);
   if (isNothing) return { revision: snapshot.version, deleted: 0n, prevKvs: [] };
-  if (request.prevKv) await snapshot.hold();
-  const result = await store.submit(
+  if (request.prevKv) {
+    await snapshot.hold();
+    // A response that does not fit must be refused before the deletion.
+    await readAll(range, snapshot, false);
+  }
+  let result = await store.submit(
     isKey
       ? { kind: "delete", key: range.start }
       : { kind: "delete_range", range, keyCountMax: rangeDeleteKeyCountMax },
   );
+  if (result.outcome === "too_many_keys") {
+    store.forget?.();
+    using current = new Snapshot(store, await currentRevision(store));
+    // The margin is for keys that are added meanwhile.
+    const keyCountMax = await measureDeletion(range, current) + rangeDeleteKeyCountMax;
+    result = await store.submit({ kind: "delete_range", range, keyCountMax });
+  }
+  store.forget?.();
   if (result.outcome !== "committed") throw refusalOf(result);
   const { version: revision, deletedCount } = result;
   using before = new Snapshot(store, revision - 1);
@@ -157,14 +198,37 @@ class Attempt {
   /** Set if its responses may need the state just below the commit. */
   readsAfterCommit = false;
   readonly #snapshot: Snapshot;
-  /** The keys with a check. They are the same at the commit as at the snapshot. */
+  /** The keys with a check of their version. They are the same at the commit as at the snapshot. */
   readonly #checked = new Map<string, Entry | undefined>();
+  readonly #entries = new Map<string, Entry | undefined>();
+  readonly #comparesAtCommit: boolean;
   readonly #deleted = new Set<string>();
+  #deletedSizeBytes = 0;
   /** The puts so far. A later range needs their counters. */
   readonly #puts: { isReadLater: boolean }[] = [];
 
-  constructor(snapshot: Snapshot) {
+  constructor(snapshot: Snapshot, comparesAtCommit: boolean) {
     this.#snapshot = snapshot;
+    this.#comparesAtCommit = comparesAtCommit;
+  }
+
+  /** Submits the plan. Returns undefined if a member does not support its comparisons. */
+  async commit(): Promise<Decision | undefined> {
+    const { checks, mutations } = this;
+    if (checks.filter((check) => "range" in check).length > rangeCheckCountMax) {
+      throw etcdError("tooManyOperations");
+    }
+    if (this.readsAfterCommit) await this.#snapshot.hold();
+    const command = { kind: "transaction", checks, mutations, reads: [] } as const;
+    try {
+      const result = await this.#snapshot.store.submit(command);
+      if (result.outcome === "committed" || result.outcome === "check_failed") return result;
+      throw refusalOf(result, { command });
+    } catch (error) {
+      const isUpgrading = error instanceof ShardError && error.code === "upgrading";
+      if (isUpgrading && this.#comparesAtCommit) return undefined;
+      throw error;
+    }
   }
 
   /** Adds the checks and mutations of the branch that applies. Returns what builds its response. */
@@ -209,7 +273,7 @@ class Attempt {
   async #planPut(request: PutRequest): Promise<Responder> {
     const { ignoreValue, ignoreLease, prevKv } = request;
     const key = keyOf(request.key);
-    const old = ignoreValue || ignoreLease ? await this.#checkedEntry(key) : undefined;
+    const old = ignoreValue || ignoreLease ? await this.#keptEntry(key, request) : undefined;
     if ((ignoreValue || ignoreLease) && old === undefined) throw etcdError("keyNotFound");
     const named = request.lease === 0n ? undefined : leaseIdOfEtcd(request.lease);
     const kept = ignoreValue ? old : undefined;
@@ -226,6 +290,7 @@ class Attempt {
     return async ({ before, revision, header, overlay }) => {
       if (!prevKv && !put.isReadLater) return { responsePut: { header } };
       const previous = this.#checked.has(key) ? this.#checked.get(key) : await before.get(key);
+      if (prevKv && previous && !this.#checked.has(key)) before.store.keep(previous.bytes.length);
       const past = previous && writeCountersOf(previous);
       const counters = past && { ...past, writeCount: past.writeCount + 1 };
       overlay.set(key, { key, ...value, version: revision, expiresAt: undefined, counters });
@@ -239,9 +304,9 @@ class Attempt {
       !this.#checked.has(span.start);
     const entries = isBlind ? undefined : await this.#checkedEntries(span, !request.prevKv);
     for (const key of entries?.map(({ key }) => key) ?? [span.start]) {
-      if (!this.#deleted.has(key)) this.mutations.push({ op: "delete", key });
-      if (this.#deleted.add(key).size <= rangeDeleteKeyCountMax) continue;
-      throw refusalOf({ outcome: "too_many_keys", limit: rangeDeleteKeyCountMax });
+      if (this.#deleted.has(key)) continue;
+      this.mutations.push({ op: "delete", key });
+      checkDeletion(this.#deleted.add(key).size, this.#deletedSizeBytes += key.length);
     }
     this.readsAfterCommit ||= isBlind;
     return async ({ before, header, overlay }) => {
@@ -253,12 +318,35 @@ class Attempt {
     };
   }
 
-  /** A compare must hold for every key of its range. Without any, all its numbers count as 0. */
+  /** A compare must hold for every key of its range. An empty range counts as a missing key. */
   async #holds(compare: Compare): Promise<boolean> {
-    const field = compareFields[compare.target];
-    const entries = await this.#checkedEntries(spanOf(compare), field !== "value");
-    if (entries.length === 0) return field !== "value" && isMet(compare, order(0n, compare[field]));
-    return entries.every((entry) => isMet(compare, order(shown(entry)[field], compare[field])));
+    const [span, check] = [spanOf(compare), checkOf(compare)];
+    if (this.#comparesAtCommit && isOneKey(span) && span.start.length <= keySizeBytesMax) {
+      const key = span.start;
+      const holds = acceptsValue(check, await this.#entry(key));
+      const met = { ...holds ? check : negated(check), key };
+      if (outlastsPuts(met, this.#snapshot.version)) this.checks.push(met);
+      else await this.#checkedEntry(key);
+      return holds;
+    }
+    const entries = await this.#checkedEntries(span, check.attribute !== "bytes");
+    if (entries.length === 0) return acceptsValue(check, undefined);
+    return entries.every((entry) => acceptsValue(check, entry));
+  }
+
+  /** Reads the key of a put that keeps its value or its lease, and has the commit check what it keeps. */
+  async #keptEntry(key: string, put: PutRequest): Promise<Entry | undefined> {
+    if (!this.#comparesAtCommit) return await this.#checkedEntry(key);
+    const entry = await this.#entry(key);
+    if (entry === undefined) return undefined;
+    const same = { key, accepted: Compared.equal };
+    if (put.ignoreValue) {
+      this.checks.push({ ...same, attribute: "bytes", operand: keyOf(entry.bytes) });
+    }
+    if (put.ignoreLease) {
+      this.checks.push({ ...same, attribute: "lease", operand: shown(entry).lease });
+    }
+    return entry;
   }
 
   /** Reads a span, and has the commit check that it is unchanged. */
@@ -274,10 +362,17 @@ class Attempt {
 
   async #checkedEntry(key: string): Promise<Entry | undefined> {
     if (this.#checked.has(key) || key.length > keySizeBytesMax) return this.#checked.get(key);
-    const entry = await this.#snapshot.get(key);
-    this.#snapshot.store.keep(entry?.bytes.length ?? 0);
+    const entry = await this.#entry(key);
     this.#checked.set(key, entry);
     this.checks.push({ key, version: entry?.version ?? null });
+    return entry;
+  }
+
+  async #entry(key: string): Promise<Entry | undefined> {
+    if (this.#entries.has(key)) return this.#entries.get(key);
+    const entry = await this.#snapshot.get(key);
+    this.#snapshot.store.keep(entry?.bytes.length ?? 0);
+    this.#entries.set(key, entry);
     return entry;
   }
 }
@@ -286,10 +381,32 @@ function isBlindPut({ requestPut: put }: RequestOp): boolean {
   return put !== undefined && !put.prevKv && !put.ignoreValue && !put.ignoreLease;
 }
 
-function isMet({ result }: Compare, difference: number): boolean {
-  if (result === CompareResult.greater) return difference > 0;
-  if (result === CompareResult.less) return difference < 0;
-  return (difference === 0) === (result === CompareResult.equal);
+function outcomeOf(
+  before: Snapshot,
+  headerOf: (revision: number) => object,
+  revision: number = before.version,
+): Outcome {
+  return { before, revision, header: headerOf(revision), overlay: new Map() };
+}
+
+/** Returns the number of keys in a range, and reserves the memory to delete them. @throws {RequestError} */
+async function measureDeletion(range: Span, snapshot: Snapshot): Promise<number> {
+  let [count, sizeBytes] = [0, 0];
+  for await (const page of snapshot.pages(range, { keysOnly: true })) {
+    for (const { key } of page) sizeBytes += key.length;
+    checkDeletion(count += page.length, sizeBytes);
+    snapshot.store.keep(sizeOf(page));
+  }
+  return count;
+}
+
+function checkDeletion(count: number, sizeBytes: number): void {
+  if (count <= deletedCountMax && sizeBytes <= deletedSizeBytesMax) return;
+  throw new RequestError(
+    "request_too_large",
+    `Cannot delete more than ${deletedCountMax} keys, or ${deletedSizeBytesMax} bytes of keys, ` +
+      "at once; delete smaller ranges",
+  );
 }
 
 function shown(entry: Entry): KeyValue {

@@ -32,10 +32,11 @@ import {
 } from "./body.ts";
 import type { GzipPieces } from "./compression.ts";
 import type { ReadTurns } from "./read_turns.ts";
+import { ResponseMemory, type ResponsePools } from "./response_memory.ts";
 import type { Shares } from "./shares.ts";
 
 /** The resources that the requests of a thread share. */
-export interface ResourcePools {
+export interface ResourcePools extends ResponsePools {
   readonly context: AppContext;
   readonly admission: AdmissionController;
   /** Requests in progress, queued ones included. */
@@ -327,6 +328,11 @@ export class RequestResources implements Applicant, BodyOwner, MemoryUser {
         giveBack();
       },
     };
+  }
+
+  /** Returns an empty reservation for a response, which may outlast the request. */
+  responseMemory(): ResponseMemory {
+    return new ResponseMemory(this.#pools, this.caller);
   }
 
   /** Keeps the place of a request whose work goes on after its answer began, until the returned function is called. */

@@ -145,6 +145,12 @@ export {
 export { hashCount, ShardMap } from "../../sharding/shard/model/shard_map.ts";
 export { compactedRevisionIn, compactionField, compactionKey } from "./compaction_record.ts";
 export type { ShardBytes } from "./prefix_bytes.ts";
+export {
+  acceptsValue,
+  type CompareCheck,
+  Compared,
+  comparedAttributes,
+} from "../../sharding/shard/commands/compare_check.ts";
 export { isHolderCheck, leaseCheckOf } from "../../sharding/shard/commands/holder_check.ts";
 export { clientPolicyOf, footprint, rewriteKindOf } from "../../sharding/shard/commands/command.ts";
 export {

@@ -20,6 +20,8 @@ export interface NodeOptions {
   readonly retentionMs: number;
   /** Space for older versions, which are kept until an etcd client compacts them; 0 keeps none. */
   readonly historySizeBytesMax: number;
+  /** Keeps ranges over several shards readable without a leader (`local_snapshot.ts`). */
+  readonly keepsLocalSnapshot: boolean;
   /** Time between two looks for old versions that VACUUM may drop. */
   readonly upkeepMs: number;
   /** Open watches at most. */
@@ -76,6 +78,7 @@ export const valueSizeBytesBounds: readonly [number, number] = [1, valueSizeByte
 export const nodeOptionsDefault: NodeOptions = {
   retentionMs: 600_000,
   historySizeBytesMax: 0,
+  keepsLocalSnapshot: false,
   upkeepMs: 5_000,
   watchCountMax: watchOptionsDefault.watchCountMax,
   watchLagMsMax: watchOptionsDefault.watchLagMsMax,

@@ -214,6 +214,10 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which cannot read what etcd clients have written to this cluster"),
     message: untilSupported("write through etcd's API"),
   },
+  compareChecks: {
+    policy: "all_then_none",
+    ...recorded("which cannot apply the contended etcd transactions of this cluster"),
+  },
   // A member that is down may be the reason for the switchover.
   switchover: {
     policy: "reachable",

@@ -10,10 +10,11 @@
  *   4 a lock is held:        u64 fencing token (`holder_check.ts`)
  *   5 a lease is open:       varint length, ID; the key is that of the lease
  *   6 as 2, with options:    u8 flags (1 strict, 2 or absent) | as form 2
+ *   7 a comparison holds:    see compare_check.ts
  *  16 paths have positions:  u8 form | the rest of a check with conditions (`documents/positions.ts`)
  * ```
  *
- * On disk since format 1: never renumber. Forms 2 and 3 need peer protocol 15, and the later ones 16.
+ * On disk since format 1: never renumber. Forms 2 and 3 need peer protocol 15, form 7 needs 17, and the others above 3 need 16.
  *
  * @module
  */
@@ -30,6 +31,12 @@ import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, encodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
 import { isOpenLeaseRecord, recordEntryOf } from "../model/lease.ts";
 import type { ReadStore } from "../model/replica_store.ts";
+import {
+  type CompareCheck,
+  decodeCompareCheck,
+  encodeCompareCheck,
+  meetsCompare,
+} from "./compare_check.ts";
 import { isHeldBy, isHolderCheck, type LeaseCheck, type LockCheck } from "./holder_check.ts";
 import { decodeRangeCheck, encodeRangeCheck, type RangeCheck } from "./range_check.ts";
 import { filterOf, meetsConditions } from "./value_check.ts";
@@ -54,7 +61,7 @@ export interface ValueCheck {
 }
 
 /** A check of one key. */
-export type KeyCheck = VersionCheck | ValueCheck | LockCheck | LeaseCheck;
+export type KeyCheck = VersionCheck | ValueCheck | LockCheck | LeaseCheck | CompareCheck;
 
 /** One check of a transaction. */
 export type Check = KeyCheck | RangeCheck;
@@ -70,12 +77,21 @@ export interface CheckedState {
 /** Most bytes that the conditions of a transaction may examine. Each counts the whole value. */
 export const examinedSizeBytesMax = 67_108_864;
 
-const forms = { absent: 0, version: 1, where: 2, range: 3, lock: 4, lease: 5, flagged: 6 } as const;
+const forms = {
+  absent: 0,
+  version: 1,
+  where: 2,
+  range: 3,
+  lock: 4,
+  lease: 5,
+  flagged: 6,
+  compare: 7,
+} as const;
 const flagStrict = 1;
 const flagOrAbsent = 2;
 const positionsPrefix = 16;
 
-/** Returns the protocol feature that all members need for some checks, if any. */
+/** Returns the protocol feature that all members need for some checks other than comparisons, if any. */
 export function featureOfChecks(checks: readonly Check[]): Feature | undefined {
   if (checks.some((check) => "where" in check && flagsOf(check) !== 0)) return "upserts";
   if (checks.some(isHolderCheck)) return "holderChecks";
@@ -135,6 +151,9 @@ export function encodeCheck(out: ByteWriter, check: Check): void {
   } else if ("lease" in check) {
     out.u8(forms.lease);
     out.latin1Prefixed(check.lease);
+  } else if ("operand" in check) {
+    out.u8(forms.compare);
+    encodeCompareCheck(out, check);
   } else if (check.version === null) {
     out.u8(forms.absent);
   } else {
@@ -167,6 +186,8 @@ function decodeForm(reader: ByteReader, key: string, form: number): Check {
       return { key, token: reader.u64() };
     case forms.lease:
       return { key, lease: reader.latin1Prefixed() };
+    case forms.compare:
+      return decodeCompareCheck(reader, key);
     default:
       throw new UnknownFormatError(`A check has form ${form}, which requires a newer release`);
   }
@@ -203,6 +224,8 @@ export function* unmetChecks(
       if (!isMet) failedChecks.push(index);
     } else if ("lease" in check) {
       if (!(found && isOpenLeaseRecord(found.bytes))) failedChecks.push(index);
+    } else if ("operand" in check) {
+      if (!meetsCompare(check, found)) failedChecks.push(index);
     } else if ((found?.version ?? null) !== check.version) failedChecks.push(index);
     if (meter.isDue(sizeBytes)) yield;
   }

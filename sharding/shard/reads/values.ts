@@ -113,7 +113,9 @@ export const transactionRead: ShardRead<
     const sizeBytesMax = readsSizeBytesMax;
     const checks = keyChecksOf(command.checks);
     const keysOf = (needsValue: boolean) =>
-      checks.filter((check) => ("where" in check || "token" in check) === needsValue)
+      checks.filter((check) =>
+        ("where" in check || "token" in check || "operand" in check) === needsValue
+      )
         .map(({ key }) => key);
     const leases = checks.filter((check) => "lease" in check).map(({ lease }) => lease);
     const [checked, examined, read, records] = await Promise.all([

@@ -252,6 +252,8 @@ export class ReadGate {
   eventualVersionMin(scope: ReadScope): number {
     const { replay, replica } = this.#config;
     if (!replay.knows(scope)) return Infinity;
+    // Catching up may have ended without an entry. The next one is then a new write.
+    this.#isReplaying &&= !replay.isDone;
     // Version 0 would show an empty database.
     return Math.max(this.#replayedVersion, Math.min(replica.lastVersion, 1));
   }

@@ -6,7 +6,7 @@
 import type { Feature } from "../../../consensus/mod.ts";
 import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
-import { featureOfChecks } from "../commands/check.ts";
+import { type Check, featureOfChecks } from "../commands/check.ts";
 import { featureFor, type Mutation } from "../commands/mutation.ts";
 import { leaseActionOf, traitsOf } from "../commands/mutation_traits.ts";
 import {
@@ -26,6 +26,7 @@ export function featureOf(command: Command): Feature | undefined {
     case "retention":
       return undefined;
     case "transaction": {
+      if (command.checks.some(isComparison)) return "compareChecks";
       if (command.mutations.some(isForReusableLease)) return "etcd";
       const ofMutations = featureFor(command.mutations);
       // No check needs a newer protocol than these two, or an older one than the other mutations.
@@ -62,9 +63,18 @@ export function enableFeatures(
   const feature = featureOf(command);
   if (feature === undefined) return undefined;
   const own = features.enable(feature, deadlineMs);
+  if (feature === "compareChecks" && command.kind === "transaction") {
+    const checks = command.checks.filter((check) => !isComparison(check));
+    const others = enableFeatures({ ...command, checks }, features, deadlineMs);
+    return own && others ? Promise.all([own, others]) : own ?? others;
+  }
   if (feature === "patches" || !(isUpdate(command) || bringsDerivedWrites(command))) return own;
   const updates = features.enable("patches", deadlineMs);
   return own && updates ? Promise.all([own, updates]) : own ?? updates;
+}
+
+function isComparison(check: Check): boolean {
+  return "operand" in check;
 }
 
 function isForReusableLease(mutation: Mutation): boolean {

@@ -47,7 +47,7 @@ Deno.test("etcd: a compaction is hidden, and survives the deletion of all keys",
   match((await etcd.call("kv/put", { key: "\0" })).message, /reserved/);
 });
 
-Deno.test("etcd: long ranges are read in pages, and are never deleted in part", async () => {
+Deno.test("etcd: long ranges are read in pages", async () => {
   await using nodes = new Nodes();
   const { root, etcd } = await start(nodes);
   const keys = Array.from({ length: 10_001 }, (_, at) => `k/${String(at).padStart(5, "0")}`);
@@ -68,9 +68,6 @@ Deno.test("etcd: long ranges are read in pages, and are never deleted in part", 
     [keys[0]],
     undefined,
   ]);
-  match((await etcd.call("kv/deleterange", prefix("k/"))).message, /more than 10000 keys/);
-  const txn = { success: [{ request_delete_range: prefix("k/") }] };
-  match((await etcd.call("kv/txn", txn)).message, /more than 10000 keys/);
   deepEqual(await keysOf({ limit: 1 }), [[keys[0]], true]);
 });
 

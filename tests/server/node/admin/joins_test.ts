@@ -40,6 +40,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["holderChecks", /fenced writes/, (parts) => withState(parts, { features: ["holderChecks"] })],
   ["upserts", /upserts/, (parts) => withState(parts, { features: ["upserts"] })],
   ["etcd", /etcd clients/, (parts) => withState(parts, { features: ["etcd"] })],
+  ["compareChecks", /contended etcd/, (parts) => withState(parts, { features: ["compareChecks"] })],
   ["leaderLayout", /layout/, (parts) => withState(parts, { leaderChoice: { cause: "default" } })],
   ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],
   ["arrayPaths", /array elements/, () => ({ hasArrayPathIndexes: yes })],

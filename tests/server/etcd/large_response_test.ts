@@ -1,0 +1,104 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { framed, frameHeadSizeBytes, frameSizeOf } from "../../../server/etcd/call.ts";
+import { encodeInSteps } from "../../../server/etcd/large_response.ts";
+import { decodeMessage, encodeMessage, messageJson } from "../../../server/etcd/messages.ts";
+import { finishSteps, latin1Bytes } from "../../../storage/env/mod.ts";
+import type { Json } from "../../conformance/caller.ts";
+import { simWorld } from "../../sharding/cluster/sim_members.ts";
+import { prefix } from "./gateway_client.ts";
+import { openPorts, type SimPort } from "./sim_port.ts";
+
+/** Returns a node with 40 values of 100 kB. It has memory for one result of 3 MiB, or for 4 MiB in all. */
+async function filledPort(): Promise<SimPort> {
+  const [port] = await openPorts(simWorld(), 1, {
+    segmentSizeBytes: 1_048_576,
+    api: { memoryLimitBytes: 200 * 1_048_576, streamIdleMs: 20_000 },
+  });
+  // The resident size is that of the test runner.
+  port.server.admission.memory.allows = () => true;
+  for (let at = 10; at < 50; at++) await port.member.put(`b/${at}`, "x".repeat(100_000));
+  return port;
+}
+
+function range(port: SimPort, key: string, end = ""): Promise<Response> {
+  const request = { key: latin1Bytes(key), rangeEnd: latin1Bytes(end) };
+  return port.post("/etcdserverpb.KV/Range", framed([encodeMessage("RangeRequest", request)]));
+}
+
+async function countOf(response: Response): Promise<number> {
+  const message = (await response.bytes()).subarray(frameHeadSizeBytes);
+  return decodeMessage<Json>("RangeResponse", message, false).kvs.length;
+}
+
+Deno.test("etcd: a response in pieces equals the whole one, in both encodings", () => {
+  const header = { revision: 7n };
+  const kvs = Array.from({ length: 700 }, (_, at) => ({
+    ...{ key: latin1Bytes(`k${at}`), value: new Uint8Array(at % 90).fill(at) },
+    ...{ createRevision: 1n, modRevision: 2n ** 50n, version: 3n, lease: BigInt(-at) },
+  }));
+  const responses = [
+    { responseRange: { header, kvs, more: true, count: 900n } },
+    { responseRange: { header, kvs: [] } },
+    { responsePut: { header, prevKv: kvs[1] } },
+    { responseDeleteRange: { header, deleted: 2n, prevKvs: kvs.slice(0, 2) } },
+    { responseTxn: { header, responses: [] } },
+  ];
+  const txn = {
+    header,
+    succeeded: true,
+    responses: [...responses, { responseTxn: { header, responses } }],
+  };
+  const [frame, json] = [false, true].map((isJson) => {
+    const pieces = finishSteps(encodeInSteps("TxnResponse", txn, isJson));
+    const whole = new Uint8Array(Buffer.concat(pieces));
+    ok(pieces.every(({ length }) => length < whole.length / 4));
+    return whole;
+  });
+  equal(frameSizeOf(frame), frame.length);
+  const expected = messageJson("TxnResponse", txn);
+  const decoded = decodeMessage<object>("TxnResponse", frame.subarray(frameHeadSizeBytes), false);
+  equal(messageJson("TxnResponse", decoded), expected);
+  deepEqual(JSON.parse(new TextDecoder().decode(json)), JSON.parse(expected));
+});
+
+Deno.test("etcd: a result beyond the memory limit is refused with advice, and deletes nothing", async () => {
+  const port = await filledPort();
+  for (
+    const [path, request] of [
+      ["kv/range", prefix("b/")],
+      ["kv/txn", { success: Array(40).fill({ request_range: { key: "b/10" } }) }],
+      ["kv/deleterange", { ...prefix("b/"), prev_kv: true }],
+    ] as const
+  ) {
+    const { code, message } = await port.call(path, request);
+    equal(code, 8);
+    match(message, /in pages with a limit/);
+  }
+  const newest = { ...prefix("b/"), limit: 1, sort_target: "MOD", sort_order: "DESCEND" };
+  const { kvs, count, more } = await port.call("kv/range", newest);
+  deepEqual([kvs.map(({ key }: Json) => key), count, more], [["b/49"], "40", true]);
+});
+
+Deno.test("etcd: concurrent large reads wait for memory", async () => {
+  const port = await filledPort();
+  const counts = Array.from({ length: 6 }, () => range(port, "b/", "b/35").then(countOf));
+  deepEqual(await port.member.scheduler.until(Promise.all(counts)), Array(6).fill(25));
+});
+
+Deno.test("etcd: unread responses keep their memory until they are cancelled or time out", async () => {
+  const port = await filledPort();
+  const { scheduler } = port.member;
+  const responses = await scheduler.until(
+    Promise.all(Array.from({ length: 60 }, () => range(port, "b/10"))),
+  );
+  const unread = responses.filter(({ headers }) => !headers.has("grpc-status"));
+  ok(unread.length > 30 && unread.length <= 41, String(unread.length));
+  await port.put("small");
+  equal(await scheduler.until(range(port, "small").then(countOf)), 1);
+  await unread[0].body?.cancel();
+  equal(await scheduler.until(range(port, "b/10").then(countOf)), 1);
+  await scheduler.run(21_000);
+  await rejects(unread[1].bytes(), /Timed out/);
+  equal(await scheduler.until(range(port, "b/", "b/40").then(countOf)), 30);
+});
