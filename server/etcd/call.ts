@@ -20,10 +20,19 @@ import {
   type MessageName,
 } from "./messages.ts";
 
+/** The shards whose leaders a method needs. */
+export type LeaderNeed = "all" | "some";
+
 /** A method of the API. */
 export interface Method extends Pick<Route, "traits" | "workload" | "isNeverShed"> {
-  /** `Service/Method`. The method's name also names it in metrics. */
+  /** `Service/Method`, after its package unless that is `etcdserverpb`. */
   readonly name: string;
+  /** Its name in metrics; `etcd` and the method's name by default. */
+  readonly operation?: string;
+  /** `some` by default. */
+  readonly needs?: LeaderNeed;
+  /** Set if it may stay open indefinitely. It must then call `LeaderMonitor.guard` itself. */
+  readonly lifetime?: "stream" | "wait";
   /** Its paths in the gateway, after the version. */
   readonly paths: readonly string[];
   /** Set if it needs no token. */
@@ -93,6 +102,11 @@ export class Call {
   readonly headers: HeaderSource;
   /** True for the gateway. */
   readonly isJson: boolean;
+  /** When the client gives up; `Infinity` without `grpc-timeout`. */
+  readonly clientDeadlineMs: number;
+  /** Set once `read` has returned. */
+  message: object | undefined;
+  messageSizeBytes = 0;
 
   constructor(exchange: Exchange, headers: HeaderSource) {
     this.exchange = exchange;
@@ -103,8 +117,13 @@ export class Call {
     const givenMs = digits === undefined ? callMsDefault : Number(digits) * msByUnit[unit];
     const limitMs = exchange.isRead ? timeoutMsMax : callMsDefault;
     exchange.deadlineMs = exchange.startedAtMs + Math.min(givenMs, limitMs);
+    this.clientDeadlineMs = digits === undefined ? Infinity : exchange.startedAtMs + givenMs;
     exchange.hasDefaultTimeout = digits === undefined;
     exchange.resources.isPostedRead = exchange.isRead;
+  }
+
+  get requiresLeader(): boolean {
+    return requiresLeader(this.exchange.headers);
   }
 
   get contentType(): string {
@@ -112,15 +131,16 @@ export class Call {
   }
 
   /** Reads the only message of the request, and waits for admission. @throws {RequestError} */
-  read<Message>(
+  read<Message extends object>(
     name: MessageName,
     sizeBytesMax: number = smallRequestSizeBytesMax,
   ): Message | Promise<Message> {
     const { isJson } = this;
     const decode = (body: Uint8Array): Message => {
-      if (isJson) return this.decode(name, body);
+      this.messageSizeBytes = body.length;
+      if (isJson) return this.message = this.decode<Message>(name, body);
       if (frameSizeOf(body) === body.length) {
-        return this.decode(name, body.subarray(frameHeadSizeBytes));
+        return this.message = this.decode<Message>(name, body.subarray(frameHeadSizeBytes));
       }
       throw statusError("invalid_request", [Grpc.internal, "Expected exactly one gRPC message"]);
     };
@@ -185,6 +205,11 @@ export function authorizationOf(request: Request): string | null {
   return /^bearer /i.test(token) ? token : `Bearer ${token}`;
 }
 
+/** Tells whether a client prefers an error, and another node, to waiting for a leader. */
+export function requiresLeader(headers: Pick<Headers, "get">): boolean {
+  return (headers.get("hasleader") ?? headers.get("grpc-metadata-hasleader")) === "true";
+}
+
 /** Returns the error for a method that Ankylo lacks. */
 export function unimplemented(what: string, advice: string): RequestError {
   return new RequestError("not_found", `Ankylo does not implement ${what}; ${advice}`);
@@ -235,7 +260,7 @@ export function toWireError(response: Response, path: string): Response {
 }
 
 /** The path of a gRPC method is `/package.Service/Method`. */
-function isGatewayPath(path: string): boolean {
+export function isGatewayPath(path: string): boolean {
   return !path.startsWith("/etcdserverpb.") && !/^\/\w+\.[\w.]+\/\w+$/.test(path);
 }
 

@@ -40,6 +40,7 @@ const writing = { ...traits.dataWrite, latencySeries: ["write"] } as const;
 export const kvMethods: readonly Method[] = [{
   name: "KV/Range",
   paths: ["kv/range"],
+  needs: "all",
   traits: reading,
   workload: "kvRead",
   handle: (call) =>
@@ -75,6 +76,7 @@ export const kvMethods: readonly Method[] = [{
 }, {
   name: "KV/Txn",
   paths: ["kv/txn"],
+  needs: "all",
   traits: writing,
   workload: "transaction",
   async handle(call) {

@@ -11,22 +11,32 @@ import type { Handler } from "../middleware/page_access.ts";
 import type { Route } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
+import { RequestHeaders } from "../wire/fast_request.ts";
 import { splitUrl } from "../wire/url.ts";
 import {
   answerProblem,
   authorizationOf,
   Call,
   HeaderSource,
+  isGatewayPath,
   type Method,
+  requiresLeader,
   toWireError,
   unimplemented,
 } from "./call.ts";
 import { clusterMethods, etcdVersion, probe } from "./cluster.ts";
+import { asRetryable } from "./errors.ts";
+import { healthMethods } from "./health.ts";
 import { kvMethods } from "./kv.ts";
-import { leaseMethods } from "./leases.ts";
+import { LeaderMonitor } from "./leader_monitor.ts";
+import { keepAliveMethod, leaseMethods } from "./leases.ts";
+import { electionMethods, lockMethods } from "./locks.ts";
+import { StreamLimits } from "./stream_limits.ts";
 import { watchMethod } from "./watch.ts";
 
 const gatewayPrefixes = ["/v3/", "/v3beta/", "/v3alpha/"];
+/** Go's client opens a refused stream again without a pause. */
+const refusalDelayMs = 100;
 
 /** What to use instead of the methods that are missing, by a pattern of their paths. */
 const equivalents: readonly (readonly [RegExp, string])[] = [
@@ -36,8 +46,6 @@ const equivalents: readonly (readonly [RegExp, string])[] = [
   [/moveleader|transfer-leadership/i, "use `ankylo transfer`"],
   [/member/i, "use `ankylo members`"],
   [/auth/i, "use `ankylo token`"],
-  [/lock/i, "use the locks of etcd's client libraries, or `ankylo lock`"],
-  [/election/i, "use the elections of etcd's client libraries, or `ankylo elect`"],
   [/^\/v2\//, "use etcd's v3 API"],
   [/metrics/, "read /metrics on the port of --listen"],
 ];
@@ -57,12 +65,27 @@ const plain = {
 /** Returns the handler of the etcd port. */
 export function etcdHandler(server: RequestServer): Handler {
   const headers = new HeaderSource(server.context);
-  const methods = [...kvMethods, watchMethod, ...leaseMethods, ...clusterMethods(server)];
-  const byPath = new Map<string, { readonly route: Route; readonly open?: Route }>();
+  const monitor = new LeaderMonitor(server.context);
+  const limits = new StreamLimits(server);
+  const methods = [
+    ...kvMethods,
+    watchMethod(monitor, limits),
+    ...leaseMethods,
+    keepAliveMethod(monitor, limits),
+    ...lockMethods(monitor),
+    ...electionMethods(monitor, limits),
+    ...clusterMethods(server),
+    ...healthMethods(monitor, limits),
+  ];
+  const byPath = new Map<
+    string,
+    { readonly route: Route; readonly open?: Route; readonly isStream: boolean }
+  >();
   for (const method of methods) {
-    const route = routeOf(method, headers);
+    const route = routeOf(method, { headers, monitor });
     const entry = {
       route,
+      isStream: method.lifetime === "stream",
       open: method.isOpen ? { ...route, access: "open" } as const : undefined,
     };
     byPath.set(route.path, entry);
@@ -78,25 +101,58 @@ export function etcdHandler(server: RequestServer): Handler {
     // Without tokens the ordinary route is open too, and has the guard against other sites' pages.
     const route = (server.authenticator.isOpen ? undefined : found?.open) ?? found?.route ??
       probeRoutes.get(path) ?? unknownRoute;
-    const response = server.serve(route, request, connection);
+    // Without a leader, the current tokens will not arrive either.
+    const isImpatient = monitor.lacks("some") && requiresLeader(new RequestHeaders(request));
+    let response = server.serve(route, request, connection, isImpatient);
+    if (found?.isStream === true) response = delayRefusal(response, server);
     return response instanceof Promise
       ? response.then((ready) => toWireError(ready, path))
       : toWireError(response, path);
   };
 }
 
-function routeOf(method: Method, headers: HeaderSource): Route {
-  const { name, workload, isNeverShed } = method;
+function routeOf(
+  method: Method,
+  { headers, monitor }: { readonly headers: HeaderSource; readonly monitor: LeaderMonitor },
+): Route {
+  const { name, workload, isNeverShed, lifetime, needs = "some" } = method;
+  const isLocal = method.traits.servedBy === "receiver";
+  // Clients repeat none of these, and etcd's own error tells them that nothing was applied.
+  const isKvWrite = name.startsWith("KV/") && method.traits.retry !== "always";
   return {
     ...plain,
-    path: `/etcdserverpb.${name}`,
-    operation: `etcd${name.split("/")[1]}`,
+    path: name.includes(".") ? `/${name}` : `/etcdserverpb.${name}`,
+    operation: method.operation ?? `etcd${name.split("/")[1]}`,
     traits: method.traits,
     workload,
     isNeverShed,
     body: "bytes",
-    handle: (exchange) => method.handle(new Call(exchange, headers)),
+    handle(exchange) {
+      const call = new Call(exchange, headers);
+      monitor.admit(call, needs);
+      const response = method.handle(call);
+      return response instanceof Promise && lifetime === undefined && !isLocal
+        ? monitor.limit(call, needs, response)
+        : response;
+    },
+    answerProblem(exchange, problem) {
+      // HTTP clients know 429 as transient.
+      if (isKvWrite || (problem.code === "overloaded" && isGatewayPath(exchange.path))) {
+        return answerProblem(exchange, problem);
+      }
+      const isResumed = lifetime === "stream" && !requiresLeader(exchange.headers);
+      return answerProblem(exchange, asRetryable(problem, isResumed));
+    },
   };
+}
+
+async function delayRefusal(
+  pending: Response | Promise<Response>,
+  { context }: RequestServer,
+): Promise<Response> {
+  const response = await pending;
+  if (response.status === 429 || response.status === 503) await context.clock.sleep(refusalDelayMs);
+  return response;
 }
 
 const probing = { ...plain, method: "GET", access: "open", traits: traits.localUnaudited } as const;

@@ -20,7 +20,7 @@ import {
   frameSizeOf,
   smallRequestSizeBytesMax,
 } from "./call.ts";
-import { gatewayStatusOf, Grpc, statusError, statusOf } from "./errors.ts";
+import { asRetryable, gatewayStatusOf, Grpc, statusError, statusOf } from "./errors.ts";
 import { encodeMessage, messageJson, type MessageName } from "./messages.ts";
 
 /** Senders wait while this much is unsent. */
@@ -84,7 +84,6 @@ export class MessageStream {
     const { request, timeouts, caller } = exchange;
     this.#input = request.body?.getReader();
     request.signal.addEventListener("abort", () => this.#end(), { signal: this.ended });
-    this.ended.addEventListener("abort", exchange.resources.countStream("watches"));
     timeouts.add(this.#limit, caller);
     if (request.signal.aborted) this.#end();
     this.run(this.#receiveAll(name, receive).then(onInputEnd));
@@ -135,10 +134,11 @@ export class MessageStream {
     const { logger, onFatal } = this.#call.exchange.context;
     if (error instanceof InvariantError) onFatal(error);
     if (this.ended.aborted) return;
-    const { problem: { detail }, isOurs } = problemOf(error);
+    const { problem, isOurs } = problemOf(error);
+    const { code, detail, grpcStatus } = asRetryable(problem, true);
     const fields = { path: this.#call.exchange.path, reason: isOurs ? String(error) : detail };
     logger.log(isOurs ? "error" : "debug", "etcd_stream_failed", fields);
-    this.#failure = error;
+    this.#failure = new RequestError(code, detail, { grpcStatus });
     this.#end();
   }
 

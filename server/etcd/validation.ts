@@ -57,6 +57,14 @@ export function checkedSpan(request: KeySpan): Span {
   throw new RequestError("key_too_large", message, { limit: boundSizeBytesMax });
 }
 
+/** Returns a key that may be written. @throws {RequestError} */
+export function checkedKey(bytes: Uint8Array): string {
+  if (bytes.length === 0) throw etcdError("emptyKey");
+  const key = checkKey(keyOf(bytes));
+  if (key !== compactionKey) return key;
+  throw new RequestError("invalid_request", "The key of one zero byte is reserved for compactions");
+}
+
 function surveyTxn({ compare, success, failure }: TxnRequest, survey: Survey): Writes {
   survey.count += compare.length + success.length + failure.length;
   if (survey.count > operationCountMax) throw etcdError("tooManyOperations");
@@ -112,9 +120,7 @@ function checkedPut(put: PutRequest): string {
   if (put.key.length === 0) throw etcdError("emptyKey");
   if (put.ignoreValue && put.value.length > 0) throw etcdError("valueProvided");
   if (put.ignoreLease && put.lease !== 0n) throw etcdError("leaseProvided");
-  const key = checkKey(keyOf(put.key));
-  if (key !== compactionKey) return key;
-  throw new RequestError("invalid_request", "The key of one zero byte is reserved for compactions");
+  return checkedKey(put.key);
 }
 
 function deletesPut({ deletes }: Writes, { puts }: Writes): boolean {

@@ -5,14 +5,18 @@
  * on the strength of one. So at a report each watch has sent exactly the events up to its revision: later events wait
  * until all watches have reached it.
  *
+ * A watch whose events must wait keeps them only if there is memory for them. Otherwise it is _suspended_: it drops
+ * them, and reads them again from the history once its client has caught up.
+ *
  * @module
  */
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { traits } from "../middleware/route_traits.ts";
-import type { WatchEvent } from "../node/mod.ts";
+import { pause, type WatchEvent } from "../node/mod.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
 import { type Call, callMsDefault, type Method } from "./call.ts";
-import { statusOf } from "./errors.ts";
+import { noLeaderError, statusOf } from "./errors.ts";
+import type { LeaderMonitor } from "./leader_monitor.ts";
 import { encodeMessage } from "./messages.ts";
 import type { WatchCreateRequest, WatchRequest } from "./requests.ts";
 import {
@@ -24,16 +28,22 @@ import {
   type Span,
 } from "./snapshot.ts";
 import { MessageStream } from "./stream.ts";
+import type { StreamLimits } from "./stream_limits.ts";
+import type { StreamAccount } from "./stream_memory.ts";
 import { checkedSpan } from "./validation.ts";
 import { isTransient, Watcher } from "./watcher.ts";
 
 interface OpenWatch {
   readonly id: bigint;
-  readonly request: WatchCreateRequest;
-  readonly watcher: Watcher;
+  /** Copied from the request, whose keys are views that would keep its buffer alive. */
+  readonly options: Readonly<
+    Record<"fragment" | "progressNotify" | "prevKv" | "noPut" | "noDelete", boolean>
+  >;
+  readonly range: Span;
+  /** Replaced when the watch is suspended. */
+  watcher: Watcher;
   /** The first revision to send. */
   readonly start: number;
-  readonly release: () => void;
   sentAtMs: number;
 }
 
@@ -58,21 +68,38 @@ const typeDelete = 1;
 /** All watches of a key share its event, and so its encoding. */
 const encodedEvents = new WeakMap<WatchEvent, Uint8Array>();
 
-/** The method of the Watch service. */
-export const watchMethod: Method = {
-  name: "Watch/Watch",
-  paths: ["watch"],
-  traits: traits.dataRead,
-  handle: (call) => new WatchStream(call).open(),
-};
+/** Returns the method of the Watch service. */
+export function watchMethod(monitor: LeaderMonitor, limits: StreamLimits): Method {
+  return {
+    name: "Watch/Watch",
+    paths: ["watch"],
+    traits: traits.dataRead,
+    needs: "all",
+    lifetime: "stream",
+    handle(call) {
+      if (call.exchange.context.database.isStill === true) {
+        throw new RequestError("standby", "Cannot watch: the cluster is a standby");
+      }
+      return new WatchStream(call, limits).open(monitor);
+    },
+  };
+}
 
 /** The watches of one call. */
 class WatchStream {
   readonly #call: Call;
   readonly #stream: MessageStream;
   readonly #watches = new Map<bigint, OpenWatch>();
-  /** Set if the client prefers an error, and another node, to waiting for a leader. */
-  readonly #requiresLeader: boolean;
+  readonly #limits: StreamLimits;
+  readonly #account: StreamAccount;
+  /** Each ends the count of one watch. The stream itself counts as the first. */
+  readonly #releases: (() => void)[] = [];
+  /** A creation that waits for the watches of other streams to end. Cancellations may overtake it. */
+  #deferred: { readonly id: bigint; readonly done: Promise<void> } | undefined;
+  /** Suspended watches resume one after another. */
+  #resuming: Promise<void> = Promise.resolve();
+  /** The first creation was counted against the rate with the call. */
+  #isPrepaid = true;
   #nextId = 0n;
   /** The highest revision in any response so far. */
   #sentRevision = 0;
@@ -81,64 +108,97 @@ class WatchStream {
   #isReportWanted = false;
   #hasInputEnded = false;
 
-  constructor(call: Call) {
-    const { exchange } = call;
+  /** @throws {RequestError} `overloaded`. */
+  constructor(call: Call, limits: StreamLimits) {
     this.#call = call;
     this.#stream = new MessageStream(call, "watch");
-    this.#requiresLeader =
-      (exchange.header("hasleader") ?? exchange.header("grpc-metadata-hasleader")) === "true";
+    this.#limits = limits;
+    this.#account = limits.admit(call, this.#stream, "watches");
   }
 
-  /** Returns the response. @throws {RequestError} @throws {ShardError} */
-  async open(): Promise<Response> {
-    const { resources, context: { database }, deadlineMs } = this.#call.exchange;
-    resources.admitStream("watches");
-    if (database.isStill === true) {
-      throw new RequestError("standby", "Cannot watch: the cluster is a standby");
-    }
-    if (this.#requiresLeader) await database.fresh({ deadlineMs });
+  /** Returns the response. */
+  open(monitor: LeaderMonitor): Response {
+    monitor.guard(this.#call, "all", this.#stream);
     this.#stream.ended.addEventListener("abort", () => {
       for (const watch of this.#watches.values()) this.#remove(watch);
     });
-    return this.#stream.open<WatchRequest>("WatchRequest", async (message) => {
-      const { createRequest, cancelRequest, progressRequest } = message;
-      if (createRequest !== undefined) await this.#create(createRequest);
-      else if (cancelRequest !== undefined) this.#cancel(this.#watches.get(cancelRequest.watchId));
-      else if (progressRequest !== undefined) this.#stream.run(this.#reportProgress());
-    }, () => {
-      this.#hasInputEnded = true;
-      this.#finishIfDone();
-    });
+    return this.#stream.open<WatchRequest>(
+      "WatchRequest",
+      (message) => this.#receive(message),
+      () => {
+        this.#hasInputEnded = true;
+        this.#finishIfDone();
+      },
+    );
   }
 
-  async #create(request: WatchCreateRequest): Promise<void> {
-    const { exchange, headers } = this.#call;
-    const { context, resources, owner } = exchange;
+  async #receive({ createRequest, cancelRequest, progressRequest }: WatchRequest): Promise<void> {
+    if (createRequest !== undefined) {
+      await this.#deferred?.done;
+      if (!this.#isPrepaid) await this.#limits.pace(this.#call, this.#stream.ended);
+      this.#isPrepaid = false;
+      if (await this.#create(createRequest)) return;
+      this.#deferred = { id: createRequest.watchId, done: this.#createLater(createRequest) };
+      this.#stream.run(this.#deferred.done);
+    } else if (cancelRequest !== undefined) {
+      const { watchId: id } = cancelRequest;
+      if (id === this.#deferred?.id && !this.#watches.has(id)) await this.#deferred.done;
+      this.#cancel(this.#watches.get(id));
+    } else if (progressRequest !== undefined) this.#stream.run(this.#reportProgress());
+  }
+
+  async #createLater(request: WatchCreateRequest): Promise<void> {
+    const { clock } = this.#call.exchange.context;
+    do await pause(retryMs, { clock, signal: this.#stream.ended }); while (
+      this.#isCrowdedOut() || !await this.#create(request)
+    );
+    this.#deferred = undefined;
+    this.#finishIfDone();
+  }
+
+  #isCrowdedOut(): boolean {
+    return this.#limits.isCrowdedOut(this.#call, this.#watches.size);
+  }
+
+  /** Returns false if the creation must wait. */
+  async #create(request: WatchCreateRequest): Promise<boolean> {
+    const { exchange: { resources }, headers } = this.#call;
     const given = Math.max(0, Number(request.startRevision));
     const { revision, compacted } = await this.#revisions(given > 0);
-    if (this.#stream.ended.aborted) return;
+    if (this.#stream.ended.aborted) return true;
+    if (this.#isCrowdedOut()) return false;
     const header = headers.of(revision);
     let range: Span;
     try {
       range = this.#admit(request);
     } catch (error) {
       const refusal = { created: true, canceled: true, cancelReason: reasonOf(error) };
-      return this.#stream.send("WatchResponse", { header, watchId: noWatch, ...refusal });
+      this.#stream.send("WatchResponse", { header, watchId: noWatch, ...refusal });
+      return true;
     }
     while (request.watchId === 0n && this.#watches.has(this.#nextId)) this.#nextId++;
     const id = request.watchId || this.#nextId++;
     const start = given || revision + 1;
     const from = Math.min(start - 1, revision);
-    const watcher = new Watcher(context, { range, from, withPrevious: request.prevKv, owner });
-    const release = resources.countStream("watches");
-    const watch = { id, request, watcher, start, release, sentAtMs: context.clock.monotonicMs() };
+    const { fragment, progressNotify, prevKv, filters } = request;
+    const [noPut, noDelete] = [0, typeDelete].map((type) => filters.includes(type));
+    const options = { fragment, progressNotify, prevKv, noPut, noDelete };
+    const watcher = this.#watcherOf({ range, options }, from);
+    if (this.#watches.size > 0) this.#releases.push(resources.countStream("watches"));
+    const watch = { id, options, range, watcher, start, sentAtMs: this.#nowMs() };
     // The pending report does not cover this watch.
     this.#isReportWanted ||= this.#report !== undefined;
     this.#endReport();
     this.#watches.set(id, watch);
     this.#send(watch, revision, { created: true });
-    if (start >= compacted) return this.#stream.run(this.#follow(watch));
-    this.#cancel(watch, { compactRevision: BigInt(await watcher.compactRevision(compacted)) });
+    if (start >= compacted) this.#stream.run(this.#follow(watch));
+    else this.#cancel(watch, { compactRevision: BigInt(await watcher.compactRevision(compacted)) });
+    return true;
+  }
+
+  #watcherOf({ range, options }: Pick<OpenWatch, "range" | "options">, from: number): Watcher {
+    const { context, owner } = this.#call.exchange;
+    return new Watcher(context, { range, from, withPrevious: options.prevKv, owner });
   }
 
   /** Returns the keys of a new watch. @throws if it is refused. */
@@ -153,7 +213,7 @@ class WatchStream {
     if (watchId < 0n || (watchId !== 0n && this.#watches.has(watchId))) {
       throw new RangeError("mvcc: duplicate watch ID provided on the WatchStream");
     }
-    resources.admitStream("watches");
+    if (this.#watches.size > 0) resources.admitStream("watches");
     return range;
   }
 
@@ -166,16 +226,21 @@ class WatchStream {
         const compacted = withCompacted ? await compactedRevision({ database, deadlineMs }) : 0;
         return { revision: await currentRevision({ database, deadlineMs }), compacted };
       } catch (error) {
-        if (!isTransient(error) || this.#requiresLeader || this.#stream.ended.aborted) throw error;
+        if (!isTransient(error) || this.#call.requiresLeader || this.#stream.ended.aborted) {
+          throw error;
+        }
       }
     }
   }
 
-  async #follow(watch: OpenWatch): Promise<void> {
+  async #follow(watch: OpenWatch, onDelivery?: () => void): Promise<void> {
     const compactRevision = await watch.watcher.follow({
-      deliver: (events, through) => this.#deliver(watch, events, through),
+      deliver: (events, through) => {
+        onDelivery?.();
+        return this.#deliver(watch, events, through);
+      },
       interrupted: (error) => {
-        if (this.#requiresLeader && error.code === "no_leader") throw error;
+        if (this.#call.requiresLeader && error.code === "no_leader") throw noLeaderError();
       },
     });
     if (compactRevision !== undefined) {
@@ -184,36 +249,57 @@ class WatchStream {
   }
 
   async #deliver(watch: OpenWatch, all: readonly WatchEvent[], through: number): Promise<void> {
-    const { watcher, request, start } = watch;
-    const [noPut, noDelete] = [0, typeDelete].map((type) => request.filters.includes(type));
+    const { watcher, options: { noPut, noDelete, progressNotify }, start } = watch;
     let events = all.filter(({ key, kind, version }) =>
       version >= start && key !== compactionKey && !(kind === "set" ? noPut : noDelete)
     );
-    while (!watcher.isClosed) {
-      if (this.#stream.isCongested) {
-        await this.#stream.drained();
-        continue;
+    let release: (() => void) | undefined;
+    try {
+      while (!watcher.isClosed) {
+        const report = this.#report;
+        const limit = report?.revision ?? Infinity;
+        const next = events.slice(0, responseLengthOf(events, limit));
+        const sizeBytes = totalSizeOf(next);
+        const isSent = next.length > 0 && this.#account.admit(sizeBytes);
+        if (isSent) {
+          this.#sendEvents(watch, next);
+          events = events.slice(next.length);
+        }
+        watcher.position = events.length > 0 ? events[0].version - 1 : through;
+        if (watcher.position >= limit) this.#reached(watch);
+        if (events.length === 0) break;
+        if (isSent) continue;
+        release ??= this.#account.hold(totalSizeOf(all));
+        if (release === undefined) return this.#suspend(watch, sizeBytes);
+        await (next.length === 0 ? report?.over.promise : this.#account.sendable(sizeBytes));
       }
-      const report = this.#report;
-      const limit = report?.revision ?? Infinity;
-      const count = responseLengthOf(events, limit);
-      if (count > 0) this.#sendEvents(watch, events.slice(0, count));
-      events = events.slice(count);
-      watcher.position = events.length > 0 ? events[0].version - 1 : through;
-      if (watcher.position >= limit) this.#reached(watch);
-      if (events.length === 0) break;
-      if (events[0].version > limit) await report?.over.promise;
+    } finally {
+      release?.();
     }
-    const isDue = request.progressNotify && !watcher.isClosed && this.#report === undefined &&
+    const isDue = progressNotify && !watcher.isClosed && this.#report === undefined &&
       through >= start - 1 && this.#nowMs() - watch.sentAtMs >= notifyMs;
-    if (isDue) this.#send(watch, through, {});
+    if (isDue && !this.#stream.isCongested) this.#send(watch, through, {});
+  }
+
+  /** Stops reading for a watch until a response of some size can be sent. */
+  #suspend(watch: OpenWatch, sizeBytes: number): void {
+    watch.watcher.close();
+    const watcher = watch.watcher = this.#watcherOf(watch, watch.watcher.position);
+    this.#resuming = this.#resuming.then(async () => {
+      await this.#account.sendable(sizeBytes);
+      if (this.#report?.lagging.has(watch) === true) watcher.requestProgress(this.#report.revision);
+      else await this.#report?.over.promise;
+      await new Promise<void>((resolve) =>
+        this.#stream.run(this.#follow(watch, resolve).finally(resolve))
+      );
+    });
   }
 
   #sendEvents(watch: OpenWatch, events: readonly WatchEvent[]): void {
     const { version } = events[events.length - 1];
     for (let rest = events; rest.length > 0;) {
       let sizeBytes = 0;
-      const end = watch.request.fragment
+      const end = watch.options.fragment
         ? rest.findIndex((event) => (sizeBytes += sizeOf(event)) > responseSizeBytes)
         : -1;
       const part = end < 0 ? rest : rest.slice(0, Math.max(1, end));
@@ -242,13 +328,15 @@ class WatchStream {
   #remove(watch: OpenWatch): void {
     this.#watches.delete(watch.id);
     watch.watcher.close();
-    watch.release();
+    this.#releases.pop()?.();
     this.#reached(watch);
   }
 
   /** Ends a stream on which nothing more can happen. Patroni notices a cancellation only by that. */
   #finishIfDone(): void {
-    if (this.#hasInputEnded && this.#watches.size === 0) this.#stream.finish();
+    if (this.#hasInputEnded && this.#watches.size === 0 && this.#deferred === undefined) {
+      this.#stream.finish();
+    }
   }
 
   /** Sends a report. The requests that arrive meanwhile share the next one. */
@@ -311,6 +399,10 @@ function responseLengthOf(events: readonly WatchEvent[], versionMax: number): nu
     return event.version > versionMax || (isNewCommit && sizeBytes > responseSizeBytes);
   });
   return end < 0 ? events.length : end;
+}
+
+function totalSizeOf(events: readonly WatchEvent[]): number {
+  return events.reduce((sum, event) => sum + sizeOf(event), 0);
 }
 
 function sizeOf({ key, value, previous }: WatchEvent): number {
