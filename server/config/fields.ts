@@ -614,8 +614,7 @@ const etcdFields = [
   {
     name: "etcdConnectionsMax",
     kind: "integer",
-    description: "maximum number of connections to the etcd port, each of which takes three file " +
-      "descriptors; further ones are closed",
+    description: "maximum number of connections to the etcd port; further ones are closed",
     default: 4_096,
     bounds: [1, 1_000_000],
   },

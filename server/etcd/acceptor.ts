@@ -13,6 +13,10 @@ import type { Credentials } from "../config/credentials.ts";
 import { formatHostPort, type HostPort } from "../config/values.ts";
 
 const keepAliveMs = 30_000;
+/** The runtime reports both causes alike, and has discarded the certificate by then. */
+const unverifiedAdvice =
+  "the client's certificate is not signed by --etcd-client-ca, or has X.509 " +
+  "version 1, which is not supported; check it with `openssl x509 -text`";
 
 /** After a failed handshake, only the TCP socket still knows the client's address. */
 type TlsSocket = tls.TLSSocket & { readonly _parent?: Socket };
@@ -78,7 +82,12 @@ export class Acceptor {
       // A health check closes its connection without a handshake.
       if (rejection || error.code !== "ECONNRESET") {
         const reason = String(rejection ?? error.message);
-        this.#options.warn("etcd_tls_failed", { client: clientName(tcp ?? socket), reason });
+        const advice = reason === "UNABLE_TO_VERIFY_LEAF_SIGNATURE" && { advice: unverifiedAdvice };
+        this.#options.warn("etcd_tls_failed", {
+          client: clientName(tcp ?? socket),
+          reason,
+          ...advice,
+        });
       }
       socket.destroy();
     });

@@ -2,8 +2,7 @@
  * The transport of the etcd port. The first bytes of a connection select its protocol.
  *
  * ```
- * Acceptor (TCP, TLS) ─┬─ HTTP/2 ───▶ Http2Connection ─▶ Http2Call ────┬─▶ handler
- *                      └─ HTTP/1.1 ─▶ Relay ─▶ Deno.serve on loopback ─┘
+ * Acceptor (TCP, TLS) ─▶ Http2Connection or Http1Connection ─▶ ServedStream ─▶ handler
  * ```
  *
  * @module
@@ -13,15 +12,14 @@ import type { Socket } from "node:net";
 import { type LogFields, type Logger, mayConnect } from "../../storage/env/mod.ts";
 import type { Credentials } from "../config/credentials.ts";
 import type { HostPort } from "../config/values.ts";
-import { Http2Connection } from "../http2/connection.ts";
+import { Http2Connection, type Http2Options } from "../http2/connection.ts";
 import { ConnectionError, preface } from "../http2/frames.ts";
 import { MemoryAccount, MemoryBudget } from "../http2/memory.ts";
+import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import { problemOf } from "../wire/errors.ts";
 import { Acceptor, clientName } from "./acceptor.ts";
-import { type CallHost, Http2Call } from "./http2_call.ts";
-import { Relay } from "./relay.ts";
-import { RelayedConnection } from "./relayed_connection.ts";
+import { Http1Connection } from "./http1.ts";
+import { type CallHost, ServedStream } from "./served_stream.ts";
 
 const timeoutsDefault = { tickMs: 1_000, handshakeMs: 10_000, headersMs: 10_000, idleMs: 300_000 };
 const probeMs = 2_000;
@@ -53,7 +51,6 @@ type Client = Pick<Http2Connection, "tick" | "shutdown" | "destroy">;
 /** Serves a handler on a port until it is shut down. */
 export class EtcdListener {
   readonly memory: MemoryBudget = new MemoryBudget(initialBudgetBytes);
-  readonly relay: Relay;
   readonly #options: ListenerOptions;
   readonly #timeouts: typeof timeoutsDefault;
   readonly #acceptor: Acceptor;
@@ -67,12 +64,6 @@ export class EtcdListener {
   constructor(options: ListenerOptions) {
     const timeouts = this.#timeouts = { ...timeoutsDefault, ...options.timeouts };
     this.#options = options;
-    this.relay = new Relay({
-      timeouts,
-      handle: options.handle,
-      onError: (error) => this.#logFailure(error),
-      onExhausted: () => this.dropConnections("connections had exhausted the file descriptors"),
-    });
     this.#acceptor = new Acceptor({
       ...options,
       handshakeMs: timeouts.handshakeMs,
@@ -88,15 +79,9 @@ export class EtcdListener {
 
   /** @throws if it cannot listen. */
   async listen(address: HostPort): Promise<void> {
-    this.relay.listen();
+    if (!mayConnect(address.host, address.port)) throw new Error("--allow-net does not cover it");
+    await this.#acceptor.listen(address);
     this.#timer = setInterval(() => this.#tick(), this.#timeouts.tickMs);
-    try {
-      if (!mayConnect(address.host, address.port)) throw new Error("--allow-net does not cover it");
-      await this.#acceptor.listen(address);
-    } catch (error) {
-      await this.shutdown();
-      throw error;
-    }
   }
 
   /** Uses other certificates for new connections. Open connections continue. */
@@ -113,22 +98,18 @@ export class EtcdListener {
   dropConnections(reason?: string): void {
     if (reason !== undefined) this.#warn("connections_dropped", { listener: "etcd", reason });
     for (const client of this.#clients.values()) client.destroy();
-    // The next tick listens again.
-    if (this.#stopped === undefined) this.relay.abort();
-    else clearInterval(this.#timer);
+    if (this.#stopped !== undefined) clearInterval(this.#timer);
   }
 
   async #shutdown(): Promise<void> {
     this.#acceptor.close();
     for (const client of this.#clients.values()) client.shutdown();
-    await this.relay.shutdown();
     if (this.#clients.size > 0) await (this.#drained = Promise.withResolvers()).promise;
     clearInterval(this.#timer);
   }
 
   #accept(socket: Socket, certifiedName: string | undefined): void {
     const destroy = (): void => void socket.destroy();
-    if (this.relay.innerPort() === 0) return destroy();
     let waitedMs = 0;
     const tick = (elapsedMs: number): void => {
       if ((waitedMs += elapsedMs) > this.#timeouts.headersMs) destroy();
@@ -141,49 +122,50 @@ export class EtcdListener {
     const detect = (first: Buffer): void => {
       const start = first.toString("latin1", 0, http2Start.length);
       if (socket.destroyed) return;
-      if (start === http2Start) this.#serveHttp2(socket, certifiedName).receive(first);
-      else if (http2Start.startsWith(start)) {
-        socket.once("data", (next: Buffer) => detect(Buffer.concat([first, next])));
-      } else {
-        const options = { first, certifiedName, memory: this.#accountOf(socket) };
-        this.#clients.set(socket, new RelayedConnection(socket, this.relay, options));
+      const isHttp2 = http2Start.startsWith(start);
+      if (isHttp2 && start !== http2Start) {
+        return void socket.once("data", (next: Buffer) => detect(Buffer.concat([first, next])));
       }
+      const connection = this.#serve(socket, { certifiedName, isHttp2 });
+      this.#clients.set(socket, connection);
+      socket.on("data", (chunk: Buffer) => connection.receive(chunk));
+      connection.receive(first);
     };
     socket.once("data", detect);
   }
 
-  #serveHttp2(socket: Socket, certifiedName: string | undefined): Http2Connection {
+  #serve(
+    socket: Socket,
+    { certifiedName, isHttp2 }: Pick<Connection, "certifiedName" | "isHttp2">,
+  ): Http1Connection | Http2Connection {
     const { handle, streamCountMax } = this.#options;
     const client = clientName(socket);
-    const memory = this.#accountOf(socket);
+    const memory = new MemoryAccount(
+      this.memory,
+      () => this.#warn("etcd_buffers_full", { client }),
+    );
     const remoteAddr = { hostname: socket.remoteAddress ?? "" };
     const host: CallHost = {
-      connection: { remoteAddr, certifiedName, memory, isHttp2: true },
+      connection: { remoteAddr, certifiedName, memory, isHttp2 },
       handle,
       onError: (error) => {
-        if (!(error instanceof ConnectionError)) return this.#logFailure(error);
-        this.#warn("etcd_protocol_error", { client, reason: error.message });
+        if (error instanceof ConnectionError) {
+          this.#warn("etcd_protocol_error", { client, reason: error.message });
+        } else this.#options.logger()?.log("error", "handler_failed", { error: String(error) });
       },
     };
-    const connection = new Http2Connection(socket, {
+    const options: Http2Options = {
       ...this.#timeouts,
       streamCountMax,
       memory,
-      onStream: (stream) => new Http2Call(stream).serve(host),
+      onStream: (stream) => new ServedStream(stream).serve(host),
       onStreamLimit: (limit) => {
         const advice = "use fewer streams, or raise --watches-max and --memory-limit";
         this.#warn("etcd_stream_limit", { client, limit, advice });
       },
       onError: host.onError,
-    });
-    this.#clients.set(socket, connection);
-    socket.on("data", (chunk: Buffer) => connection.receive(chunk));
-    return connection;
-  }
-
-  #accountOf(socket: Socket): MemoryAccount {
-    const client = clientName(socket);
-    return new MemoryAccount(this.memory, () => this.#warn("etcd_buffers_full", { client }));
+    };
+    return isHttp2 ? new Http2Connection(socket, options) : new Http1Connection(socket, options);
   }
 
   #tick(): void {
@@ -191,23 +173,12 @@ export class EtcdListener {
     for (const client of this.#clients.values()) client.tick(tickMs);
     if (this.#stopped !== undefined) return;
     this.memory.tick();
-    this.relay.tick();
     this.#acceptor.tick(tickMs);
     const overload = this.#options.whyOverloaded?.();
     if (overload !== undefined) return this.dropConnections(overload);
-    try {
-      if (this.relay.innerPort() === 0) this.relay.listen();
-    } catch (error) {
-      this.#warn("etcd_listen_failed", { reason: String(error) });
-    }
     if ((this.#unprobedMs += tickMs) < probeMs) return;
     this.#unprobedMs = 0;
     this.#acceptor.checkAccepting();
-  }
-
-  #logFailure(error: unknown): void {
-    if (!problemOf(error).isOurs) return;
-    this.#options.logger()?.log("error", "handler_failed", { error: String(error) });
   }
 
   #warn(event: string, fields: LogFields): void {

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ServerConfig } from "../config/config.ts";
-import { formatHostPort, parseHostPort } from "../config/values.ts";
+import { formatHostPort, isLoopback, parseHostPort } from "../config/values.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { EtcdListener, type ListenerOptions } from "./listener.ts";
@@ -13,6 +13,10 @@ import { etcdHandler } from "./service.ts";
 /** The part of the node's memory for requests that connections may take, and its upper bound. */
 const memoryRatio = 0.5;
 const memoryBytesMax = 2 ** 31;
+const loopbackOfWildcard: ReadonlyMap<string, string> = new Map([["0.0.0.0", "127.0.0.1"], [
+  "::",
+  "::1",
+]]);
 
 /** A bound port. It answers 503 until `open` is called. */
 export interface EtcdPort {
@@ -43,8 +47,10 @@ export async function listenForEtcd(
     throw new Error(`Cannot listen for etcd clients on ${listen}: ${reason}`, { cause: error });
   });
   const scheme = parts.tls === undefined ? "http" : "https";
+  const given = config.text("etcdAdvertise") ?? `${scheme}://${formatHostPort(listener.address)}`;
+  const url = withoutWildcard(given, config);
   return {
-    url: config.text("etcdAdvertise") ?? `${scheme}://${formatHostPort(listener.address)}`,
+    url,
     listener,
     open(server) {
       listener.memory.limitBytes = Math.min(
@@ -53,8 +59,33 @@ export async function listenForEtcd(
       );
       listener.memory.onChange = (addedBytes) => server.memory.countConnections(addedBytes);
       handle = etcdHandler(server);
+      if (url === given) return;
+      const advice = "set --etcd-advertise to the address at which clients reach this node";
+      parts.logger()?.log("warn", "etcd_url_guessed", { url, advice });
     },
   };
+}
+
+/** Replaces a wildcard host with the node's host in another setting, or else with loopback. */
+export function withoutWildcard(url: string, config: ServerConfig): string {
+  const loopback = loopbackOfWildcard.get(hostOf(url));
+  if (loopback === undefined) return url;
+  const known = (["advertise", "etcdListen", "listen", "peerAdvertise", "peerListen"] as const)
+    .map((name) => hostOf(config.text(name) ?? ""))
+    .find((host) => host !== "" && !loopbackOfWildcard.has(host) && !isLoopback(host));
+  const { protocol, port } = new URL(url);
+  // Go's client needs the port, even if it is the scheme's default.
+  const address = {
+    host: known ?? loopback,
+    port: Number(port || (protocol === "https:" ? 443 : 80)),
+  };
+  return `${protocol}//${formatHostPort(address)}`;
+}
+
+/** Returns the canonical host of a URL or of `HOST:PORT`; "" if there is none. */
+function hostOf(address: string): string {
+  const url = URL.parse(address.includes("://") ? address : `http://${address}`);
+  return url?.hostname.replace(/^\[|\]$/g, "") ?? "";
 }
 
 /** gRPC clients read this as UNAVAILABLE, by the HTTP status or by the header. */

@@ -38,8 +38,6 @@ export class MessageStream {
   readonly #holder: Holder = { shed: () => this.#shed() };
   #unsent: Uint8Array[] = [];
   #unsentBytes = 0;
-  /** The size of the last chunk, while `Deno.serve` has it. HTTP/2 counts its own. */
-  #sendingBytes = 0;
   /** Input that has not been decoded yet. */
   #received: Uint8Array = noBytes;
   #receivedBytes = 0;
@@ -47,7 +45,7 @@ export class MessageStream {
   #isCancelled = false;
   #isFinishing = false;
   #failure: unknown;
-  /** Set while the runtime waits for something to send. */
+  /** Set while the transport waits for something to send. */
   #wakeReader: (() => void) | undefined;
   #drained: PromiseWithResolvers<void> | undefined;
   #input: ReadableStreamDefaultReader<Uint8Array> | undefined;
@@ -159,14 +157,14 @@ export class MessageStream {
 
   #dropBuffers(): void {
     this.#received = noBytes;
-    this.#receivedBytes = this.#sendingBytes = 0;
+    this.#receivedBytes = 0;
     this.#takeUnsent(Infinity);
     this.#account();
   }
 
   #account(): void {
     const sizeBytes = this.#unsentBytes + this.#unsent.length * messageOverheadBytes +
-      this.#sendingBytes + this.#receivedBytes;
+      this.#receivedBytes;
     this.#call.exchange.connection?.memory?.hold(this.#holder, sizeBytes);
   }
 
@@ -186,8 +184,6 @@ export class MessageStream {
 
   async #pull(controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> {
     const { isJson, exchange } = this.#call;
-    this.#sendingBytes = 0;
-    this.#account();
     if (this.#unsent.length === 0 && !this.#isFinishing && !this.ended.aborted) {
       await new Promise<void>((resolve) => this.#wakeReader = resolve);
       // The other watches of this commit then share the write.
@@ -199,9 +195,7 @@ export class MessageStream {
     // Some clients of the gateway parse each HTTP chunk as one document.
     const taken = this.#takeUnsent(isJson ? 1 : Infinity);
     if (taken.length > 0) {
-      const chunk = taken.length === 1 ? taken[0] : Buffer.concat(taken);
-      if (exchange.connection?.isHttp2 !== true) this.#sendingBytes = chunk.length;
-      controller.enqueue(chunk);
+      controller.enqueue(taken.length === 1 ? taken[0] : Buffer.concat(taken));
       return this.#account();
     }
     if (this.#failure !== undefined) {

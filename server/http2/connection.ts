@@ -23,7 +23,7 @@ import { type Field, listSizeOf, tableSizeBytesMax } from "./hpack.ts";
 import type { Holder, MemoryAccount } from "./memory.ts";
 import { isPseudo, isRegular, parseHead } from "./request_head.ts";
 import { Sender } from "./sender.ts";
-import { type Http2Stream, receiveWindowBytes, Stream, type StreamHost } from "./stream.ts";
+import { type HttpStream, receiveWindowBytes, Stream, type StreamHost } from "./stream.ts";
 
 /** Options of an {@linkcode Http2Connection}. */
 export interface Http2Options {
@@ -34,7 +34,7 @@ export interface Http2Options {
   readonly idleMs: number;
   readonly memory: MemoryAccount;
   /** Handles a request. The handler limits the time for its body. */
-  onStream(stream: Http2Stream): void;
+  onStream(stream: HttpStream): void;
   /** Called when the connection can take no further stream. */
   onStreamLimit(streamCount: number): void;
   /** Called when an error ends the connection. Anything but a `ConnectionError` is a bug. */

@@ -13,7 +13,7 @@ import type { Sender, Source } from "./sender.ts";
  * A stream as its handler sees it. After a reset its methods send nothing. The handler must still call `respond`:
  * until then the stream counts against the limits, so that cancelling requests cannot start unbounded work.
  */
-export interface Http2Stream {
+export interface HttpStream {
   readonly head: RequestHead;
   /** True once the whole request has arrived. */
   readonly isInputOver: boolean;
@@ -51,7 +51,7 @@ let slab = new ArrayBuffer(slabSizeBytes);
 let slabOffset = 0;
 
 /** The state of a stream. */
-export class Stream implements Http2Stream, Source, Holder {
+export class Stream implements HttpStream, Source, Holder {
   readonly id: number;
   readonly head: RequestHead;
   isInputOver = false;

@@ -150,12 +150,10 @@ function peersOf(config: ServerConfig): { addresses?: string[]; note: string } {
   const called = count === 1 ? peerListen : peerAdvertise ?? peerListen.replace(/:0$/, "");
   const own = [config.word("listen"), ...[peerListen, called].flatMap(withThreads)];
   const etcdListen = config.text("etcdListen");
-  // The etcd port relays to a loopback port that the system chooses; for certificates, from random loopback addresses.
-  if (etcdListen !== undefined) own.push(etcdListen, "127.0.0.1");
-  const sources = config.text("etcdClientCa") === undefined ? [] : ["127.0.0.0/8"];
+  if (etcdListen !== undefined) own.push(etcdListen);
   if (join === undefined) {
     return {
-      addresses: [...own, ...sources, ...founders.flatMap(({ address }) => withThreads(address))],
+      addresses: [...own, ...founders.flatMap(({ address }) => withThreads(address))],
       note: "On all nodes, --allow-net must also include the peer address of every member " +
         "that is not in --cluster or advertises a different address.",
     };
@@ -163,7 +161,7 @@ function peersOf(config: ServerConfig): { addresses?: string[]; note: string } {
   const hosts = [...own, join].map((address) => address.replace(/:\d+$/, ""));
   const unknown = "--join does not name the other members, so --allow-net allows";
   return hosts.every((host) => isLoopback(host.replaceAll(/[[\]]/g, "")))
-    ? { addresses: [...hosts, ...sources], note: `${unknown} all ports of these hosts.` }
+    ? { addresses: [...hosts], note: `${unknown} all ports of these hosts.` }
     : {
       note: `${unknown} all hosts. To restrict it, list their peer addresses and this ` +
         "node's API and peer addresses.",

@@ -1,11 +1,10 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { connect } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import tls from "node:tls";
 import { EtcdListener, type ListenerOptions } from "../../../server/etcd/listener.ts";
-import { RelayedConnection } from "../../../server/etcd/relayed_connection.ts";
 import { RequestError } from "../../../server/wire/errors.ts";
 import type { LogFields } from "../../../storage/env/mod.ts";
 import { authority, issue } from "../../support/certificate_authority.ts";
@@ -150,50 +149,8 @@ Deno.test({
     await using client = new RawClient(socket);
     socket.write(get("/"));
     await client.until(() => client.received.includes("undefined"));
-    match(`${client.received}`, /127\.0\.0\.2 undefined$/);
+    match(`${client.received}`, /127\.0\.0\.2 undefined/);
   },
-});
-
-Deno.test("EtcdListener refuses connections to its inner listener that it did not make", async () => {
-  await using served = await start();
-  await using relayed = await RawClient.http2(served.port, call(1, "/"));
-  await relayed.response(1);
-  for (const http2 of [false, true]) {
-    using client = Deno.createHttpClient({ http1: !http2, http2 });
-    const response = await fetch(`http://127.0.0.1:${served.listener.relay.innerPort()}`, {
-      client,
-    });
-    deepEqual([response.status, await response.text()], [403, ""]);
-  }
-  equal(served.counts.requests, 1);
-});
-
-Deno.test("RelayedConnection dials again for a used address, and gives up one that was reset", async () => {
-  const accepted: Socket[] = [];
-  const server = createServer((socket) => accepted.push(socket.on("error", () => {})));
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  const { port } = server.address() as AddressInfo;
-  await using _client = await RawClient.open(port);
-  await untilPasses(() => equal(accepted.length, 1));
-  const claims: string[] = [];
-  const connection = new RelayedConnection(accepted[0], {
-    timeouts: { headersMs: 0, idleMs: 0 },
-    innerPort: () => port,
-    claim: (address) => claims.push(address) > 1,
-  }, { first: Buffer.from("x"), certifiedName: "name", memory: { hold() {} } });
-  await untilPasses(() => equal(accepted[2].read()?.toString(), "x"));
-  deepEqual([claims.length, accepted[1].bytesRead], [2, 0]);
-  equal(claims[1], `${accepted[2].remoteAddress} ${accepted[2].remotePort}`);
-  // The relay stops reading while its client's socket is full.
-  accepted[0].cork();
-  accepted[2].write(new Uint8Array(1_000_000));
-  await settled(() => accepted[0].writableLength);
-  ok(connection.ownsAddress);
-  accepted[2].resetAndDestroy();
-  await untilPasses(() => equal(connection.ownsAddress, false));
-  connection.destroy();
-  for (const socket of accepted) socket.destroy();
-  await once(server.close(), "close");
 });
 
 for (const isTls of [false, true]) {
@@ -206,7 +163,7 @@ for (const isTls of [false, true]) {
       const target = { hostname: "127.0.0.1", port: served.port };
       const open = () =>
         own ? Deno.connectTls({ ...target, caCerts: [own.ca] }) : Deno.connect(target);
-      // Above what the kernel buffers for four sockets.
+      // Above what the kernel buffers for two sockets.
       const sizeBytes = 1_024 * block.length;
       {
         using reader = await open();
@@ -229,7 +186,7 @@ for (const isTls of [false, true]) {
       served.gate.resolve();
       await sending;
       const answer = Buffer.alloc(1_000);
-      await writer.read(answer);
+      while (!answer.includes("got")) ok(await writer.read(answer));
       match(`${answer}`, new RegExp(`got ${sizeBytes}`));
     },
   });

@@ -6,6 +6,7 @@ import { assemble } from "../../../server/assemble.ts";
 import { readClusterSetup } from "../../../server/config/cluster_settings.ts";
 import { readCredentials } from "../../../server/config/credentials.ts";
 import { EtcdListener } from "../../../server/etcd/listener.ts";
+import { withoutWildcard } from "../../../server/etcd/port.ts";
 import type { AppConfig } from "../../../server/http/context.ts";
 import type { Connection } from "../../../server/middleware/exchange.ts";
 import { route } from "../../../server/middleware/route.ts";
@@ -59,11 +60,29 @@ Deno.test("the etcd settings are completed, and rejected where they cannot work"
   }
 });
 
-Deno.test("serve --print-command permits the etcd port and its relay", async () => {
+Deno.test("serve --print-command permits the etcd port", async () => {
   const flags = "--etcd-listen localhost:2379";
-  match((await printed(flags)).command, /--allow-net=\S*,localhost:2379,127\.0\.0\.1 /);
+  match((await printed(flags)).command, /--allow-net=\S*,localhost:2379 /);
   const { command } = await printed(`${flags} --tls-cert /c --tls-key /k --etcd-client-ca /ca`);
-  match(command, /,127\.0\.0\.1,127\.0\.0\.0\/8 --allow-read=\S*,\/ca,/);
+  match(command, /,localhost:2379 --allow-read=\S*,\/ca,/);
+});
+
+Deno.test("a wildcard address is never advertised", async () => {
+  const secrets = { accessToken: "a", clusterSecretFile: "secret" };
+  const cases = [
+    ["http://0.0.0.0:2379", { advertise: "http://db1:4512" }, "http://db1:2379"],
+    ["https://[::]:443", { listen: "[2001:db8::1]:4512" }, "https://[2001:db8::1]:443"],
+    ["http://0:2379", { listen: "0.0.0.0:4512", peerAdvertise: "db2:4513" }, "http://db2:2379"],
+    ["http://[0::0]:2379", {}, "http://[::1]:2379"],
+    ["http://localhost:2379", { advertise: "http://db1:4512" }, "http://localhost:2379"],
+  ] as const;
+  for (const [url, flags, expected] of cases) {
+    equal(withoutWildcard(url, configOf({ ...secrets, ...flags })), expected);
+  }
+  await withNode((_run, { etcdUrl }) => Promise.resolve(equal(etcdUrl, "http://127.0.0.1:2379")), {
+    etcdListen,
+    etcdAdvertise: "0.0.0.0:2379",
+  });
 });
 
 Deno.test("a node advertises its etcd port, and closes it when it stops", async () => {

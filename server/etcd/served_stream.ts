@@ -1,5 +1,5 @@
 /**
- * Serves an HTTP/2 stream with a handler of `Request` and `Response`, and adds gRPC's trailers.
+ * Serves a stream of either HTTP version with a handler of `Request` and `Response`, and adds gRPC's trailers.
  *
  * A gRPC body that ends gets the status OK, and one that fails gets the status of its error. A response without a body
  * has its status among the headers.
@@ -8,7 +8,7 @@
  */
 import { Buffer } from "node:buffer";
 import { ErrorCode } from "../http2/frames.ts";
-import type { Http2Stream } from "../http2/stream.ts";
+import type { HttpStream } from "../http2/stream.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { hasInternals, type HeaderList, innerResponse } from "../wire/deno_internals.ts";
@@ -30,13 +30,13 @@ const okTrailers: HeaderList = [["grpc-status", "0"]];
 let latest = { authority: "", path: "", url: "" };
 
 /** One call. */
-export class Http2Call {
-  readonly #stream: Http2Stream;
+export class ServedStream {
+  readonly #stream: HttpStream;
   readonly #request: DirectRequest;
   #input: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
   #output: ReadableStreamDefaultReader<Uint8Array> | undefined;
 
-  constructor(stream: Http2Stream) {
+  constructor(stream: HttpStream) {
     this.#stream = stream;
     const body = stream.isInputOver ? stream.read() : this.#openInput();
     this.#request = new DirectRequest(stream.head, urlOf(stream.head), body);
@@ -48,7 +48,7 @@ export class Http2Call {
     try {
       const response = host.handle(this.#request as unknown as Request, host.connection);
       if (!(response instanceof Promise)) return this.#respond(response);
-      response.then((ready) => this.#respond(ready), (error) => this.#fail(host, error));
+      response.then((ready) => this.#respond(ready)).catch((error) => this.#fail(host, error));
     } catch (error) {
       this.#fail(host, error);
     }
@@ -56,6 +56,8 @@ export class Http2Call {
 
   #fail(host: CallHost, error: unknown): void {
     host.onError(error);
+    this.#stream.reset(ErrorCode.internal);
+    // This sends nothing, but ends the handler's claim on the stream.
     this.#stream.respond(500, [], true);
   }
 
@@ -90,11 +92,15 @@ export class Http2Call {
     const body = source !== undefined && "consumed" in source ? source.body : response.body;
     const headers = inner?.headerList ?? [...response.headers];
     const isGrpc = headers.some((field) => field[0] === "content-type" && field[1] === grpcType);
-    stream.respond(response.status, headers, body === null);
     if (typeof body === "string" || body instanceof Uint8Array) {
-      stream.write(typeof body === "string" ? Buffer.from(body) : body);
-      stream.end(isGrpc ? okTrailers : []);
-    } else if (body !== null) {
+      const bytes = typeof body === "string" ? Buffer.from(body) : body;
+      if (!isGrpc) headers.push(["content-length", String(bytes.length)]);
+      stream.respond(response.status, headers, false);
+      stream.write(bytes);
+      return stream.end(isGrpc ? okTrailers : []);
+    }
+    stream.respond(response.status, headers, body === null);
+    if (body !== null) {
       this.#pipe(body, isGrpc).catch((error) => {
         if (!isGrpc) return stream.reset(ErrorCode.internal);
         const { problem } = problemOf(error);
@@ -117,7 +123,7 @@ export class Http2Call {
 }
 
 /** gRPC clients send URLs and lists of addresses as the authority. It must not run on into the path. */
-function urlOf({ authority, path }: Http2Stream["head"]): string {
+function urlOf({ authority, path }: HttpStream["head"]): string {
   if (authority !== latest.authority || path !== latest.path) {
     const url = `http://${authority.replace(/[/?#]/g, encodeURIComponent)}${path}`;
     latest = { authority, path, url };
