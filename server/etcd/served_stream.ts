@@ -74,7 +74,7 @@ export class ServedStream {
       // Closing has dropped the unread input, so the body must not seem complete.
       if (stream.isClosed) return this.#input?.error(new Error("The stream is closed"));
       const bytes = stream.read();
-      stream.onInput = bytes.length === 0 ? pull : undefined;
+      stream.onInput = bytes.length === 0 && !stream.isInputOver ? pull : undefined;
       if (bytes.length > 0) this.#input?.enqueue(bytes);
       else if (stream.isInputOver) this.#input?.close();
     };

@@ -9,6 +9,7 @@ import { connect, type Socket } from "node:net";
 
 export const preface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 export const [DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, CONTINUATION] = [0, 1, 3, 4, 6, 7, 9];
+export const [PRIORITY, PUSH, WINDOW] = [2, 5, 8];
 export const [END_STREAM, END_HEADERS] = [1, 4];
 
 export interface Frame {
@@ -25,6 +26,19 @@ export function encode(...frames: readonly Frame[]): Buffer {
     header.writeUInt32BE(stream, 5);
     return [header, payload];
   }));
+}
+
+/** Returns the complete frames in some bytes. */
+export function decode(bytes: Buffer): Required<Frame>[] {
+  const frames = [];
+  for (let rest = bytes; rest.length >= 9;) {
+    const end = 9 + rest.readUIntBE(0, 3);
+    if (end > rest.length) break;
+    const [type, flags, stream] = [rest[3], rest[4], rest.readUInt32BE(5)];
+    frames.push({ type, flags, stream, payload: rest.subarray(9, end) });
+    rest = rest.subarray(end);
+  }
+  return frames;
 }
 
 /** Encodes short fields as HPACK literals. */
@@ -75,15 +89,7 @@ export class RawClient {
   }
 
   get frames(): Required<Frame>[] {
-    const frames = [];
-    for (let rest = this.received; rest.length >= 9;) {
-      const end = 9 + rest.readUIntBE(0, 3);
-      if (end > rest.length) break;
-      const [type, flags, stream] = [rest[3], rest[4], rest.readUInt32BE(5)];
-      frames.push({ type, flags, stream, payload: rest.subarray(9, end) });
-      rest = rest.subarray(end);
-    }
-    return frames;
+    return decode(this.received);
   }
 
   send(...frames: readonly Frame[]): void {

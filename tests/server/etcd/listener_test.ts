@@ -72,6 +72,10 @@ async function start(options: Partial<ListenerOptions> = {}) {
         case "/upload":
           await gate.promise;
           return new Response(`got ${(await request.bytes()).length}`);
+        case "/wait":
+          await once(request.signal, "abort");
+          cancel();
+          return new Response("late");
         default:
           return new Response(
             `${connection?.remoteAddr.hostname} ${connection?.certifiedName}`,
@@ -256,6 +260,28 @@ Deno.test("EtcdListener names a client that reaches the stream limit, once", asy
   ]);
 });
 
+Deno.test("EtcdListener aborts the signal of a request that its client has given up", async () => {
+  await using served = await start();
+  await using http2 = await RawClient.http2(served.port, call(1, "/wait"), call(3, "/wait"));
+  await using http1 = await RawClient.open(served.port, get("/wait"));
+  await untilPasses(() => equal(served.counts.requests, 3));
+  http2.send({ type: RESET, stream: 1, payload: Buffer.alloc(4) });
+  await untilPasses(() => equal(served.counts.cancelled, 1));
+  for (const { socket } of [http1, http2]) socket.destroy();
+  await untilPasses(() => equal(served.counts.cancelled, 3));
+  deepEqual([served.lines, served.listener.memory.reservedBytes], [[], 0]);
+});
+
+Deno.test("EtcdListener sheds an HTTP/1.1 client whose output or pipeline exceeds the budget", async () => {
+  await using served = await start();
+  served.listener.memory.limitBytes = block.length;
+  for (const text of [get("/flood"), get("/wait").repeat(10)]) {
+    await (await RawClient.open(served.port, text)).closed;
+  }
+  deepEqual(served.lines.map(({ event }) => event), ["etcd_buffers_full"]);
+  equal(served.listener.memory.heldBytes, 0);
+});
+
 Deno.test("EtcdListener closes connections above its limit", async () => {
   await using served = await start({ connectionCountMax: 1 });
   {
@@ -366,4 +392,16 @@ Deno.test({
       await client.until(() => client.received.includes("127.0.0.1 kube"));
     }
   },
+});
+
+Deno.test("EtcdListener names version 1 as a reason to refuse a certificate", {
+  ignore: !hasOpenssl,
+}, async () => {
+  const issuer = await authority("ca");
+  const own = await issue("node", { issuer });
+  await using served = await start({ tls: { ...own, etcdClientCa: issuer.cert } });
+  // Newer releases of OpenSSL sign no version 1 certificates by default. One of another CA has the same error.
+  const foreign = await issue("app", { issuer: await authority("other") });
+  await new RawClient(connectTls(served.port, own.ca, foreign)).closed;
+  await untilPasses(() => match(String(served.lines[0].advice), /version 1/));
 });
