@@ -30,6 +30,8 @@ const nodeCount = 3;
 
 /** Options of {@linkcode startCluster}. */
 interface StartOptions {
+  /** TLS for clients: the files of the certificate and its key, and a client that trusts it. */
+  readonly tls?: { readonly cert: string; readonly key: string; readonly client: Deno.HttpClient };
   /** Of ours. */
   readonly shardCount?: number;
   /** More arguments of `ankylo serve`, by the node's index. */
@@ -55,13 +57,14 @@ export async function startCluster(
 
 async function ankyloCluster(
   directory: string,
-  options: StartOptions,
+  { tls, ...options }: StartOptions,
 ): Promise<AnkyloCluster> {
   const processes = await ClusterProcesses.start({
     directory,
     nodeCount,
     isDirect: true,
     ...options,
+    ...tls && { arguments: ["--tls-cert", tls.cert, "--tls-key", tls.key], tlsClient: tls.client },
   });
   await processes.leader();
   return new AnkyloCluster(processes);
@@ -198,7 +201,7 @@ class ForeignCluster implements ClusterPeer {
 
 async function etcdCluster(
   directory: string,
-  { proxyOf = (port) => port }: StartOptions,
+  { proxyOf = (port) => port, tls }: StartOptions,
 ): Promise<ClusterPeer> {
   const ports = freePorts(2 * nodeCount);
   const peerOf = (index: number) => `http://127.0.0.1:${ports[2 * index + 1]}`;
@@ -209,7 +212,7 @@ async function etcdCluster(
   const list = advertised.map((url, index) => `e${index}=${url}`);
   const programs = Array.from({ length: nodeCount }, (_, index) => {
     const port = ports[2 * index];
-    const client = `http://127.0.0.1:${port}`;
+    const client = `${tls ? "https" : "http"}://127.0.0.1:${port}`;
     return new Program(port, "etcd", [
       `--name=e${index}`,
       `--data-dir=${directory}/e${index}`,
@@ -220,16 +223,20 @@ async function etcdCluster(
       `--initial-cluster=${list.join(",")}`,
       "--quota-backend-bytes=8589934592",
       "--log-level=error",
+      ...tls ? [`--cert-file=${tls.cert}`, `--key-file=${tls.key}`] : [],
     ]);
   });
   for (const program of programs) program.start();
   for (const { port } of programs) await connects(port);
-  return new ForeignCluster({ name: "etcd", programs, directory, leads: etcdLeads });
+  const leads = (port: number) => etcdLeads(port, tls?.client);
+  return new ForeignCluster({ name: "etcd", programs, directory, leads });
 }
 
-async function etcdLeads(port: number): Promise<boolean> {
+async function etcdLeads(port: number, client?: Deno.HttpClient): Promise<boolean> {
   try {
-    const response = await fetch(`http://127.0.0.1:${port}/v3/maintenance/status`, {
+    const scheme = client === undefined ? "http" : "https";
+    const response = await fetch(`${scheme}://127.0.0.1:${port}/v3/maintenance/status`, {
+      client,
       method: "POST",
       body: "{}",
       signal: AbortSignal.timeout(1_000),

@@ -6,6 +6,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { authority, issue, mount } from "../support/certificate_authority.ts";
 import { freePorts } from "../support/free_ports.ts";
 import { chosenCases } from "./cases.ts";
 import { AnkyloCluster, startCluster } from "./cluster_peers.ts";
@@ -22,11 +23,15 @@ import { isInstalled, programPath } from "./peers.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 import { figure, median, medianRatio } from "./statistics.ts";
 
+/** With `ca`, clients use TLS, and the certificate is in the folder `tls`. */
+type Settings = RunSettings & { readonly ca?: string };
+
 interface Case {
+  readonly isTls: boolean;
   readonly metric: string;
   readonly unit: "1/s" | "ms";
   /** `ports` are the etcd ports, that of the leader first. */
-  run(ports: readonly number[], settings: RunSettings, isWarmUp: boolean): Promise<number>;
+  run(ports: readonly number[], settings: Settings, isWarmUp: boolean): Promise<number>;
 }
 
 const systems = ["ankylo", "etcd"] as const;
@@ -35,16 +40,20 @@ const streamCount = 64;
 const fields = { kvs: 2, version: 4 } as const;
 
 const cases: readonly Case[] = [
-  ...(["puts", "gets"] as const).map((operation): Case => ({
-    metric: `etcd API, ${streamCount} streams: ${operation}`,
-    unit: "1/s",
-    run([port], { isQuick, directory }, isWarmUp) {
-      const seconds = isQuick ? 2 : isWarmUp ? 4 : 10;
-      return checkedRate({ port, operation, clientCount: streamCount, seconds, directory });
-    },
-  })),
+  ...[false, true].flatMap((isTls) =>
+    (["puts", "gets"] as const).map((operation): Case => ({
+      metric: `etcd API, ${streamCount} streams${isTls ? ", TLS" : ""}: ${operation}`,
+      isTls,
+      unit: "1/s",
+      run([port], { isQuick, directory, ca }, isWarmUp) {
+        const seconds = isQuick ? 2 : isWarmUp ? 4 : 10;
+        return checkedRate({ port, operation, clientCount: streamCount, seconds, directory, ca });
+      },
+    }))
+  ),
   {
     metric: "etcd API, 1,000 watchers: time to deliver all events",
+    isTls: false,
     unit: "ms",
     run: (ports, { isQuick }) =>
       runWatchers({
@@ -62,6 +71,27 @@ export async function runEtcdApiPart(settings: RunSettings, samples: Samples): P
   if (!isInstalled("etcd") || programPath("h2load") === undefined) {
     return settings.onStep("skipped: etcd or h2load is not installed");
   }
+  const { plain, tls } = Object.groupBy(chosen, ({ isTls }) => isTls ? "tls" : "plain");
+  if (plain !== undefined) await measure(plain, settings, samples);
+  if (tls !== undefined) {
+    const certificates = await issue("node", { issuer: await authority("ca") });
+    mount(`${settings.directory}/tls`, certificates);
+    await measure(tls, { ...settings, ca: certificates.ca }, samples);
+  }
+  samples.sections.push([
+    "## etcd's API\n",
+    "Medians of the rounds. A ratio above 1 means that Ankylo is faster.\n",
+    "| load | Ankylo | etcd | ratio | lowest | highest |",
+    "| --- | ---: | ---: | ---: | ---: | ---: |",
+    ...chosen.map((one) => rowOf(one, samples)),
+  ].join("\n"));
+}
+
+async function measure(
+  chosen: readonly Case[],
+  settings: Settings,
+  samples: Samples,
+): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const portsOf = {
     ankylo: await start("ankylo", settings, stack),
@@ -77,23 +107,21 @@ export async function runEtcdApiPart(settings: RunSettings, samples: Samples): P
       }
     }
   }
-  samples.sections.push([
-    "## etcd's API\n",
-    "Medians of the rounds. A ratio above 1 means that Ankylo is faster.\n",
-    "| load | Ankylo | etcd | ratio | lowest | highest |",
-    "| --- | ---: | ---: | ---: | ---: | ---: |",
-    ...chosen.map((one) => rowOf(one, samples)),
-  ].join("\n"));
 }
 
 /** Starts a cluster. Returns a function that finds its etcd ports, that of the leader first. */
 async function start(
   system: typeof systems[number],
-  { directory }: RunSettings,
+  { directory, ca }: Settings,
   stack: AsyncDisposableStack,
 ): Promise<() => Promise<number[]>> {
   const etcdPorts = freePorts(3);
   const cluster = await startCluster(system, `${directory}/etcd_api_${system}`, {
+    tls: ca === undefined ? undefined : {
+      cert: `${directory}/tls/cert`,
+      key: `${directory}/tls/key`,
+      client: stack.use(Deno.createHttpClient({ caCerts: [ca] })),
+    },
     argumentsOf: (index) => ["--etcd-listen", `127.0.0.1:${etcdPorts[index]}`],
   });
   stack.defer(() => cluster.remove());
@@ -109,7 +137,7 @@ async function start(
  */
 async function checkedRate(load: NativeLoad): Promise<number> {
   const { key, value } = nativeEntry;
-  using connection = new GrpcConnection(load.port);
+  using connection = new GrpcConnection(load.port, load.ca);
   const read = () =>
     connection.call("KV/Range", Uint8Array.of(0x0a, key.length, ...new TextEncoder().encode(key)));
   const versionOf = (response: Uint8Array) =>

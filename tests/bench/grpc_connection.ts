@@ -12,12 +12,14 @@ export const grpcPrefixSizeBytes = 5;
 
 /** One HTTP/2 connection. `fetch` hides trailers, so an error shows as a missing message. */
 export class GrpcConnection implements Disposable {
-  readonly #port: number;
-  readonly #client = Deno.createHttpClient({ http1: false, http2: true });
+  readonly #url: string;
+  readonly #client: Deno.HttpClient;
   readonly #closed = new AbortController();
 
-  constructor(port: number) {
-    this.#port = port;
+  /** @param ca The server's CA, if it uses TLS. */
+  constructor(port: number, ca?: string) {
+    this.#url = `${ca ? "https" : "http"}://127.0.0.1:${port}`;
+    this.#client = Deno.createHttpClient({ http1: false, http2: true, caCerts: ca ? [ca] : [] });
   }
 
   /** Makes a unary call, such as `KV/Put`. @throws if it fails. */
@@ -62,7 +64,7 @@ export class GrpcConnection implements Disposable {
   }
 
   async #post(method: string, body: BodyInit): Promise<Response> {
-    const response = await fetch(`http://127.0.0.1:${this.#port}/etcdserverpb.${method}`, {
+    const response = await fetch(`${this.#url}/etcdserverpb.${method}`, {
       method: "POST",
       headers: { "content-type": "application/grpc", te: "trailers" },
       body,

@@ -15,6 +15,8 @@ export interface NativeLoad {
   readonly seconds: number;
   /** A folder for scripts and bodies. */
   readonly directory: string;
+  /** The server's CA, for gRPC over TLS. */
+  readonly ca?: string;
 }
 
 /** The generator of each system. `run` returns requests per second, and throws if one has failed. */
@@ -58,7 +60,7 @@ async function loadGrpc(load: NativeLoad): Promise<number> {
 
 /** Runs the load over etcd's gRPC API. The counts include calls that ended with a gRPC error. */
 export async function runH2load(
-  { port, operation, clientCount, seconds, directory }: NativeLoad,
+  { port, operation, clientCount, seconds, directory, ca }: NativeLoad,
 ): Promise<{ perSecond: number; responseCount: number; responseSizeBytes: number }> {
   // Protobuf: field 1 is the key, field 2 the value.
   const message = [0x0a, key.length, ...encoder.encode(key)];
@@ -72,10 +74,11 @@ export async function runH2load(
   );
   // etcd's clients multiplex requests over few connections.
   const connectionCount = Math.min(4, clientCount);
+  const scheme = ca === undefined ? "http" : "https";
   const text = await outputOf("h2load", [
     ...[`-c${connectionCount}`, `-m${clientCount / connectionCount}`, `-D${seconds}`, "-d", body],
     ...["-H", "content-type: application/grpc", "-H", "te: trailers"],
-    `http://127.0.0.1:${port}/etcdserverpb.KV/${operation === "puts" ? "Put" : "Range"}`,
+    `${scheme}://127.0.0.1:${port}/etcdserverpb.KV/${operation === "puts" ? "Put" : "Range"}`,
   ]);
   const responseCount = numberIn(text, /(\d+) succeeded/);
   const responseSizeBytes = numberIn(text, /\((\d+)\) data/);

@@ -23,6 +23,8 @@ export interface ClusterOptions {
   readonly arguments?: readonly string[];
   /** The token for requests, if `arguments` turn on access control. */
   readonly token?: string;
+  /** A client that trusts the nodes' certificate, if `arguments` turn on TLS. */
+  readonly tlsClient?: Deno.HttpClient;
   /** Another checkout of the project, whose server is started. */
   readonly sourceDirectory?: string;
   /** Variables for nodes on loopback. */
@@ -200,6 +202,7 @@ export class ClusterProcesses {
     const secretPath = `${directory}/secret`;
     if (machines !== undefined && index === 0) Deno.writeTextFileSync(secretPath, secret);
     const node = new NodeProcess({
+      tlsClient: this.#options.tlsClient,
       name: nameOf(index),
       dataDirectory: `${directory}/${nameOf(index)}`,
       apiPort,

@@ -20,6 +20,8 @@ export interface NodeSetting {
   /** Set to load `host_shim.ts`, which `setFaults` needs. */
   readonly hasShim?: boolean;
   readonly token?: string;
+  /** A client that trusts its certificate, if `arguments` turn on TLS. */
+  readonly tlsClient?: Deno.HttpClient;
   /** Another checkout of the project, whose server is started. */
   readonly sourceDirectory?: string;
   readonly environment?: Readonly<Record<string, string>>;
@@ -58,7 +60,8 @@ export class NodeProcess {
 
   /** The base of its URLs. */
   get url(): string {
-    return `http://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.apiPort}`;
+    const scheme = this.setting.tlsClient === undefined ? "http" : "https";
+    return `${scheme}://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.apiPort}`;
   }
 
   /** The base of the URLs of etcd's API, if it has an `etcdPort`. */
@@ -72,7 +75,7 @@ export class NodeProcess {
     if (this.setting.token && !headers.has("authorization")) {
       headers.set("authorization", `Bearer ${this.setting.token}`);
     }
-    return fetch(this.url + path, { ...init, headers });
+    return fetch(this.url + path, { client: this.setting.tlsClient, ...init, headers });
   }
 
   /** Tries one write. */
