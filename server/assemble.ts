@@ -23,6 +23,7 @@ import {
   openScratch,
   readIdentity,
   type Scratch,
+  watchOptionsDefault,
 } from "./node/mod.ts";
 import {
   type Clock,
@@ -361,7 +362,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       isMetricsOpen: !config.isOn("metricsAuth"),
       valueSizeBytesMax: config.number("valueSizeMax"),
       requestCountMax: config.number("requestsMax"),
-      memoryLimitBytes: Math.min(config.number("memoryLimit") || Infinity, hostMemoryLimitBytes()),
+      memoryLimitBytes: memoryLimitOf(config),
       bodySizeBytesInFlightMax: config.number("bodyMemoryMax"),
       streamCountMax: config.number("streamsMax"),
       watchCountMax: config.number("watchesMax"),
@@ -402,7 +403,10 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const garbageCheck = new PeriodicTask({
     clock,
     periodMs: garbageCheckMs,
-    run: garbageBound(clock, commons ? garbageLimits.data : garbageLimits.alone),
+    run: garbageBound(clock, {
+      ...commons ? garbageLimits.data : garbageLimits.alone,
+      memoryLimitBytes: memoryLimitOf(config),
+    }),
   });
   garbageCheck.start();
   const assembly: Assembly = {
@@ -543,6 +547,12 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
       isLeaseOn: config.isOn("leaseReads"),
     },
     watchCountMax: config.number("watchesMax"),
+    watch: {
+      queuesSizeBytesMax: Math.min(
+        watchOptionsDefault.queuesSizeBytesMax,
+        memoryLimitOf(config) / 32,
+      ),
+    },
     watchLagMsMax: config.number("watchLagMax"),
     valueSizeBytesMax: config.number("valueSizeMax"),
     memoryBudgetBytes: Math.max(settingBounds("memoryBudget")[0], partOf("memoryBudget")),
@@ -588,4 +598,8 @@ export function consoleLogger(config: ServerConfig): Logger {
 export function seedFromHost(): number {
   const [high, low] = crypto.getRandomValues(new Uint32Array(2));
   return (high >>> 11) * 2 ** 32 + low;
+}
+
+function memoryLimitOf(config: ServerConfig): number {
+  return Math.min(config.number("memoryLimit") || Infinity, hostMemoryLimitBytes());
 }

@@ -30,6 +30,8 @@ export interface GarbageLimits {
   readonly residentBytesMin: number;
   /** Growth of buffers since the last collection. */
   readonly growthBytesMax: number;
+  /** A small limit of the process lowers the others, so that it collects before it has to drop connections. */
+  readonly memoryLimitBytes?: number;
 }
 
 /** Limits by kind of thread. A data thread has a larger heap to mark, and more memory to spare if it runs alone. */
@@ -63,9 +65,12 @@ export const ownHeap: Heap = {
 /** Returns a function that starts a collection if the limits are exceeded. */
 export function garbageBound(
   clock: Pick<Clock, "monotonicMs">,
-  { residentBytesMin, growthBytesMax }: GarbageLimits,
+  { memoryLimitBytes = Infinity, ...limits }: GarbageLimits,
   heap: Heap = ownHeap,
 ): () => void {
+  const residentBytesMin = Math.min(limits.residentBytesMin, memoryLimitBytes / 2);
+  const growthBytesMax = Math.min(limits.growthBytesMax, memoryLimitBytes / 16);
+  const heapGrowthBytes = Math.min(heapGrowthBytesMin, memoryLimitBytes / 16);
   let liveBytes = 0;
   let liveHeapBytes = Infinity;
   let restEndMs = -Infinity;
@@ -82,7 +87,7 @@ export function garbageBound(
       return;
     }
     const hasGrown = external >= liveBytes + growthBytesMax ||
-      heapUsed - liveHeapBytes >= Math.max(heapGrowthBytesMin, heapGrowthFraction * liveHeapBytes);
+      heapUsed - liveHeapBytes >= Math.max(heapGrowthBytes, heapGrowthFraction * liveHeapBytes);
     if (nowMs < restEndMs || !hasGrown) return;
     heap.startCollection();
     liveBytes = external;

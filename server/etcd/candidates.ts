@@ -11,6 +11,7 @@ import type { Exchange } from "../middleware/exchange.ts";
 import { writeCountersOf } from "../node/mod.ts";
 import { callMsDefault } from "./call.ts";
 import { etcdError } from "./errors.ts";
+import { sharedStateOf } from "./request_store.ts";
 import { currentRevision, keyOf, Snapshot, type Span, type Store } from "./snapshot.ts";
 import { Watcher } from "./watcher.ts";
 
@@ -44,6 +45,7 @@ export async function snapshotFor(exchange: Exchange, version?: number): Promise
     submit: (command) => submit(exchange, command, { deadlineMs }),
     // A queue is read one page of keys at a time.
     keep: () => {},
+    shared: sharedStateOf(exchange.context),
   };
   return new Snapshot(store, version ?? await currentRevision(store));
 }

@@ -24,14 +24,14 @@ type Pool = "watches" | "keep-alives" | "probes";
 
 /** The parts of the memory limit for the open streams of each pool, and for their backlog. */
 const memoryRatios = {
-  watches: 1 / 6,
+  watches: 1 / 8,
   "keep-alives": 1 / 12,
   probes: 1 / 64,
-  backlog: 1 / 16,
+  backlog: 1 / 64,
 } as const;
 const backlogBytesMax = 268_435_456;
-/** An estimate for a quiet stream. */
-const streamSizeBytes = 20_480;
+/** The resident memory of a quiet stream, which is twice its objects. */
+const streamSizeBytes = 40_960;
 /** Some clients open a stream for each renewal, so the rate applies only to a tenant with more open ones. */
 const unratedKeepAliveCount = 16;
 const rateWaitMsMin = 10;
@@ -56,7 +56,7 @@ export class StreamLimits {
     this.#server = server;
     this.#memory = {
       backlog: new StreamBudget(backlogBytes, isShared),
-      permits: new EncodingPermits(clock, closing),
+      permits: new EncodingPermits(memoryLimitBytes, { clock, signal: closing }),
     };
     this.#pools = {
       watches: pool("watches", server.watches),
@@ -92,7 +92,11 @@ export class StreamLimits {
       counts.give(tenant);
       release();
     });
-    return new StreamAccount(this.#memory, stream, { tenant, connection });
+    return new StreamAccount(this.#memory, stream, {
+      tenant,
+      connection,
+      buffers: exchange.connection?.memory,
+    });
   }
 
   /**

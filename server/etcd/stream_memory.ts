@@ -2,7 +2,8 @@
  * Bounds what streams keep before it becomes a response. The connection's budget counts it from then on.
  *
  * Each stream encodes its own copy of a value. So large responses are encoded a few at a time, by the connections in
- * rotation, and sockets and the garbage collector run in between.
+ * rotation, and sockets and the garbage collector run in between. A connection with much unread output is
+ * _stalled_. It still gets a few, because its client may be reading only some of its streams.
  *
  * @module
  */
@@ -15,15 +16,23 @@ export interface StreamClient {
   readonly tenant: string;
   /** Identifies its connection. */
   readonly connection: string;
+  /** The buffers of its connection. */
+  readonly buffers?: { readonly heldBytes: number };
 }
 
 /** The part of a stream that its account uses. */
 export type CountedStream = Pick<MessageStream, "ended" | "isCongested" | "drained">;
 
 /** A smaller response needs no permit. */
-const smallSizeBytesMax = 32_768;
-const roundSizeBytes = 2_097_152;
-const roundMs = 1;
+const smallSizeBytesMax = 8_192;
+/** Assumed size of the first events of a watch that starts in the past. */
+const replaySizeBytes = 131_072;
+const roundMs = 5;
+/** The part of the memory limit for a round. An eighth of it per second leaves the garbage collector enough time. */
+const roundRatio = roundMs / 8_000;
+const roundSizeBytesMax = 16_777_216;
+/** The part of a round that stalled connections may take. */
+const stalledRatio = 1 / 128;
 
 /** Bytes of which a tenant and a connection may each hold only as many as are still free. */
 export class StreamBudget {
@@ -51,11 +60,24 @@ export class StreamBudget {
 /** The permits of a node to encode large responses. */
 export class EncodingPermits {
   /** By connection. */
-  readonly #waiting = new Map<string, { readonly sizeBytes: number; grant(): void }[]>();
+  readonly #waiting = new Map<
+    string,
+    { readonly client: StreamClient; readonly sizeBytes: number; grant(): void }[]
+  >();
   readonly #rounds: PeriodicTask;
-  #leftBytes = roundSizeBytes;
+  readonly #roundSizeBytes: number;
+  /** Negative after a response that is larger than a round. */
+  #leftBytes: number;
+  #stalledLeftBytes = 0;
 
-  constructor(clock: Clock, signal: AbortSignal) {
+  constructor(
+    memoryLimitBytes: number,
+    { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },
+  ) {
+    this.#leftBytes = this.#roundSizeBytes = Math.min(
+      roundSizeBytesMax,
+      roundRatio * memoryLimitBytes,
+    );
     this.#rounds = new PeriodicTask({
       clock,
       signal,
@@ -65,30 +87,44 @@ export class EncodingPermits {
   }
 
   /** Takes a permit if the current round has one left. */
-  take(sizeBytes: number): boolean {
-    if (this.#leftBytes <= 0) return false;
-    this.#leftBytes -= sizeBytes;
+  take({ buffers }: StreamClient, sizeBytes: number): boolean {
     this.#rounds.start();
+    if (this.#leftBytes <= 0) return false;
+    if ((buffers?.heldBytes ?? 0) > this.#roundSizeBytes) {
+      if (this.#stalledLeftBytes <= 0) return false;
+      this.#stalledLeftBytes -= sizeBytes;
+    }
+    this.#leftBytes -= sizeBytes;
     return true;
   }
 
-  /** Waits for a permit. */
-  acquire(connection: string, sizeBytes: number): Promise<void> {
-    if (this.take(sizeBytes)) return Promise.resolve();
-    const queue = this.#waiting.get(connection) ?? [];
-    this.#waiting.set(connection, queue);
-    return new Promise((grant) => queue.push({ sizeBytes, grant }));
+  /** Counts memory that was allocated without a permit. Later rounds pay for it. */
+  charge(sizeBytes: number): void {
+    this.#leftBytes -= sizeBytes;
+    this.#rounds.start();
   }
 
-  #runRound(): "idle" {
-    this.#leftBytes = roundSizeBytes;
+  /** Waits for a permit. */
+  acquire(client: StreamClient, sizeBytes: number): Promise<void> {
+    if (this.take(client, sizeBytes)) return Promise.resolve();
+    const { connection } = client;
+    const queue = this.#waiting.get(connection) ?? [];
+    this.#waiting.set(connection, queue);
+    return new Promise((grant) => queue.push({ client, sizeBytes, grant }));
+  }
+
+  #runRound(): "idle" | undefined {
+    this.#leftBytes = Math.min(0, this.#leftBytes) + this.#roundSizeBytes;
+    this.#stalledLeftBytes = Math.min(0, this.#stalledLeftBytes) +
+      stalledRatio * this.#roundSizeBytes;
     for (const [connection, queue] of this.#waiting) {
-      if (!this.take(queue[0].sizeBytes)) break;
+      if (this.#leftBytes <= 0) break;
+      if (!this.take(queue[0].client, queue[0].sizeBytes)) continue;
       queue.shift()?.grant();
       this.#waiting.delete(connection);
       if (queue.length > 0) this.#waiting.set(connection, queue);
     }
-    return "idle";
+    return this.#leftBytes === this.#roundSizeBytes ? "idle" : undefined;
   }
 }
 
@@ -117,7 +153,7 @@ export class StreamAccount {
   admit(sizeBytes: number): boolean {
     if (this.#stream.isCongested) return false;
     if (sizeBytes <= smallSizeBytesMax) return true;
-    const isAdmitted = this.#hasPermit || this.#memory.permits.take(sizeBytes);
+    const isAdmitted = this.#hasPermit || this.#memory.permits.take(this.#client, sizeBytes);
     this.#hasPermit = false;
     return isAdmitted;
   }
@@ -126,11 +162,21 @@ export class StreamAccount {
   async sendable(sizeBytes: number): Promise<void> {
     await this.#stream.drained();
     if (sizeBytes <= smallSizeBytesMax || this.#hasPermit || this.#stream.ended.aborted) return;
-    await (this.#acquiring ??= this.#memory.permits.acquire(this.#client.connection, sizeBytes)
+    await (this.#acquiring ??= this.#memory.permits.acquire(this.#client, sizeBytes)
       .then(() => {
         this.#hasPermit = true;
         this.#acquiring = undefined;
       }));
+  }
+
+  /** Waits until a watch may begin to read the history. */
+  replayable(): Promise<void> {
+    return this.#memory.permits.acquire(this.#client, replaySizeBytes);
+  }
+
+  /** Counts events that were read in vain, which delays further replays. */
+  discarded(sizeBytes: number): void {
+    this.#memory.permits.charge(sizeBytes);
   }
 
   /** Reserves memory for waiting work until the returned function is called; undefined if it does not fit. */

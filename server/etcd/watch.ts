@@ -67,6 +67,7 @@ const typeDelete = 1;
 
 /** All watches of a key share its event, and so its encoding. */
 const encodedEvents = new WeakMap<WatchEvent, Uint8Array>();
+const discardedEvents = new WeakSet<WatchEvent>();
 
 /** Returns the method of the Watch service. */
 export function watchMethod(monitor: LeaderMonitor, limits: StreamLimits): Method {
@@ -137,6 +138,7 @@ class WatchStream {
       await this.#deferred?.done;
       if (!this.#isPrepaid) await this.#limits.pace(this.#call, this.#stream.ended);
       this.#isPrepaid = false;
+      if (createRequest.startRevision > 0n) await this.#account.replayable();
       if (await this.#create(createRequest)) return;
       this.#deferred = { id: createRequest.watchId, done: this.#createLater(createRequest) };
       this.#stream.run(this.#deferred.done);
@@ -270,7 +272,7 @@ class WatchStream {
         if (events.length === 0) break;
         if (isSent) continue;
         release ??= this.#account.hold(totalSizeOf(all));
-        if (release === undefined) return this.#suspend(watch, sizeBytes);
+        if (release === undefined) return this.#suspend(watch, { events, sizeBytes });
         await (next.length === 0 ? report?.over.promise : this.#account.sendable(sizeBytes));
       }
     } finally {
@@ -282,7 +284,14 @@ class WatchStream {
   }
 
   /** Stops reading for a watch until a response of some size can be sent. */
-  #suspend(watch: OpenWatch, sizeBytes: number): void {
+  #suspend(
+    watch: OpenWatch,
+    { events, sizeBytes }: { readonly events: readonly WatchEvent[]; readonly sizeBytes: number },
+  ): void {
+    for (const event of events) {
+      if (!discardedEvents.has(event)) this.#account.discarded(sizeOf(event));
+      discardedEvents.add(event);
+    }
     watch.watcher.close();
     const watcher = watch.watcher = this.#watcherOf(watch, watch.watcher.position);
     this.#resuming = this.#resuming.then(async () => {

@@ -143,23 +143,32 @@ export class Watcher {
     const watch = this.#watch = await database.watch({ ...this.#request, from });
     watch.requestProgress?.(this.#wantedVersion);
     while (!this.#isClosed) {
-      const batch = await watch.next();
-      if (batch === undefined) break;
-      if (batch.kind === "reset") {
-        return batch.reason === "vacuumed"
-          ? await this.#lastingVersion(batch.oldestVersion)
-          : undefined;
-      }
-      const events = batch.kind === "events" ? batch.events : [];
-      // A drop does not list its keys, so the client has to list the range again.
-      const dropped = events.find(({ kind }) => kind === "drop")?.version;
-      const through = dropped !== undefined ? dropped - 1 : watch.version;
-      await sink.deliver(
-        dropped ? events.filter(({ version }) => version <= through) : events,
-        through,
-      );
-      if (dropped !== undefined) return dropped;
+      const end = await this.#deliverNext(watch, sink);
+      if (end !== undefined) return end.oldest;
     }
     return undefined;
+  }
+
+  /**
+   * Returns undefined if the watch continues. As a part of the loop, it would keep the last events alive for as long as
+   * the watch is quiet.
+   */
+  async #deliverNext(watch: Watch, sink: WatchSink): Promise<{ oldest?: number } | undefined> {
+    const batch = await watch.next();
+    if (batch === undefined) return {};
+    if (batch.kind === "reset") {
+      return batch.reason === "vacuumed"
+        ? { oldest: await this.#lastingVersion(batch.oldestVersion) }
+        : {};
+    }
+    const events = batch.kind === "events" ? batch.events : [];
+    // A drop does not list its keys, so the client has to list the range again.
+    const dropped = events.find(({ kind }) => kind === "drop")?.version;
+    const through = dropped !== undefined ? dropped - 1 : watch.version;
+    await sink.deliver(
+      dropped ? events.filter(({ version }) => version <= through) : events,
+      through,
+    );
+    return dropped === undefined ? undefined : { oldest: dropped };
   }
 }

@@ -67,7 +67,7 @@ export interface Connection {
   /** Known only on the etcd port. */
   readonly isHttp2?: boolean;
   /** Counts the buffers of a stream. Only the etcd port has it. */
-  readonly memory?: Pick<MemoryAccount, "hold">;
+  readonly memory?: Pick<MemoryAccount, "hold" | "heldBytes">;
 }
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;

@@ -41,3 +41,18 @@ Deno.test("garbageBound() collects when a large process's buffers grow, and rest
   }
   deepEqual(collectedAt, [91, 93, 140]);
 });
+
+Deno.test("garbageBound() collects well below a small memory limit", () => {
+  let [rss, collectedAt] = [0, 0];
+  const clock = new ManualClock();
+  const limits = { residentBytesMin: 480e6, growthBytesMax: 56e6, memoryLimitBytes: 512e6 };
+  const bound = garbageBound(clock, limits, {
+    usage: () => ({ rss, heapUsed: 0, external: 40e6 }),
+    startCollection: () => void (collectedAt = rss),
+  });
+  for (rss of [200e6, 300e6]) {
+    clock.advance(5_000);
+    bound();
+  }
+  deepEqual(collectedAt, 300e6);
+});
