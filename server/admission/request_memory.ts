@@ -142,16 +142,21 @@ export class RequestMemory {
 
   /** Counts a change in the memory of connections, which requests then cannot reserve. */
   countConnections(addedBytes: number): void {
-    if (addedBytes > 0) this.#supply.take(connectionsTenant, addedBytes);
-    else this.#supply.give(connectionsTenant, -addedBytes);
+    if (addedBytes > 0) return this.#supply.take(connectionsTenant, addedBytes);
+    this.#supply.give(connectionsTenant, -addedBytes);
+    this.#collectAfter(-addedBytes * bodyExpansions.passed);
   }
 
   /** Ends the reservation of a request, if it has one. */
   release(user: MemoryUser): void {
     if (user.workingSizeBytes === 0) return;
     this.#supply.give(user.caller.tenant, user.workingSizeBytes);
-    this.#releasedBytes += user.workingSizeBytes;
+    this.#collectAfter(user.workingSizeBytes);
     user.workingSizeBytes = 0;
+  }
+
+  #collectAfter(releasedBytes: number): void {
+    this.#releasedBytes += releasedBytes;
     if (this.#releasedBytes < this.budgetBytes / 4) return;
     this.#releasedBytes = 0;
     // The next request counts on this memory, which V8 might not free until much later.

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
@@ -20,6 +21,7 @@ export type Http1Options = Pick<Http2Options, "headersMs" | "idleMs" | "memory" 
 
 /** The memory of a pipelined request that waits for its turn, with the largest headers and first part of a body. */
 const waitingSizeBytes = 32_768;
+const pipelinedCountMax = 128;
 const noBytes = new Uint8Array(0);
 
 /** It never listens. The connections apply their own time limits. */
@@ -93,7 +95,7 @@ export class Http1Connection {
   }
 
   #enqueue(stream: Http1Stream): void {
-    if (this.#socket.destroyed) return;
+    if (this.#socket.destroyed || this.#streams.length >= pipelinedCountMax) return this.destroy();
     this.#incompleteBytes = this.#incompleteMs = 0;
     stream.response.on("finish", () => {
       this.#streams.shift();
@@ -111,16 +113,12 @@ export class Http1Connection {
   }
 
   #write(parts: readonly Uint8Array[], done: () => void): void {
-    const socket = this.#socket;
-    socket.cork();
-    for (const part of parts.slice(0, -1)) socket.write(part);
-    socket.write(parts[parts.length - 1], (error) => {
+    this.#socket.write(parts.length === 1 ? parts[0] : Buffer.concat(parts), (error) => {
       if (error) return this.destroy();
       this.#quietMs = 0;
       done();
       this.#account();
     });
-    socket.uncork();
     this.#account();
   }
 

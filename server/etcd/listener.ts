@@ -27,7 +27,7 @@ const probeMs = 2_000;
 const warnMsMin = 10_000;
 /** No request of HTTP/1.1 has this method. */
 const http2Start = preface.slice(0, "PRI ".length);
-/** The memory budget until the node has started. */
+/** The memory budget until the node has started, and its minimum. */
 const initialBudgetBytes = 16 * 1_048_576;
 
 /** Options of an {@linkcode EtcdListener}. */

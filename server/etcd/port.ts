@@ -11,7 +11,7 @@ import { EtcdListener, type ListenerOptions } from "./listener.ts";
 import { etcdHandler } from "./service.ts";
 
 /** The part of the node's memory for requests that connections may take, and its upper bound. */
-const memoryRatio = 0.5;
+const memoryRatio = 0.25;
 const memoryBytesMax = 2 ** 31;
 const loopbackOfWildcard: ReadonlyMap<string, string> = new Map([["0.0.0.0", "127.0.0.1"], [
   "::",
@@ -54,7 +54,7 @@ export async function listenForEtcd(
     listener,
     open(server) {
       listener.memory.limitBytes = Math.min(
-        memoryRatio * server.memory.budgetBytes,
+        Math.max(listener.memory.limitBytes, memoryRatio * server.memory.budgetBytes),
         memoryBytesMax,
       );
       listener.memory.onChange = (addedBytes) => server.memory.countConnections(addedBytes);

@@ -18,6 +18,8 @@ export interface Holder {
 const guaranteedBytes = 16_384;
 /** Shedding frees more than the excess, because it sorts all connections. */
 const shedToRatio = 0.75;
+/** A holder counts as at most this part of the buffers. So one message of any size can be sent, but not two. */
+const holderRatioMax = 0.6;
 const reportStepBytes = 1_048_576;
 
 /** The memory of all connections. */
@@ -45,11 +47,11 @@ export class MemoryBudget {
   settle(): void {
     if (this.#isShedding) return;
     if (this.heldBytes > this.limitBytes / 2) this.#shed();
-    const steps = Math.floor((this.heldBytes + this.reservedBytes) / reportStepBytes);
-    const addedBytes = steps * reportStepBytes - this.#reportedBytes;
-    if (addedBytes === 0 || this.onChange === undefined) return;
-    this.#reportedBytes += addedBytes;
-    this.onChange(addedBytes);
+    const addedBytes = this.heldBytes + this.reservedBytes - this.#reportedBytes;
+    const steps = Math.trunc(addedBytes / reportStepBytes);
+    if (steps === 0 || this.onChange === undefined) return;
+    this.#reportedBytes += steps * reportStepBytes;
+    this.onChange(steps * reportStepBytes);
   }
 
   #shed(): void {
@@ -97,7 +99,11 @@ export class MemoryAccount {
   }
 
   /** Sets the size of a holder's buffers. An increase may shed any holder, including this one. */
-  hold(holder: Holder, sizeBytes: number): void {
+  hold(holder: Holder, actualBytes: number): void {
+    const sizeBytes = Math.min(
+      actualBytes,
+      Math.ceil(holderRatioMax * this.#budget.limitBytes / 2),
+    );
     const addedBytes = sizeBytes - (this.#holders.get(holder) ?? 0);
     if (addedBytes === 0) return;
     const budget = this.#budget;

@@ -272,14 +272,17 @@ Deno.test("EtcdListener aborts the signal of a request that its client has given
   deepEqual([served.lines, served.listener.memory.reservedBytes], [[], 0]);
 });
 
-Deno.test("EtcdListener sheds an HTTP/1.1 client whose output or pipeline exceeds the budget", async () => {
+Deno.test("EtcdListener limits the pipelines of HTTP/1.1, and counts them with unread output", async () => {
   await using served = await start();
-  served.listener.memory.limitBytes = block.length;
-  for (const text of [get("/flood"), get("/wait").repeat(10)]) {
-    await (await RawClient.open(served.port, text)).closed;
-  }
+  await (await RawClient.open(served.port, get("/wait").repeat(200))).closed;
+  const { memory } = served.listener;
+  memory.limitBytes = block.length;
+  await using waiting = await RawClient.open(served.port, get("/wait").repeat(10));
+  await untilPasses(() => ok(memory.heldBytes > 1_000));
+  using reader = await Deno.connect({ hostname: "127.0.0.1", port: served.port });
+  await reader.write(Buffer.from(get("/flood")));
+  await waiting.closed;
   deepEqual(served.lines.map(({ event }) => event), ["etcd_buffers_full"]);
-  equal(served.listener.memory.heldBytes, 0);
 });
 
 Deno.test("EtcdListener closes connections above its limit", async () => {

@@ -275,6 +275,7 @@ Deno.test("MemoryBudget sheds the unread output or input of the client that has 
     await modest.send(windowUpdate(0, 200_000), windowUpdate(1, 200_000));
     equal(modest.body(1).length, 200_000);
     greedy.connection.destroy();
+    for (const stream of greedy.streams) stream.respond(200, [], true);
     deepEqual([budget.heldBytes, reportedBytes], [0, 0]);
   }
 });
@@ -289,4 +290,11 @@ Deno.test("MemoryBudget refuses streams beyond a connection's share, and admits 
     counts.push(peer.streams.length);
   }
   deepEqual(counts, [24, 12, 6, 3, 3, 3]);
+});
+
+Deno.test("MemoryBudget lets one message exceed it at a time", async () => {
+  const peer = new Peer({ budget: new MemoryBudget(4_000_000), onStream: responding(5_000_000) });
+  await peer.send(call(1, "/"), call(3, "/"));
+  await peer.send(...[0, 1, 3].map((id) => windowUpdate(id, 6_000_000)));
+  deepEqual([peer.errors, peer.body(3).length], [[[1, internal]], 5_000_000]);
 });
