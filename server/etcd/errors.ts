@@ -8,6 +8,7 @@
  * - It repeats no write of the KV service that has reached a server.
  * - It resumes watches only after UNAVAILABLE or INTERNAL, and never after "etcdserver: no leader". That text also ends
  *   the keep-alives that require a leader.
+ * - It logs in again before each stream. There, any text that it knows ends its watches.
  *
  * @module
  */
@@ -132,11 +133,11 @@ export function noLeaderError(): RequestError {
 /**
  * Rewords a transient problem whose usual status would make a client give up.
  *
- * @param isResumed Set for a stream that its client should open again while there is no leader.
+ * @param isResumed Set for a stream, or its login, that the client should repeat even while there is no leader.
  */
 export function asRetryable(problem: ProblemBody, isResumed: boolean): ProblemBody {
   const { code, detail, grpcStatus } = problem;
-  const isFinal = code === "overloaded" || (code === "no_leader" && isResumed);
+  const isFinal = code === "overloaded" || (isResumed && statusOf(problem)[0] === Grpc.unavailable);
   if (!isFinal || grpcStatus !== undefined) return problem;
   const text = code === "overloaded" ? `too many requests: ${detail}` : detail;
   return { ...problem, grpcStatus: [Grpc.unavailable, text] };

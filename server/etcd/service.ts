@@ -117,6 +117,7 @@ function routeOf(
 ): Route {
   const { name, workload, isNeverShed, lifetime, needs = "some" } = method;
   const isLocal = method.traits.servedBy === "receiver";
+  const opensStream = lifetime === "stream" || name === "Auth/Authenticate";
   // Clients repeat none of these, and etcd's own error tells them that nothing was applied.
   const isKvWrite = name.startsWith("KV/") && method.traits.retry !== "always";
   return {
@@ -140,7 +141,7 @@ function routeOf(
       if (isKvWrite || (problem.code === "overloaded" && isGatewayPath(exchange.path))) {
         return answerProblem(exchange, problem);
       }
-      const isResumed = lifetime === "stream" && !requiresLeader(exchange.headers);
+      const isResumed = opensStream && !requiresLeader(exchange.headers);
       return answerProblem(exchange, asRetryable(problem, isResumed));
     },
   };

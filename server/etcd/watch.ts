@@ -274,6 +274,8 @@ class WatchStream {
         release ??= this.#account.hold(totalSizeOf(all));
         if (release === undefined) return this.#suspend(watch, { events, sizeBytes });
         await (next.length === 0 ? report?.over.promise : this.#account.sendable(sizeBytes));
+        // All watches of the stream wake together, and the first few congest it again.
+        while (this.#stream.isCongested) await this.#stream.drained();
       }
     } finally {
       release?.();

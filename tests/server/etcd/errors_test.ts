@@ -17,7 +17,7 @@ Deno.test("etcd: no transient problem has a status on which Go's client gives up
       const [code, text] = statusOf(asRetryable(problem, isResumed));
       equal(code, Grpc.unavailable, name);
       notEqual(text, "etcdserver: too many requests", name);
-      if (isResumed) notEqual(text, "etcdserver: no leader", name);
+      if (isResumed) equal(text.startsWith("etcdserver:"), false, name);
     }
   }
   const { problem } = problemOf(noLeaderError());

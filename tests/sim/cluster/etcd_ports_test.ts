@@ -166,3 +166,25 @@ Deno.test(
     }
   }),
 );
+
+Deno.test("etcd: a node that restarts alone refuses logins and watches in words that clients retry", async () => {
+  using cluster = new PlainCluster(1, layouts[0]);
+  using ports = new EtcdPorts();
+  const { scheduler, members } = cluster;
+  const [member] = await cluster.settle();
+  for (const one of members) one.kill();
+  member.start();
+  await scheduler.run(1_000);
+  ok(member.node !== undefined);
+  // As in a cluster that has issued tokens.
+  Object.defineProperty(member.node.cluster, "isAccessBehind", { value: true });
+  for (const path of ["auth/authenticate", "watch"]) {
+    const { code, message } = await scheduler.until(ports.call(member, [path, {}]));
+    equal(code, 14);
+    ok(message.startsWith("Cannot authenticate"), message);
+    equal(
+      (await scheduler.until(ports.call(member, [path, {}], impatient), 500)).message,
+      noLeader.message,
+    );
+  }
+});
