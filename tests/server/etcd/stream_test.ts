@@ -3,23 +3,22 @@ import { Call, HeaderSource } from "../../../server/etcd/call.ts";
 import { MessageStream } from "../../../server/etcd/stream.ts";
 import { MemoryAccount, MemoryBudget } from "../../../server/http2/memory.ts";
 import { Exchange } from "../../../server/middleware/exchange.ts";
-import { RequestServer } from "../../../server/pipeline/serve.ts";
 import { untilPasses } from "../../support/installed_programs.ts";
 import { harness } from "../../support/server/harness.ts";
 import { Responses } from "./gateway_client.ts";
 
 Deno.test("MessageStream counts partial input and unsent output, and is UNAVAILABLE once shed", async () => {
-  const { context } = harness();
+  const { server } = harness();
   const memory = new MemoryAccount(new MemoryBudget(1e9), () => {});
   const body = new ReadableStream({
     start: (input) => input.enqueue(new TextEncoder().encode('{"a')),
   });
   const request = new Request("http://localhost/v3/watch", { method: "POST", body });
-  const exchange = new Exchange(new RequestServer(context), request, {
+  const exchange = new Exchange(server, request, {
     remoteAddr: { hostname: "" },
     memory,
   });
-  const stream = new MessageStream(new Call(exchange, new HeaderSource(context)), "watch");
+  const stream = new MessageStream(new Call(exchange, new HeaderSource(server.context)), "watch");
   await using responses = new Responses(stream.open("WatchRequest", () => Promise.resolve()));
   await untilPasses(() => equal(memory.heldBytes, 3));
   stream.send("WatchResponse", { cancelReason: "x".repeat(10_000) });
