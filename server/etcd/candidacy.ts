@@ -107,10 +107,9 @@ export class Candidacy {
     } catch (error) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = clock.setTimer(withdrawalWaitMs, resolve);
-      joining.then((own) => this.#withdraw(own))
+      joining.then((own) => this.#withdraw(own)).finally(release).finally(resolve)
         // Otherwise the key is gone, or nothing but its lease can remove it.
-        .catch((error) => error instanceof InvariantError && onFatal(error))
-        .finally(release).finally(resolve);
+        .catch((error) => error instanceof InvariantError && onFatal(error));
       await promise;
       timer.cancel();
       throw error;
