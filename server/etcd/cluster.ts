@@ -81,6 +81,8 @@ export function clusterMethods({ authenticator }: RequestServer): readonly Metho
       const { password: token } = await call.read<{ password: string }>("AuthenticateRequest");
       await authenticator.whenKnown(`Bearer ${token}`);
       if (authenticator.isOpen) throw etcdError("authNotEnabled");
+      // Its resources are charged to the anonymous caller, whom the token replaces for the audit log.
+      call.exchange.resources.release(200, call.exchange.context.clock.monotonicMs());
       try {
         call.exchange.caller = authenticator.callerOf(`Bearer ${token}`);
       } catch (error) {

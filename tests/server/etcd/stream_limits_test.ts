@@ -1,6 +1,10 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { framed } from "../../../server/etcd/call.ts";
+import { encodeMessage } from "../../../server/etcd/messages.ts";
 import { rootToken, until } from "../../conformance/caller.ts";
 import { Nodes, type TestNode } from "../../conformance/nodes.ts";
+import { call, DATA, END_HEADERS, END_STREAM, RawClient } from "../raw_http2.ts";
 import { Gateway, Responses } from "./gateway_client.ts";
 import { bytesOf, GrpcClient } from "./grpc_calls.ts";
 
@@ -107,4 +111,21 @@ Deno.test("etcd: Health needs no token, and the member list has peer URLs", asyn
   equal((await ask("Check", "x")).code, 5);
   const { members } = await new Gateway(etcdUrl).call("cluster/member/list");
   ok(URL.canParse(members[0].peerURLs[0]));
+});
+
+Deno.test("etcd: a login whose message follows its headers returns the memory of its body", async () => {
+  await using nodes = new Nodes();
+  const { etcdUrl } = await nodes.start({ etcdListen });
+  const head = { ...call(1, "/etcdserverpb.Auth/Authenticate"), flags: END_HEADERS };
+  await using client = await RawClient.http2(
+    Number(new URL(etcdUrl).port),
+    head,
+    call(3, "/version"),
+  );
+  await client.response(3);
+  const payload = Buffer.from(
+    framed([encodeMessage("AuthenticateRequest", { password: rootToken })]),
+  );
+  client.send({ type: DATA, flags: END_STREAM, stream: 1, payload });
+  ok((await client.text(1)).includes(rootToken));
 });
