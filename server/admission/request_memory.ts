@@ -61,7 +61,7 @@ export class RequestMemory {
   readonly #limitBytes: number;
   readonly #supply: MemorySupply;
   readonly #heap: Heap;
-  /** Reservations that have ended since the last collection. */
+  /** Memory that has become garbage since the last collection. */
   #releasedBytes = 0;
 
   constructor(
@@ -144,18 +144,19 @@ export class RequestMemory {
   countConnections(addedBytes: number): void {
     if (addedBytes > 0) return this.#supply.take(connectionsTenant, addedBytes);
     this.#supply.give(connectionsTenant, -addedBytes);
-    this.#collectAfter(-addedBytes * bodyExpansions.passed);
+    this.collectAfter(-addedBytes * bodyExpansions.passed);
   }
 
   /** Ends the reservation of a request, if it has one. */
   release(user: MemoryUser): void {
     if (user.workingSizeBytes === 0) return;
     this.#supply.give(user.caller.tenant, user.workingSizeBytes);
-    this.#collectAfter(user.workingSizeBytes);
+    this.collectAfter(user.workingSizeBytes);
     user.workingSizeBytes = 0;
   }
 
-  #collectAfter(releasedBytes: number): void {
+  /** Counts memory that has become garbage, and starts a collection once there is enough. */
+  collectAfter(releasedBytes: number): void {
     this.#releasedBytes += releasedBytes;
     if (this.#releasedBytes < this.budgetBytes / 4) return;
     this.#releasedBytes = 0;

@@ -22,10 +22,19 @@ export type ResponseName = keyof typeof layouts;
 type Piece = Uint8Array<ArrayBuffer>;
 type Fields = Readonly<Record<string, unknown>>;
 
+// Field numbers.
+const kvsNumber = 2;
+const prevKvsNumber = 3;
 const responsesNumber = 3;
+const valueNumber = 5;
+/** A larger value is a piece of its own, without a copy. */
+const sharedSizeBytesMin = 16_384;
 /** Entries are encoded together up to this weight, which takes about a millisecond. */
 const batchWeightMax = 131_072;
 const entryWeight = 512;
+/** Strings of these sizes die in the young generation. The step is a multiple of 3, so it needs no padding. */
+const jsonPieceLength = 65_536;
+const base64StepBytes = 24_576;
 const encoder = new TextEncoder();
 
 /** Returns the body of a response that has a header. */
@@ -33,12 +42,12 @@ export function* encodeInSteps(
   name: ResponseName,
   fields: object,
   isJson: boolean,
-): Steps<Piece[]> {
-  if (isJson) return yield* jsonPieces(name, fields as Fields);
+): Steps<IteratorObject<Piece>> {
+  if (isJson) return jsonPieces(name, fields as Fields);
   const pieces = yield* protobufPieces(name, fields as Fields);
   const head = new Uint8Array(frameHeadSizeBytes);
   new DataView(head.buffer).setUint32(1, sizeOf(pieces));
-  return [head, ...pieces];
+  return [head, ...pieces].values();
 }
 
 function* protobufPieces(name: ResponseName, fields: Fields): Steps<Piece[]> {
@@ -53,39 +62,67 @@ function* protobufPieces(name: ResponseName, fields: Fields): Steps<Piece[]> {
     }
   } else {
     for (const batch of batchesOf(fields[field] as KeyValue[])) {
-      pieces.push([encodeMessage(name, { [field]: batch })]);
+      const large = batch[batch.length - 1].value.length > sharedSizeBytesMin
+        ? batch.pop()
+        : undefined;
+      if (batch.length > 0) pieces.push([encodeMessage(name, { [field]: batch })]);
+      if (large !== undefined) {
+        const { value, ...others } = large;
+        const own = [encodeMessage("KeyValue", others), ...nested(valueNumber, [value as Piece])];
+        pieces.push(nested(name === "RangeResponse" ? kvsNumber : prevKvsNumber, own));
+      }
       yield;
     }
   }
   return pieces.flat();
 }
 
-function* jsonPieces(name: ResponseName, fields: Fields): Steps<Piece[]> {
-  yield;
+function* jsonParts(name: ResponseName, fields: Fields): Generator<string> {
   const { field } = layouts[name];
-  if (name === "PutResponse" || (fields[field] as unknown[]).length === 0) {
-    return [encoder.encode(messageJson(name, fields))];
+  const items = fields[field] ?? [];
+  if (Array.isArray(items) && items.length === 0) return yield messageJson(name, fields);
+  const others = messageJson(name, { ...fields, [field]: undefined });
+  yield `${others.slice(0, -1)},"${snakeCase(field)}":`;
+  if (!Array.isArray(items)) {
+    yield* keyValueParts(items as KeyValue);
+    return yield "}";
   }
-  const pieces: Piece[] = [];
-  const add = (text: string): number => pieces.push(encoder.encode(text));
-  const others = messageJson(name, { ...fields, [field]: [] });
-  let lead = `${others.slice(0, -1)},"${snakeCase(field)}":[`;
-  if (name === "TxnResponse") {
-    for (const [inner, response] of operationsOf(fields)) {
-      add(`${lead}{"${snakeCase(layouts[inner].operation)}":`);
-      for (const piece of yield* jsonPieces(inner, response)) pieces.push(piece);
-      add("}");
-      lead = ",";
-    }
-  } else {
-    for (const batch of batchesOf(fields[field] as KeyValue[])) {
-      add(lead + batch.map((kv) => messageJson("KeyValue", kv)).join());
-      lead = ",";
-      yield;
-    }
+  let lead = "[";
+  for (const [inner, response] of name === "TxnResponse" ? operationsOf(fields) : []) {
+    yield `${lead}{"${snakeCase(layouts[inner].operation)}":`;
+    yield* jsonParts(inner, response);
+    yield "}";
+    lead = ",";
   }
-  add("]}");
-  return pieces;
+  for (const kv of name === "TxnResponse" ? [] : items) {
+    yield lead;
+    yield* keyValueParts(kv);
+    lead = ",";
+  }
+  yield "]}";
+}
+
+function* keyValueParts(kv: KeyValue): Generator<string> {
+  if (kv.value.length <= base64StepBytes) return yield messageJson("KeyValue", kv);
+  const { value, ...others } = kv;
+  yield `${messageJson("KeyValue", others).slice(0, -1)},"value":"`;
+  for (let at = 0; at < value.length; at += base64StepBytes) {
+    yield value.subarray(at, at + base64StepBytes).toBase64();
+  }
+  yield '"}';
+}
+
+/** JSON needs no length, so each piece is made when the client is ready for it. */
+function* jsonPieces(name: ResponseName, fields: Fields): Generator<Piece> {
+  let text = "";
+  for (const part of jsonParts(name, fields)) {
+    if (text.length >= jsonPieceLength) {
+      yield encoder.encode(text);
+      text = "";
+    }
+    text += part;
+  }
+  yield encoder.encode(text);
 }
 
 function* operationsOf({ responses }: Fields): Generator<[ResponseName, Fields]> {

@@ -20,7 +20,9 @@ export interface RangeResult {
 export type Overlay = ReadonlyMap<string, Entry | undefined>;
 
 /** The memory of an entry in a response, besides its key and value. */
-const entryOverheadBytes = 256;
+const entryOverheadBytes = 384;
+/** The same for a key that is only compared or deleted. */
+const keyOverheadBytes = 128;
 const noBytes = new Uint8Array(0);
 
 /** Returns the result of a request at a snapshot, whatever revision the request names. */
@@ -46,8 +48,10 @@ export async function readRange(
     count += entries.length;
     if (request.countOnly) return;
     const matching = entries.filter((entry) => matches(request, entry));
-    snapshot.store.keep(sizeOf(matching));
-    for (const entry of matching) kvs.push(keyValueOf(entry.key, entry));
+    const sizeBytes = sizeOf(matching);
+    snapshot.store.shared?.reads.count(sizeOf(entries) - sizeBytes);
+    snapshot.store.keep(sizeBytes);
+    for (const entry of matching) kvs.push(keyValueOf(entry.key, detached(entry)));
   };
   const sign = reverse ? -1 : 1;
   const sort = (): KeyValue[] =>
@@ -74,8 +78,8 @@ export async function readRange(
 export async function readAll(span: Span, snapshot: Snapshot, keysOnly: boolean): Promise<Entry[]> {
   const entries: Entry[] = [];
   for await (const page of snapshot.pages(span, { keysOnly })) {
-    snapshot.store.keep(sizeOf(page));
-    entries.push(...page);
+    snapshot.store.keep(sizeOf(page, !keysOnly));
+    entries.push(...page.map(detached));
   }
   return entries;
 }
@@ -84,6 +88,14 @@ export async function readAll(span: Span, snapshot: Snapshot, keysOnly: boolean)
 function order(left: bigint | Uint8Array, right: bigint | Uint8Array): number {
   if (left instanceof Uint8Array && right instanceof Uint8Array) return Buffer.compare(left, right);
   return left < right ? -1 : Number(left > right);
+}
+
+/** Copies a value that would keep a much larger block in memory. */
+function detached(entry: Entry): Entry {
+  const { bytes } = entry;
+  return 2 * bytes.length >= bytes.buffer.byteLength
+    ? entry
+    : { ...entry, bytes: Buffer.from(bytes) };
 }
 
 function matches(request: RangeRequest, entry: Entry): boolean {
@@ -106,12 +118,14 @@ function writtenIn(span: Span, overlay: Overlay): Entry[] {
   );
 }
 
-/** Returns the memory that entries count as. */
+/** Returns the memory that entries count as. @param isShown False if they do not become part of a response. */
 export function sizeOf(
   entries: readonly { key: string | Uint8Array; bytes: Uint8Array }[],
+  isShown = true,
 ): number {
+  const overheadBytes = isShown ? entryOverheadBytes : keyOverheadBytes;
   return entries.reduce(
-    (sum, { key, bytes }) => sum + entryOverheadBytes + key.length + bytes.length,
+    (sum, { key, bytes }) => sum + overheadBytes + key.length + bytes.length,
     0,
   );
 }

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { runSteps, Semaphore } from "../../storage/env/mod.ts";
+import { runSteps } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -14,13 +14,14 @@ import type { ResponseMemory } from "../middleware/response_memory.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Call, callMsDefault } from "./call.ts";
 import { encodeInSteps, type ResponseName } from "./large_response.ts";
+import { ReadLimiter } from "./read_limiter.ts";
 import { SerializableReads } from "./serializable.ts";
-import { pageSizeBytesMax, type Store } from "./snapshot.ts";
+import type { Store } from "./snapshot.ts";
 import { Turns } from "./turns.ts";
 
 /** What the requests of one node share. */
 export interface SharedState {
-  readonly reads: Semaphore;
+  readonly reads: ReadLimiter;
   /** By key. */
   readonly keyTurns: Turns;
   /** By tenant. */
@@ -28,12 +29,6 @@ export interface SharedState {
   readonly serializable: SerializableReads;
 }
 
-/** A result up to this size reserves no memory, and is encoded at once. */
-export const smallResultBytesMax = 65_536;
-
-/** The part of the memory limit for values that are being read. */
-const readingFraction = 1 / 32;
-const readCountMin = 4;
 /** Requests of one tenant that may wait for memory. */
 const waitingCountMax = 256;
 const memoryPollMs = 10;
@@ -44,10 +39,9 @@ const sharedStates = new WeakMap<AppContext, SharedState>();
 export function sharedStateOf(context: AppContext): SharedState {
   const known = sharedStates.get(context);
   if (known !== undefined) return known;
-  const { clock, onFatal, config: { memoryLimitBytes, valueSizeBytesMax } } = context;
-  const count = readingFraction * memoryLimitBytes / Math.max(pageSizeBytesMax, valueSizeBytesMax);
+  const { clock, onFatal, config } = context;
   const state = {
-    reads: new Semaphore(Math.max(readCountMin, Math.floor(count))),
+    reads: new ReadLimiter(clock, config),
     keyTurns: new Turns(clock),
     memoryTurns: new Turns(clock),
     serializable: new SerializableReads(onFatal),
@@ -93,7 +87,8 @@ export class RequestStore implements Store {
 
   keep(sizeBytes: number): void {
     this.#keptBytes += sizeBytes;
-    if (this.#keptBytes <= smallResultBytesMax) return;
+    this.shared.reads.count(sizeBytes);
+    if (this.#keptBytes <= this.shared.reads.unreservedBytesMax) return;
     const memory = this.#memory ??= this.#exchange.resources.responseMemory();
     if (this.#keptBytes > memory.sizeBytesMax) {
       throw new RequestError(
@@ -101,6 +96,10 @@ export class RequestStore implements Store {
         `The request covers more than the ${memory.sizeBytesMax} bytes that this node has memory ` +
           "for; read in pages with a limit, select fewer keys, or raise --memory-limit",
       );
+    }
+    if (this.committedAt === undefined && !this.shared.reads.allowsGrowth(this.#keptBytes)) {
+      const advice = "retry later, read in pages with a limit, or raise --memory-limit";
+      throw new RequestError("overloaded", `The node is too near its memory limit; ${advice}`);
     }
     if (memory.tryReserve(this.#keptBytes)) return;
     const message =

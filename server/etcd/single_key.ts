@@ -13,8 +13,9 @@ import { runCommand } from "../routes/keys/commands.ts";
 import { jsonStepSizeBytes } from "../wire/json_validity.ts";
 import { keySizeBytesMax } from "../wire/limits.ts";
 import { type Call, frameHeadSizeBytes } from "./call.ts";
-import { sharedStateOf, smallResultBytesMax } from "./request_store.ts";
-import type { PutRequest, RangeRequest, RequestOp } from "./requests.ts";
+import { encodeInSteps } from "./large_response.ts";
+import { sharedStateOf } from "./request_store.ts";
+import type { KeyValue, PutRequest, RangeRequest, RequestOp } from "./requests.ts";
 import { compactionKey, currentRevision, keyOf, keyValueOf } from "./snapshot.ts";
 import { contentTypeOf } from "./txn.ts";
 
@@ -36,7 +37,7 @@ const reusedSizeBytesMax = 16_384;
 const out = new ByteWriter(1_024);
 const nested = new ByteWriter(1_024);
 
-/** Answers a Range of one key. @param runAlone Takes over if the value is so large that it needs a reservation. */
+/** Answers a Range of one key. @param runAlone Takes over if a large value has to wait for memory. */
 export function readOneKey(
   call: Call,
   request: RangeRequest,
@@ -52,18 +53,21 @@ export function readOneKey(
   const { context: { database, cluster }, deadlineMs } = exchange;
   exchange.touched = [key];
   exchange.caller.rights.checkKey("read", key);
+  const { reads } = sharedStateOf(exchange.context);
   const answer = ({ value, version }: GetResult): Response | Promise<Response> => {
-    if (value !== undefined && value.bytes.length > smallResultBytesMax) {
-      return runAlone(call, { requestRange: request });
-    }
     exchange.sawVersion(version, key);
+    if (value !== undefined && value.bytes.length > reads.unreservedBytesMax) {
+      const kvs = [keyValueOf(key, value)];
+      const fields = { header: call.headers.of(version), kvs, count: 1n };
+      return answerLarge(call, fields) ?? runAlone(call, { requestRange: request });
+    }
+    reads.count(value?.bytes.length ?? 0);
     return answerValue(call, { key, keyBytes: request.key, value, revision: version });
   };
   // With several shards, the version of a key's shard is not the cluster's revision.
-  const found = cluster.shardMap.count === 1 ? database.getNow(key) : undefined;
+  const found = cluster.shardMap.count === 1 && !reads.isPaused ? database.getNow(key) : undefined;
   if (found !== undefined && found.version > 0) return answer(found);
   if (request.serializable) return undefined;
-  const { reads } = sharedStateOf(exchange.context);
   return Promise.resolve(currentRevision({ database, deadlineMs })).then(async (at) => {
     const { value } = await reads.run(() => database.get(key, { at, deadlineMs }));
     return answer({ value, version: at });
@@ -90,6 +94,19 @@ function plainKeyOf({ isJson }: Call, bytes: Uint8Array): string | undefined {
   if (isJson || bytes.length === 0 || bytes.length > keySizeBytesMax) return undefined;
   const key = keyOf(bytes);
   return key === compactionKey ? undefined : key;
+}
+
+/** Returns undefined if there is no memory for the value now. */
+function answerLarge(
+  { exchange, contentType }: Call,
+  fields: { readonly kvs: readonly KeyValue[] },
+): Response | undefined {
+  const { length } = fields.kvs[0].value;
+  const memory = exchange.resources.responseMemory();
+  sharedStateOf(exchange.context).reads.count(length);
+  if (!memory.tryReserve(length)) return undefined;
+  const pieces = finishSteps(encodeInSteps("RangeResponse", fields, false));
+  return exchange.answer(200, contentType, memory.stream(pieces));
 }
 
 function answerValue(

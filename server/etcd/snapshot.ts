@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Clock, latin1Bytes, latin1Decode, type Semaphore } from "../../storage/env/mod.ts";
+import { type Clock, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import {
   type Command,
@@ -21,6 +21,7 @@ import {
   writeCountersOf,
 } from "../node/mod.ts";
 import { etcdError } from "./errors.ts";
+import { pageSizeBytesMax, type ReadLimiter } from "./read_limiter.ts";
 import type { KeySpan, KeyValue } from "./requests.ts";
 import type { Turns } from "./turns.ts";
 
@@ -38,7 +39,7 @@ export interface Store {
   /** Notes that it has dropped all entries. Their memory stays reserved. */
   forget?(): void;
   /** Limits the reads in progress on the node, and orders the transactions that conflict. */
-  readonly shared?: { readonly reads: Semaphore; readonly keyTurns: Turns };
+  readonly shared?: { readonly reads: ReadLimiter; readonly keyTurns: Turns };
 }
 
 /** How a snapshot is read without a leader. */
@@ -55,9 +56,6 @@ export type Entry = StoredValue & { readonly key: string };
 export type Span = KeyRange & { readonly start: string };
 
 export { compactionKey };
-
-/** The size of one read of a range, unless a value is larger. */
-export const pageSizeBytesMax = 1_048_576;
 
 const firstKey = `${compactionKey}\0`;
 const pageCountMax = 2_000;

@@ -395,7 +395,7 @@ async function measureDeletion(range: Span, snapshot: Snapshot): Promise<number>
   for await (const page of snapshot.pages(range, { keysOnly: true })) {
     for (const { key } of page) sizeBytes += key.length;
     checkDeletion(count += page.length, sizeBytes);
-    snapshot.store.keep(sizeOf(page));
+    snapshot.store.keep(sizeOf(page, false));
   }
   return count;
 }

@@ -18,7 +18,7 @@ export interface ResponsePools {
 }
 
 /** Peak memory for each byte of a result: its entries, their encoding, and the garbage of both. */
-const expansion = 4;
+const expansion = 6;
 /** The part of the budget that one response may take. */
 const budgetFraction = 3 / 4;
 /** The entries of a larger result might not fit into the JavaScript heap. */
@@ -51,12 +51,12 @@ export class ResponseMemory implements MemoryUser {
   }
 
   /** Returns a body that takes over its pieces and the reservation. It fails if the client stops reading. */
-  stream(pieces: Uint8Array<ArrayBuffer>[]): ReadableStream<Uint8Array<ArrayBuffer>> {
-    const { context: { clock, config }, timeouts, admission } = this.#pools;
-    for (const { length } of pieces.reverse()) admission.memory.count(length);
+  stream(pieces: Iterator<Uint8Array<ArrayBuffer>>): ReadableStream<Uint8Array<ArrayBuffer>> {
+    const { context: { clock, config }, timeouts, admission, memory } = this.#pools;
+    admission.memory.count(this.workingSizeBytes / expansion);
     let reading: TimeLimited;
     const end = (): void => {
-      pieces.length = 0;
+      pieces = [].values();
       timeouts.remove(reading);
       this.release();
     };
@@ -75,7 +75,9 @@ export class ResponseMemory implements MemoryUser {
       },
       pull(controller) {
         reading.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
-        const piece = pieces.pop();
+        const piece: Uint8Array<ArrayBuffer> | undefined = pieces.next().value;
+        // The transport copies each piece.
+        memory.collectAfter(expansion * (piece?.length ?? 0));
         // The last piece counts until the transport asks for another.
         if (piece !== undefined) return controller.enqueue(piece);
         end();

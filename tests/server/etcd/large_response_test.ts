@@ -13,10 +13,8 @@ import { openPorts, type SimPort } from "./sim_port.ts";
 async function filledPort(): Promise<SimPort> {
   const [port] = await openPorts(simWorld(), 1, {
     segmentSizeBytes: 1_048_576,
-    api: { memoryLimitBytes: 200 * 1_048_576, streamIdleMs: 20_000 },
+    api: { memoryLimitBytes: 234 * 1_048_576, streamIdleMs: 20_000 },
   });
-  // The resident size is that of the test runner.
-  port.server.admission.memory.allows = () => true;
   for (let at = 10; at < 50; at++) await port.member.put(`b/${at}`, "x".repeat(100_000));
   return port;
 }
@@ -34,7 +32,7 @@ async function countOf(response: Response): Promise<number> {
 Deno.test("etcd: a response in pieces equals the whole one, in both encodings", () => {
   const header = { revision: 7n };
   const kvs = Array.from({ length: 700 }, (_, at) => ({
-    ...{ key: latin1Bytes(`k${at}`), value: new Uint8Array(at % 90).fill(at) },
+    ...{ key: latin1Bytes(`k${at}`), value: new Uint8Array(at === 1 ? 140_000 : at % 90).fill(at) },
     ...{ createRevision: 1n, modRevision: 2n ** 50n, version: 3n, lease: BigInt(-at) },
   }));
   const responses = [
@@ -50,7 +48,7 @@ Deno.test("etcd: a response in pieces equals the whole one, in both encodings", 
     responses: [...responses, { responseTxn: { header, responses } }],
   };
   const [frame, json] = [false, true].map((isJson) => {
-    const pieces = finishSteps(encodeInSteps("TxnResponse", txn, isJson));
+    const pieces = finishSteps(encodeInSteps("TxnResponse", txn, isJson)).toArray();
     const whole = new Uint8Array(Buffer.concat(pieces));
     ok(pieces.every(({ length }) => length < whole.length / 4));
     return whole;
@@ -93,7 +91,7 @@ Deno.test("etcd: unread responses keep their memory until they are cancelled or 
     Promise.all(Array.from({ length: 60 }, () => range(port, "b/10"))),
   );
   const unread = responses.filter(({ headers }) => !headers.has("grpc-status"));
-  ok(unread.length > 30 && unread.length <= 41, String(unread.length));
+  ok(unread.length > 30 && unread.length <= 42, String(unread.length));
   await port.put("small");
   equal(await scheduler.until(range(port, "small").then(countOf)), 1);
   await unread[0].body?.cancel();

@@ -48,11 +48,9 @@ for (const [count, shardCount] of [[11_000, 2], [100_000, 1], [100_000, 3]]) {
 }
 
 Deno.test("etcd: a range that is too large to delete keeps all its keys", async () => {
-  const port = await filledPort(13_000, { api: { memoryLimitBytes: 200 * 1_048_576 } });
-  // The resident size is that of the test runner.
-  port.server.admission.memory.allows = () => true;
+  const port = await filledPort(16_000, { api: { memoryLimitBytes: 200 * 1_048_576 } });
   match((await port.call("kv/deleterange", all)).message, /select fewer keys/);
   const txn = { success: [{ request_delete_range: all }] };
   match((await port.call("kv/txn", txn)).message, /select fewer keys/);
-  equal(await countAt(port, 0), 13_000);
+  equal(await countAt(port, 0), 16_000);
 });
