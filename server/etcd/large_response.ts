@@ -35,6 +35,7 @@ const entryWeight = 512;
 /** Strings of these sizes die in the young generation. The step is a multiple of 3, so it needs no padding. */
 const jsonPieceLength = 65_536;
 const base64StepBytes = 24_576;
+const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 
 /** Returns the body of a response that has a header. */
@@ -50,11 +51,21 @@ export function* encodeInSteps(
   return [head, ...pieces].values();
 }
 
+/** Encodes entries of a range ahead of its response, which must have at least one more. */
+export function encodeEntries(kvs: readonly KeyValue[], isJson: boolean): Piece {
+  if (!isJson) return encodeMessage("RangeResponse", { kvs });
+  return encoder.encode(kvs.map((kv) => messageJson("KeyValue", kv)).join());
+}
+
+function encodedOf({ encoded = [] }: Fields): Piece[] {
+  return encoded as Piece[];
+}
+
 function* protobufPieces(name: ResponseName, fields: Fields): Steps<Piece[]> {
   yield;
   if (name === "PutResponse") return [encodeMessage(name, fields)];
   const { field } = layouts[name];
-  const pieces = [[encodeMessage(name, { ...fields, [field]: [] })]];
+  const pieces = [[encodeMessage(name, { ...fields, [field]: [] })], encodedOf(fields)];
   if (name === "TxnResponse") {
     for (const [inner, response] of operationsOf(fields)) {
       const own = yield* protobufPieces(inner, response);
@@ -88,6 +99,10 @@ function* jsonParts(name: ResponseName, fields: Fields): Generator<string> {
     return yield "}";
   }
   let lead = "[";
+  for (const piece of encodedOf(fields)) {
+    yield lead + decoder.decode(piece);
+    lead = ",";
+  }
   for (const [inner, response] of name === "TxnResponse" ? operationsOf(fields) : []) {
     yield `${lead}{"${snakeCase(layouts[inner].operation)}":`;
     yield* jsonParts(inner, response);

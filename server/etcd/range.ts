@@ -5,11 +5,22 @@
  */
 import { Buffer } from "node:buffer";
 import { writeCountersOf } from "../node/mod.ts";
+import { pageSizeBytesMax } from "./read_limiter.ts";
 import { type KeyValue, type RangeRequest, sortFields, SortOrder } from "./requests.ts";
-import { contains, type Entry, keyValueOf, type Snapshot, type Span, spanOf } from "./snapshot.ts";
+import {
+  contains,
+  type Entry,
+  keyValueOf,
+  pageCountMax,
+  type Snapshot,
+  type Span,
+  spanOf,
+} from "./snapshot.ts";
 
 /** A `RangeResponse` without its header. */
 export interface RangeResult {
+  /** The entries before `kvs`, from `Store.encode`. */
+  readonly encoded?: readonly Uint8Array[];
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
   /** The keys in the range, regardless of the filters and the limit. */
@@ -20,9 +31,11 @@ export interface RangeResult {
 export type Overlay = ReadonlyMap<string, Entry | undefined>;
 
 /** The memory of an entry in a response, besides its key and value. */
-const entryOverheadBytes = 384;
+const entryOverheadBytes = 1_024;
 /** The same for a key that is only compared or deleted. */
 const keyOverheadBytes = 128;
+/** A page with so many entries is encoded at once: as objects they would take many times their size. */
+const encodedCountMin = 128;
 const noBytes = new Uint8Array(0);
 
 /** Returns the result of a request at a snapshot, whatever revision the request names. */
@@ -36,7 +49,7 @@ export async function readRange(
   if (request.countOnly && !isOverlaid) {
     return { kvs: [], more: false, count: BigInt(await snapshot.count(span)) };
   }
-  const limit = request.limit > 0n ? Number(request.limit) : Infinity;
+  let limit = request.limit > 0n ? Number(request.limit) : Infinity;
   const field = sortFields[request.sortTarget];
   const reverse = request.sortOrder === SortOrder.descend;
   const isInOrder = field === "key" && !isOverlaid;
@@ -44,6 +57,7 @@ export async function readRange(
   const options = isInOrder ? { keysOnly, reverse, wanted: limit + 1 } : { keysOnly };
   let kvs: KeyValue[] = [];
   let count = 0;
+  const encoded: Uint8Array[] = [];
   const take = (entries: readonly Entry[]): void => {
     count += entries.length;
     if (request.countOnly) return;
@@ -60,7 +74,15 @@ export async function readRange(
     take(isOverlaid ? page.filter(({ key }) => overlay?.has(key) !== true) : page);
     if (!isInOrder && kvs.length > 2 * limit) {
       const dropped = sort().splice(limit + 1);
-      snapshot.store.keep(-sizeOf(dropped.map(({ key, value }) => ({ key, bytes: value }))));
+      snapshot.store.keep(-sizeOfShown(dropped));
+    }
+    const { store } = snapshot;
+    if (isInOrder && store.encode && kvs.length <= limit && isWorthEncoding(kvs)) {
+      const done = kvs.splice(0, kvs.length - 1);
+      const bytes = store.encode(done);
+      encoded.push(bytes);
+      store.keep(bytes.length - sizeOfShown(done));
+      limit -= done.length;
     }
     if (!isInOrder || kvs.length <= limit) continue;
     count = await snapshot.count(span);
@@ -71,7 +93,7 @@ export async function readRange(
   const more = kvs.length > limit;
   if (more) kvs.length = limit;
   if (request.keysOnly) kvs = kvs.map((kv) => ({ ...kv, value: noBytes }));
-  return { kvs, more, count: BigInt(count) };
+  return { encoded, kvs, more, count: BigInt(count) };
 }
 
 /** Returns all entries of a span. */
@@ -88,6 +110,18 @@ export async function readAll(span: Span, snapshot: Snapshot, keysOnly: boolean)
 function order(left: bigint | Uint8Array, right: bigint | Uint8Array): number {
   if (left instanceof Uint8Array && right instanceof Uint8Array) return Buffer.compare(left, right);
   return left < right ? -1 : Number(left > right);
+}
+
+function isWorthEncoding(kvs: readonly KeyValue[]): boolean {
+  return kvs.length >= encodedCountMin && kvs.length <= 2 * pageCountMax &&
+    sizeOfShown(kvs) <= 2 * pageSizeBytesMax;
+}
+
+function sizeOfShown(kvs: readonly KeyValue[]): number {
+  return kvs.reduce(
+    (sum, { key, value }) => sum + entryOverheadBytes + key.length + value.length,
+    0,
+  );
 }
 
 /** Copies a value that would keep a much larger block in memory. */
@@ -120,7 +154,7 @@ function writtenIn(span: Span, overlay: Overlay): Entry[] {
 
 /** Returns the memory that entries count as. @param isShown False if they do not become part of a response. */
 export function sizeOf(
-  entries: readonly { key: string | Uint8Array; bytes: Uint8Array }[],
+  entries: readonly Entry[],
   isShown = true,
 ): number {
   const overheadBytes = isShown ? entryOverheadBytes : keyOverheadBytes;

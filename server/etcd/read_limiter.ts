@@ -17,7 +17,7 @@ export const pageSizeBytesMax = 1_048_576;
 const inProgressRatio = 1 / 128;
 const pacedFromRatio = 0.7;
 const halvedFromRatio = 0.8;
-const refusedFromRatio = 0.85;
+const refusedFromRatio = 0.83;
 const pacedRatioPerMs = 1 / 8 / 1_000;
 const collectedAfterRatio = 1 / 64;
 

@@ -13,7 +13,7 @@ import type { Exchange } from "../middleware/exchange.ts";
 import type { ResponseMemory } from "../middleware/response_memory.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Call, callMsDefault } from "./call.ts";
-import { encodeInSteps, type ResponseName } from "./large_response.ts";
+import { encodeEntries, encodeInSteps, type ResponseName } from "./large_response.ts";
 import { ReadLimiter } from "./read_limiter.ts";
 import { SerializableReads } from "./serializable.ts";
 import type { Store } from "./snapshot.ts";
@@ -57,6 +57,7 @@ export class RequestStore implements Store {
   readonly shared: SharedState;
   /** The version of its commit, if any. */
   committedAt: number | undefined;
+  encode: Store["encode"];
   readonly #exchange: Exchange;
   #memory: ResponseMemory | undefined;
   #keptBytes = 0;
@@ -113,6 +114,11 @@ export class RequestStore implements Store {
 
   /** Returns the response with the result of some work, which is repeated if it lacks memory before it commits. */
   async answer(call: Call, name: ResponseName, work: () => Promise<object>): Promise<Response> {
+    this.encode = (kvs) => {
+      // Only `encodeInSteps` knows encoded entries.
+      this.#memory ??= this.#exchange.resources.responseMemory();
+      return encodeEntries(kvs, call.isJson);
+    };
     let fields: object;
     try {
       fields = await work();

@@ -36,6 +36,8 @@ export interface Store {
   submit(command: Command): Promise<CommandResult>;
   /** Accounts for entries that the request keeps in memory, or drops if negative. @throws {RequestError} */
   keep(sizeBytes: number): void;
+  /** Encodes entries of a range for the response. */
+  encode?(kvs: readonly KeyValue[]): Uint8Array;
   /** Notes that it has dropped all entries. Their memory stays reserved. */
   forget?(): void;
   /** Limits the reads in progress on the node, and orders the transactions that conflict. */
@@ -57,8 +59,10 @@ export type Span = KeyRange & { readonly start: string };
 
 export { compactionKey };
 
+/** The entries of a larger page would outlive the young generation. */
+export const pageCountMax = 512;
+
 const firstKey = `${compactionKey}\0`;
-const pageCountMax = 2_000;
 
 /** The state of the database at one version. */
 export class Snapshot {

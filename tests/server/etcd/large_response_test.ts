@@ -100,3 +100,22 @@ Deno.test("etcd: unread responses keep their memory until they are cancelled or 
   await rejects(unread[1].bytes(), /Timed out/);
   equal(await scheduler.until(range(port, "b/", "b/40").then(countOf)), 30);
 });
+
+Deno.test("etcd: many small entries take only their encoded size, and keep their order and limit", async () => {
+  const port = await filledPort();
+  const { member } = port;
+  const keys = Array.from({ length: 4_000 }, (_, at) => `k/${1_000 + at}`);
+  const value = { bytes: Uint8Array.of(48), contentType: "text/plain" };
+  const mutations = keys.map((key) => ({ op: "set", key, value } as const));
+  const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
+  await member.scheduler.until(member.node.database.run(command, member.soon));
+  equal(await member.scheduler.until(range(port, "k/", "k0").then(countOf)), keys.length);
+  for (const limit of [511, 512, 513, 1_024, 4_000]) {
+    const { kvs, more = false, count } = await port.call("kv/range", { ...prefix("k/"), limit });
+    deepEqual([kvs.map(({ key }: Json) => key), more, count], [
+      keys.slice(0, limit),
+      limit < 4_000,
+      "4000",
+    ]);
+  }
+});
