@@ -135,6 +135,8 @@ export const protocolSince = {
 
   /** A transaction can compare an attribute of a key (`sharding/shard/commands/compare_check.ts`). */
   compareChecks: 17,
+  /** A cross-shard deletion may lock more keys than other transactions (`sharding/shard/model/lock_limit.ts`). */
+  bulkDeletions: 17,
 } as const;
 
 /** The name of a protocol feature. */

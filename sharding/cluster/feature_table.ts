@@ -214,6 +214,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which cannot read what etcd clients have written to this cluster"),
     message: untilSupported("write through etcd's API"),
   },
+  bulkDeletions: {
+    policy: "all_then_none",
+    ...recorded("which cannot apply the bulk deletions of this cluster"),
+    message: untilSupported("delete so many keys at once"),
+  },
   compareChecks: {
     policy: "all_then_none",
     ...recorded("which cannot apply the contended etcd transactions of this cluster"),

@@ -10,9 +10,12 @@ import {
   type DecodedCommand,
   decodeHead,
   footprint,
+  isBulkDeletion,
+  keyCountOf,
 } from "../shard/commands/command.ts";
 import { firstKey, type Footprint } from "../shard/commands/footprint.ts";
 import {
+  bulkPart,
   claimingPart,
   type CommandPart,
   cutTransaction,
@@ -30,7 +33,7 @@ import {
 } from "../shard/model/claim_plan.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { resharding } from "../shard/model/failures.ts";
-import { lockCountMax } from "../shard/model/lock_limit.ts";
+import { bulkLockCountMax, lockCountMax } from "../shard/model/lock_limit.ts";
 import type { ShardMap } from "../shard/model/shard_map.ts";
 import { valueWriter } from "../shard/model/value.ts";
 import type { Leader } from "../shard/replica/leader.ts";
@@ -103,8 +106,9 @@ export function planOf(
     : head.writer;
   const touched = footprint(whole);
   const first = firstKey(touched);
-  const keyCount = touched.reads.length + touched.writes.length;
-  checkKeyCount(Math.max(keyCount, touched.range?.keyCountMax ?? 0));
+  const isBulk = isBulkDeletion(whole);
+  if (isBulk) checkKeyCount(touched.range?.keyCountMax ?? touched.writes.length, bulkLockCountMax);
+  else checkKeyCount(keyCountOf(touched));
   const home = options.home ?? map.shardOf(first);
   const body = () => reader.bytes(reader.remaining);
   const parts = touched.range !== undefined
@@ -125,6 +129,7 @@ export function planOf(
     );
   // A transaction that only checks a range belongs to the shard of the empty key.
   if (touched.checkedRanges !== undefined && !parts.has(home)) parts.set(home, emptyPart);
+  if (isBulk) parts.forEach((part, shard) => parts.set(shard, bulkPart(part)));
   const here = shards[home].local;
   if (here === undefined) throw resharding();
   return {
@@ -158,8 +163,8 @@ export function withClaims(plan: Plan, checks: readonly ClaimNote[]): Plan {
   return { ...plan, parts, hasClaims: true };
 }
 
-function checkKeyCount(count: number): void {
-  if (count <= lockCountMax) return;
-  const message = `Cannot run: a cross-shard transaction is limited to ${lockCountMax} keys`;
+function checkKeyCount(count: number, countMax: number = lockCountMax): void {
+  if (count <= countMax) return;
+  const message = `Cannot run: a cross-shard transaction is limited to ${countMax} keys`;
   throw new ShardError("request_too_large", message);
 }

@@ -136,7 +136,7 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     const effects = yield* evaluatePart(part, commit);
     if (effects.notes !== undefined) return unclaimed(effects.notes);
     const keys = yield* lockedKeys(touched, effects, commit);
-    if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
+    if (locks.has(attempt.name) || !locks.hasRoom(keys.length, part.isBulk)) return blocked;
     const declared = part.kind === "declare" && { declaration: part.declaration };
     const expiring = readLockExpiryOf(part, { keys, version });
     const { readsExpireAt = Infinity } = expiring;

@@ -15,6 +15,7 @@
  *
  * @module
  */
+import { lockCountMax } from "../model/lock_limit.ts";
 import {
   ByteReader,
   type ByteWriter,
@@ -174,6 +175,21 @@ export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
   }
   // A range is there to be deleted.
   return commandPolicyOf(command).freesRoom || touched.range !== undefined;
+}
+
+/** Tells whether a command deletes more keys than an ordinary cross-shard transaction may lock. */
+export function isBulkDeletion(command: AnyCommand): boolean {
+  if (command.kind === "delete_range") return command.keyCountMax > lockCountMax;
+  // The HTTP API allows this many.
+  const countMax = 10_000;
+  return command.kind === "transaction" && command.mutations.length > countMax &&
+    command.mutations.filter((one) => traitsOf(one).runsOverQuota).length > countMax &&
+    keyCountOf(footprint(command)) > lockCountMax;
+}
+
+/** Returns the number of keys that count against the limit of a cross-shard transaction. */
+export function keyCountOf({ reads, writes, range }: Footprint): number {
+  return Math.max(reads.length + writes.length, range?.keyCountMax ?? 0);
 }
 
 function deletesOnly(command: AnyCommand): boolean {

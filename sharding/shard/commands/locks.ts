@@ -51,7 +51,7 @@ import { decodeIntent, encodeIntent } from "../conflicts/change.ts";
 import type { Intent } from "../conflicts/rule.ts";
 import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
 import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
-import { lockCountMax } from "../model/lock_limit.ts";
+import { bulkLockCountMax, lockCountMax } from "../model/lock_limit.ts";
 
 /** Kinds of holds on a key. On disk: never renumber. */
 export const LockKind = {
@@ -332,7 +332,8 @@ export class Locks {
   }
 
   /** Returns whether there is room for the locks of another attempt. */
-  hasRoom(count: number): boolean {
+  hasRoom(count: number, isBulk = false): boolean {
+    if (isBulk) return this.#holders.size + count <= bulkLockCountMax;
     return count <= lockCountMax && this.#holders.size + count <= lockCountMaxOfAll;
   }
 

@@ -10,7 +10,7 @@
  *
  * ```
  * part:    [u8 0x8f | varint milliseconds after which its read locks expire] | [u8 0x84 | checks of claims]
- *          | u8 code of the kind, bit 6 if it has a condition | body of the kind, to the end
+ *          | [u8 0x8e, of a bulk deletion] | u8 code of the kind, bit 6 if it has a condition | body of the kind, to the end
  * answer:  varint length, result (command_result.ts) | places
  * places:  of checks, reads and numbers: varint count, varint each
  * ```
@@ -72,7 +72,11 @@ export interface PartAnswer {
 
 /** A part read from the log. */
 export type LoggedPart =
-  & { readonly claimChecks?: readonly ClaimNote[]; readonly readLockMs?: number }
+  & {
+    readonly claimChecks?: readonly ClaimNote[];
+    readonly readLockMs?: number;
+    readonly isBulk?: true;
+  }
   & (
     | LoggedTransaction
     | Put<Uint8Array>
@@ -93,6 +97,7 @@ export interface PartEffects extends Effects {
 // On disk: never renumber. No command has this code.
 const outlastingCode = 0x83;
 const claimingCode = 0x84;
+const bulkCode = 0x8e;
 const expiringCode = 0x8f;
 const conditionFlag = 0x40;
 
@@ -226,6 +231,14 @@ export function claimingPart(part: CommandPart, checks: readonly ClaimNote[]): C
   return { ...part, bytes: out.view() };
 }
 
+/** Returns a part of a bulk deletion, which may lock more keys. It needs peer protocol 17. */
+export function bulkPart(part: CommandPart): CommandPart {
+  const out = new ByteWriter(part.bytes.length + 1);
+  out.u8(bulkCode);
+  out.bytes(part.bytes);
+  return { ...part, bytes: out.view() };
+}
+
 /** Returns a part to prepare whose read locks expire after a time (`locks.ts`). */
 export function expiringPart(part: Uint8Array, readLockMs: number): Uint8Array {
   const out = new ByteWriter(part.length + 16);
@@ -247,6 +260,7 @@ export function decodePart(reader: ByteReader): LoggedPart {
   if (code === claimingCode) {
     return { claimChecks: decodeClaimNotes(reader), ...decodePart(reader) };
   }
+  if (code === bulkCode) return { isBulk: true, ...decodePart(reader) };
   if (code === expiringCode) return { readLockMs: reader.varint(), ...decodePart(reader) };
   const keyed = [put, revert].find((kind) => kind.code === (code & ~conditionFlag));
   if (keyed !== undefined) return keyed.decode(reader, code !== keyed.code);

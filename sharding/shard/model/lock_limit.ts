@@ -9,3 +9,6 @@
  * 12,000 keys, 10,000 of them twice, or delete a range of 20,000.
  */
 export const lockCountMax = 22_000;
+
+/** The same for a bulk deletion, whose locks have no values. Replicas must agree on it. */
+export const bulkLockCountMax = 300_000;

@@ -7,6 +7,7 @@ import type { Feature } from "../../../consensus/mod.ts";
 import type { Command } from "../api/database.ts";
 import type { ClusterFeatures } from "../api/features.ts";
 import { type Check, featureOfChecks } from "../commands/check.ts";
+import { isBulkDeletion } from "../commands/command.ts";
 import { featureFor, type Mutation } from "../commands/mutation.ts";
 import { leaseActionOf, traitsOf } from "../commands/mutation_traits.ts";
 import {
@@ -18,6 +19,7 @@ import { bringsDerivedWrites } from "./derived_commands.ts";
 
 /** Returns the protocol feature that all members need for a command, if any. */
 export function featureOf(command: Command): Feature | undefined {
+  if (isBulkDeletion(command)) return "bulkDeletions";
   switch (command.kind) {
     case "put":
     case "delete":
@@ -63,6 +65,10 @@ export function enableFeatures(
   const feature = featureOf(command);
   if (feature === undefined) return undefined;
   const own = features.enable(feature, deadlineMs);
+  if (feature === "bulkDeletions" && command.kind === "transaction") {
+    // Only etcd's API sends one. Its other mutations and its checks need no newer protocol.
+    return Promise.all([own, features.enable("etcd", deadlineMs)]);
+  }
   if (feature === "compareChecks" && command.kind === "transaction") {
     const checks = command.checks.filter((check) => !isComparison(check));
     const others = enableFeatures({ ...command, checks }, features, deadlineMs);

@@ -6,8 +6,11 @@ import { openPorts, type Settings, type SimPort } from "./sim_port.ts";
 
 const all = prefix("k/");
 
-async function filledPort(count: number, settings: Settings): Promise<SimPort> {
-  const [port] = await openPorts(simWorld(), 1, { segmentSizeBytes: 8_388_608, ...settings });
+async function filledPort(count: number, settings: Settings, nodeCount = 1): Promise<SimPort> {
+  const [port] = await openPorts(simWorld(), nodeCount, {
+    segmentSizeBytes: 8_388_608,
+    ...settings,
+  });
   const { member } = port;
   const value = { bytes: Uint8Array.of(48), contentType: "text/plain" };
   for (let from = 0; from < count; from += 1_000) {
@@ -31,10 +34,10 @@ async function countAt(port: SimPort, revision: number): Promise<number> {
   return Number(count);
 }
 
-for (const [count, shardCount] of [[11_000, 2], [100_000, 1], [100_000, 3]]) {
+for (const [count, shardCount] of [[13_000, 2], [100_000, 1], [100_000, 3]]) {
   for (const path of ["kv/deleterange", "kv/txn"]) {
     const name = `etcd: ${path} deletes ${count} keys of ${shardCount} shards at one revision`;
-    Deno.test(name, { ignore: count > 11_000 && !isWholeRun }, async () => {
+    Deno.test(name, { ignore: count > 13_000 && !isWholeRun }, async () => {
       const port = await filledPort(count, { shardCount });
       const txn = { success: [{ request_delete_range: all }] };
       const response = await port.call(path, path === "kv/txn" ? txn : all);
@@ -53,4 +56,10 @@ Deno.test("etcd: a range that is too large to delete keeps all its keys", async 
   const txn = { success: [{ request_delete_range: all }] };
   match((await port.call("kv/txn", txn)).message, /select fewer keys/);
   equal(await countAt(port, 0), 16_000);
+});
+
+Deno.test("etcd: a bulk deletion is refused before peer protocol 17", async () => {
+  const port = await filledPort(13_000, { shardCount: 2, protocolVersion: 16 }, 2);
+  match((await port.call("kv/deleterange", all)).message, /until all members support it/);
+  equal(await countAt(port, 0), 13_000);
 });
