@@ -114,7 +114,10 @@ export async function runTxn(
     do {
       store.forget?.();
       using snapshot = new Snapshot(store, isBlind ? 0 : await currentRevision(store));
-      const attempt = new Attempt(snapshot, canCompare && (failureCount > 0 || turn !== undefined));
+      const attempt: Attempt = new Attempt(
+        snapshot,
+        canCompare && (failureCount > 0 || turn !== undefined),
+      );
       const respond = await attempt.plan(txn);
       const { checks, mutations } = attempt;
       if (mutations.length === 0) return await respond(outcomeOf(snapshot, headerOf));

@@ -63,10 +63,14 @@ const notifyMs = 4_500;
 const retryMs = 200;
 /** A response takes further commits while it is smaller. With `fragment`, a commit is split at this size too. */
 const responseSizeBytes = 1_048_576;
+const singleEventCountMax = 4_096;
+const runLength = 256;
 const typeDelete = 1;
 
 /** All watches of a key share its event, and so its encoding. */
 const encodedEvents = new WeakMap<WatchEvent, Uint8Array>();
+/** The same for consecutive events, by the first. */
+const encodedRuns = new WeakMap<WatchEvent, { run: readonly WatchEvent[]; bytes: Uint8Array }>();
 const discardedEvents = new WeakSet<WatchEvent>();
 
 /** Returns the method of the Watch service. */
@@ -317,7 +321,7 @@ class WatchStream {
       rest = rest.slice(part.length);
       const fragment = rest.length > 0;
       if (this.#call.isJson) this.#send(watch, version, { fragment, events: part.map(eventOf) });
-      else this.#send(watch, version, { fragment }, part.map(encodedEventOf));
+      else this.#send(watch, version, { fragment }, encodedEventsOf(part));
     }
   }
 
@@ -425,6 +429,21 @@ function eventOf({ key, version, value, previous }: WatchEvent): object {
   return value === undefined
     ? { type: typeDelete, kv: { key: latin1Bytes(key), modRevision: BigInt(version) }, prevKv }
     : { kv: keyValueOf(key, value), prevKv };
+}
+
+/** Encodes a large commit in runs, because a buffer for each event would take many times its size. */
+function encodedEventsOf(events: readonly WatchEvent[]): Uint8Array[] {
+  if (events.length <= singleEventCountMax) return events.map(encodedEventOf);
+  return Array.from({ length: Math.ceil(events.length / runLength) }, (_, at) => {
+    const run = events.slice(at * runLength, (at + 1) * runLength);
+    const known = encodedRuns.get(run[0]);
+    if (known?.run.length === run.length && run.every((one, place) => one === known.run[place])) {
+      return known.bytes;
+    }
+    const bytes = encodeMessage("WatchResponse", { events: run.map(eventOf) });
+    encodedRuns.set(run[0], { run, bytes });
+    return bytes;
+  });
 }
 
 function encodedEventOf(event: WatchEvent): Uint8Array {

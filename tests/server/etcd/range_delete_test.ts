@@ -1,4 +1,9 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { framed, frameHeadSizeBytes, frameSizeOf } from "../../../server/etcd/call.ts";
+import { decodeMessage, encodeMessage } from "../../../server/etcd/messages.ts";
+import { keyOf } from "../../../server/etcd/snapshot.ts";
+import type { Json } from "../../conformance/caller.ts";
 import { simWorld } from "../../sharding/cluster/sim_members.ts";
 import { isWholeRun } from "../../support/share.ts";
 import { prefix } from "./gateway_client.ts";
@@ -62,4 +67,28 @@ Deno.test("etcd: a bulk deletion is refused before peer protocol 17", async () =
   const port = await filledPort(13_000, { shardCount: 2, protocolVersion: 16 }, 2);
   match((await port.call("kv/deleterange", all)).message, /until all members support it/);
   equal(await countAt(port, 0), 13_000);
+});
+
+Deno.test("etcd: a watch gets a large deletion in one response", async () => {
+  const port = await filledPort(5_000, {});
+  const startRevision = BigInt((await port.call("kv/deleterange", all)).header.revision);
+  const createRequest = { key: Buffer.from("k/"), rangeEnd: Buffer.from("k0"), startRevision };
+  const firstEvents = async (): Promise<Json[]> => {
+    const request = framed([encodeMessage("WatchRequest", { createRequest })]);
+    let bytes = Buffer.alloc(0);
+    for await (const chunk of (await port.post("/etcdserverpb.Watch/Watch", request)).body ?? []) {
+      bytes = Buffer.concat([bytes, chunk]);
+      const second = bytes.subarray(frameSizeOf(bytes));
+      if (frameSizeOf(second) !== second.length) continue;
+      return decodeMessage<Json>("WatchResponse", second.subarray(frameHeadSizeBytes), false)
+        .events;
+    }
+    return [];
+  };
+  const keys = Array.from({ length: 5_000 }, (_, at) => `k/${at}`).sort();
+  for (
+    const events of await port.member.scheduler.until(Promise.all([firstEvents(), firstEvents()]))
+  ) {
+    deepEqual(events.map(({ kv }) => keyOf(kv.key)), keys);
+  }
 });
