@@ -27,8 +27,9 @@ const kvsNumber = 2;
 const prevKvsNumber = 3;
 const responsesNumber = 3;
 const valueNumber = 5;
-/** A larger value is a piece of its own, without a copy. */
+/** A larger value is sent as views, without a copy. */
 const sharedSizeBytesMin = 16_384;
+const viewSizeBytes = 32_768;
 /** Entries are encoded together up to this weight, which takes about a millisecond. */
 const batchWeightMax = 131_072;
 const entryWeight = 512;
@@ -79,7 +80,10 @@ function* protobufPieces(name: ResponseName, fields: Fields): Steps<Piece[]> {
       if (batch.length > 0) pieces.push([encodeMessage(name, { [field]: batch })]);
       if (large !== undefined) {
         const { value, ...others } = large;
-        const own = [encodeMessage("KeyValue", others), ...nested(valueNumber, [value as Piece])];
+        const own = [
+          encodeMessage("KeyValue", others),
+          ...nested(valueNumber, viewsOf(value as Piece)),
+        ];
         pieces.push(nested(name === "RangeResponse" ? kvsNumber : prevKvsNumber, own));
       }
       yield;
@@ -156,6 +160,15 @@ function* batchesOf(kvs: readonly KeyValue[]): Generator<KeyValue[]> {
     }
     yield kvs.slice(start, end);
   }
+}
+
+/** The connection counts a piece that it has taken, and would shed many large ones. */
+function viewsOf(value: Piece): Piece[] {
+  const length = Math.ceil(value.length / viewSizeBytes);
+  return Array.from(
+    { length },
+    (_, at) => value.subarray(at * viewSizeBytes, (at + 1) * viewSizeBytes),
+  );
 }
 
 /** Returns a message as a field of another. */

@@ -151,7 +151,7 @@ export function encodeCheck(out: ByteWriter, check: Check): void {
   } else if ("lease" in check) {
     out.u8(forms.lease);
     out.latin1Prefixed(check.lease);
-  } else if ("operand" in check) {
+  } else if ("attribute" in check) {
     out.u8(forms.compare);
     encodeCompareCheck(out, check);
   } else if (check.version === null) {
@@ -224,7 +224,7 @@ export function* unmetChecks(
       if (!isMet) failedChecks.push(index);
     } else if ("lease" in check) {
       if (!(found && isOpenLeaseRecord(found.bytes))) failedChecks.push(index);
-    } else if ("operand" in check) {
+    } else if ("attribute" in check) {
       if (!meetsCompare(check, found)) failedChecks.push(index);
     } else if ((found?.version ?? null) !== check.version) failedChecks.push(index);
     if (meter.isDue(sizeBytes)) yield;

@@ -114,7 +114,7 @@ export const transactionRead: ShardRead<
     const checks = keyChecksOf(command.checks);
     const keysOf = (needsValue: boolean) =>
       checks.filter((check) =>
-        ("where" in check || "token" in check || "operand" in check) === needsValue
+        ("where" in check || "token" in check || "attribute" in check) === needsValue
       )
         .map(({ key }) => key);
     const leases = checks.filter((check) => "lease" in check).map(({ lease }) => lease);

@@ -80,7 +80,7 @@ export function enableFeatures(
 }
 
 function isComparison(check: Check): boolean {
-  return "operand" in check;
+  return "attribute" in check;
 }
 
 function isForReusableLease(mutation: Mutation): boolean {
