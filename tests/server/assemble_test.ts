@@ -211,8 +211,10 @@ function replaced<Whole extends object>(whole: Whole, parts: Partial<Whole>): Wh
 }
 
 Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks measure", () => {
-  const { tree, log, raft, ...node } =
+  const { tree, log, raft, watch, ...node } =
     nodeOptions(readConfig({ flags: { memoryLimit: "1GiB" } })) ?? {};
+  // The queues of watches follow the memory limit.
+  deepEqual(watch, { queuesSizeBytesMax: 2 ** 30 / 32 });
   for (
     const [given, defaults] of [
       [node, nodeOptionsDefault],
