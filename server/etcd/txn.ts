@@ -88,6 +88,8 @@ type Decision = Extract<CommandResult, { outcome: "committed" | "check_failed" }
 /** Every replica applies a deletion into one memtable, and a watch gets it as one batch. */
 const deletedCountMax = 250_000;
 const deletedSizeBytesMax = 33_554_432;
+/** A transaction logs each key that it deletes, and decodes it several times. */
+const mutationSizeBytes = 448;
 const pauseMsMax = 50;
 /** Each costs a scan of recent changes in every shard. */
 const rangeCheckCountMax = 128;
@@ -306,6 +308,7 @@ class Attempt {
     const isBlind = isOneKey(span) && span.start.length <= keySizeBytesMax &&
       !this.#checked.has(span.start);
     const entries = isBlind ? undefined : await this.#checkedEntries(span, !request.prevKv);
+    this.#snapshot.store.keep((entries?.length ?? 0) * mutationSizeBytes);
     for (const key of entries?.map(({ key }) => key) ?? [span.start]) {
       if (this.#deleted.has(key)) continue;
       this.mutations.push({ op: "delete", key });

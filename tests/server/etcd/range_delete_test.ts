@@ -92,3 +92,10 @@ Deno.test("etcd: a watch gets a large deletion in one response", async () => {
     deepEqual(events.map(({ kv }) => keyOf(kv.key)), keys);
   }
 });
+
+Deno.test("etcd: a deletion reserves more memory in a transaction than alone", async () => {
+  const port = await filledPort(4_000, { api: { memoryLimitBytes: 200 * 1_048_576 } });
+  const txn = { success: [{ request_delete_range: all }] };
+  match((await port.call("kv/txn", txn)).message, /select fewer keys/);
+  equal((await port.call("kv/deleterange", all)).deleted, "4000");
+});
