@@ -32,8 +32,8 @@ export type Overlay = ReadonlyMap<string, Entry | undefined>;
 
 /** The memory of an entry in a response, besides its key and value. */
 const entryOverheadBytes = 1_024;
-/** The same for a key that is only compared or deleted. */
-const keyOverheadBytes = 128;
+/** The same for a key that is only compared, or deleted and reported to watches. */
+const keyOverheadBytes = 208;
 /** A page with so many entries is encoded at once: as objects they would take many times their size. */
 const encodedCountMin = 128;
 const noBytes = new Uint8Array(0);

@@ -89,7 +89,7 @@ type Decision = Extract<CommandResult, { outcome: "committed" | "check_failed" }
 const deletedCountMax = 250_000;
 const deletedSizeBytesMax = 33_554_432;
 /** A transaction logs each key that it deletes, and decodes it several times. */
-const mutationSizeBytes = 448;
+const mutationSizeBytes = 368;
 const pauseMsMax = 50;
 /** Each costs a scan of recent changes in every shard. */
 const rangeCheckCountMax = 128;
