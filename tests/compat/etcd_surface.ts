@@ -11,7 +11,7 @@ import { withNode } from "../server/cli/harness.ts";
 /** Returns its routes, the fields of its messages, and the error texts that clients compare. */
 export async function etcdEntries(): Promise<string[]> {
   const source = [...readTree(new URL("../../server/etcd/", import.meta.url)).values()].join("\n");
-  const errors = source.matchAll(/Grpc\.(\w+),\s*"(etcdserver: [^"]+)"/g);
+  const errors = source.matchAll(/Grpc\.(\w+),\s*"((?:etcdserver|mutex|election): [^"]+)"/g);
   return [
     ...await routeEntries(source),
     ...messageEntries(),
@@ -25,6 +25,7 @@ async function routeEntries(source: string): Promise<string[]> {
   const requests = new Set([
     ...all(/"(\/\w+)"/g).map((path) => `GET ${path}`),
     ...all(/"([A-Z]\w+\/\w+)"/g).map((name) => `POST /etcdserverpb.${name}`),
+    ...all(/\bname: "([\w.]+\.[A-Z]\w+\/\w+)"/g).map((name) => `POST /${name}`),
     ...all(/\bpaths: \[([^\]]*)\]/g).flatMap((list) => list.match(/[\w/-]+/g) ?? [])
       .flatMap((path) => all(/"(\/v3\w*\/)"/g).map((prefix) => `POST ${prefix}${path}`)),
   ]);

@@ -7,8 +7,9 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { type Json, rootToken } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { freePorts } from "../../support/free_ports.ts";
-import { canUse, startListening, untilPasses } from "../../support/installed_programs.ts";
-import { isWholeRun } from "../../support/share.ts";
+import { startListening, untilPasses } from "../../support/installed_programs.ts";
+import { findProgram } from "../../support/programs.ts";
+import { isSweep } from "../../support/share.ts";
 import { Gateway } from "./gateway_client.ts";
 
 /** Starts a node that can restart at the same address, and issues a token for a prefix. */
@@ -20,7 +21,7 @@ async function start(nodes: Nodes, prefix: string, can: string) {
 }
 
 Deno.test("CoreDNS serves the current records, also after a restart of the node", {
-  ignore: !isWholeRun || !canUse("coredns"),
+  ignore: !isSweep || findProgram("coredns") === undefined,
 }, async () => {
   await using nodes = new Nodes();
   const { node, token } = await start(nodes, "/skydns/", "read");
@@ -45,7 +46,7 @@ Deno.test("CoreDNS serves the current records, also after a restart of the node"
 });
 
 Deno.test("Vault keeps a secret through a restart of the node, a step-down and a failover", {
-  ignore: !isWholeRun || !canUse("vault"),
+  ignore: !isSweep || findProgram("vault") === undefined,
 }, async () => {
   await using nodes = new Nodes();
   await using processes = new AsyncDisposableStack();

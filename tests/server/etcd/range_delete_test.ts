@@ -5,7 +5,7 @@ import { decodeMessage, encodeMessage } from "../../../server/etcd/messages.ts";
 import { keyOf } from "../../../server/etcd/snapshot.ts";
 import type { Json } from "../../conformance/caller.ts";
 import { simWorld } from "../../sharding/cluster/sim_members.ts";
-import { isWholeRun } from "../../support/share.ts";
+import { isSweep } from "../../support/share.ts";
 import { prefix } from "./gateway_client.ts";
 import { openPorts, type Settings, type SimPort } from "./sim_port.ts";
 
@@ -42,7 +42,7 @@ async function countAt(port: SimPort, revision: number): Promise<number> {
 for (const [count, shardCount] of [[13_000, 2], [100_000, 1], [100_000, 3]]) {
   for (const path of ["kv/deleterange", "kv/txn"]) {
     const name = `etcd: ${path} deletes ${count} keys of ${shardCount} shards at one revision`;
-    Deno.test(name, { ignore: count > 13_000 && !isWholeRun }, async () => {
+    Deno.test(name, { ignore: count > 13_000 && !isSweep }, async () => {
       const port = await filledPort(count, { shardCount });
       const txn = { success: [{ request_delete_range: all }] };
       const response = await port.call(path, path === "kv/txn" ? txn : all);

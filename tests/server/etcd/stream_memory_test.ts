@@ -8,7 +8,7 @@ import { rootToken } from "../../conformance/caller.ts";
 import { Nodes } from "../../conformance/nodes.ts";
 import { freePorts } from "../../support/free_ports.ts";
 import { RunningProcess } from "../../support/running_process.ts";
-import { isWholeRun, numbersTo } from "../../support/share.ts";
+import { isSweep, numbersTo } from "../../support/share.ts";
 import { call, DATA, END_HEADERS, RawClient } from "../raw_http2.ts";
 import { Gateway, prefix } from "./gateway_client.ts";
 import { bytesOf } from "./grpc_calls.ts";
@@ -79,7 +79,7 @@ const loads: Readonly<Record<string, Load>> = {
 
 for (const [name, [path, count, messagesOf]] of Object.entries(loads)) {
   Deno.test(`etcd: ${name} neither exceed 512 MiB nor disturb another client's watch`, {
-    ignore: !isWholeRun,
+    ignore: !isSweep,
   }, async () => {
     await using stack = new AsyncDisposableStack();
     const { server, etcd, port, url } = await startLimited(stack);
@@ -115,7 +115,7 @@ for (const [name, [path, count, messagesOf]] of Object.entries(loads)) {
 
 Deno.test(
   "etcd: quiet watches do not keep the values that they have sent",
-  { ignore: !isWholeRun },
+  { ignore: !isSweep },
   async () => {
     await using stack = new AsyncDisposableStack();
     const { server, etcd } = await startLimited(stack);
