@@ -79,3 +79,38 @@ Deno.test("etcd: a stream of puts starves no transaction on their key", async ()
   isOver = true;
   await world.scheduler.until(Promise.all(writers));
 });
+
+Deno.test("etcd: contended compares across shards agree with the state below their commits", async () => {
+  const ports = await openPorts(simWorld(), 3, { shardCount: 3, diskLatencyMs: 5 });
+  const keys = ["a", "b", "c"];
+  let revision = 0;
+  for (const name of keys) revision = await ports[0].put(name);
+  const fields = [["CREATE", "create_revision"], ["MOD", "mod_revision"], ["VERSION", "version"]];
+  const operands = [0n, 2n, BigInt(revision), 2n ** 63n - 1n, -(2n ** 63n)];
+  const results = ["GREATER", "LESS", "EQUAL", "NOT_EQUAL"];
+  const check = async (at: number): Promise<void> => {
+    const [[target, field], result, operand] = [fields[at % 3], results[at % 4], operands[at % 5]];
+    const compared = keys[at % 7 % 3];
+    const branch = [
+      { request_range: { key: compared } },
+      ...keys.map((name, slot) =>
+        (at + slot) % 7 < 2
+          ? { request_delete_range: { key: name } }
+          : { request_put: { key: name } }
+      ),
+    ];
+    const { succeeded = false, responses, message } = await ports[at % 3].send("kv/txn", {
+      compare: [{ key: compared, target, result, [field]: String(operand) }],
+      success: branch,
+      failure: branch,
+    });
+    equal(message, undefined);
+    const own = BigInt(responses[0].response_range.kvs?.[0][field] ?? 0);
+    const expected = [own > operand, own < operand, own === operand, own !== operand][at % 4];
+    equal(succeeded, expected, `${target} ${own} ${result} ${operand}`);
+  };
+  await ports[0].member.scheduler.until(
+    Promise.all(Array.from({ length: 60 }, (_, at) => check(at))),
+  );
+  deepEqual(ports.flatMap(({ member }) => member.fatal), []);
+});
