@@ -22,7 +22,6 @@ export type Http1Options = Pick<Http2Options, "headersMs" | "idleMs" | "memory" 
 /** The memory of a pipelined request that waits for its turn, with the largest headers and first part of a body. */
 const waitingSizeBytes = 32_768;
 const pipelinedCountMax = 128;
-const noBytes = new Uint8Array(0);
 
 /** It never listens. The connections apply their own time limits. */
 const parser = createServer(
@@ -156,8 +155,16 @@ class Http1Stream implements HttpStream {
   }
 
   read(): Uint8Array<ArrayBuffer> {
-    const bytes: Uint8Array | null = this.#request.read(this.unreadBytes || undefined);
-    return bytes === null ? noBytes : new Uint8Array(bytes);
+    const request = this.#request;
+    const bytes = new Uint8Array(this.unreadBytes);
+    // Only after a read that finds nothing is further input announced.
+    if (bytes.length === 0) return Uint8Array.from(request.read() ?? []);
+    // A read above the high-water mark would raise the mark, so that the buffer doubles each time it fills.
+    const stepBytes = request.readableHighWaterMark;
+    for (let at = 0; at < bytes.length; at += stepBytes) {
+      bytes.set(request.read(Math.min(stepBytes, bytes.length - at)), at);
+    }
+    return bytes;
   }
 
   respond(status: number, headers: readonly Field[], isLast: boolean): void {

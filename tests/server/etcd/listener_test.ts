@@ -196,6 +196,27 @@ for (const isTls of [false, true]) {
   });
 }
 
+Deno.test("EtcdListener keeps a small buffer for an HTTP/1.1 body that is read slowly", async () => {
+  const chunks: Uint8Array[] = [];
+  await using served = await start({
+    async handle({ body }) {
+      for await (const chunk of body ?? []) {
+        chunks.push(chunk);
+        await delay(10);
+      }
+      return new Response("done");
+    },
+  });
+  // Chunks of this size overshoot a buffer whose limit is a power of two.
+  const parts = Array.from({ length: 100 }, (_, index) => String(index % 10).repeat(0xc351));
+  const head = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
+  const body = parts.map((part) => `c351\r\n${part}\r\n`).join("");
+  await using client = await RawClient.open(served.port, `${head}${body}0\r\n\r\n`);
+  await client.until(() => client.received.includes("done"));
+  ok(Buffer.concat(chunks).equals(Buffer.from(parts.join(""))));
+  deepEqual(chunks.map(({ length }) => length).filter((length) => length > 8 * block.length), []);
+});
+
 Deno.test("EtcdListener closes connections whose headers stay incomplete", async () => {
   await using served = await start({ timeouts: { tickMs: 10, headersMs: 200 } });
   const http2 = Buffer.concat([preface, encode({ type: SETTINGS }, call(1, "/stream"))]);
