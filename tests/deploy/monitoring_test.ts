@@ -27,7 +27,8 @@ function rowsUnder(heading: string) {
 }
 
 Deno.test("Every query for failed requests leaves out exactly the probes and scrapes", () => {
-  const probes = [...healthRoutes.map(({ operation }) => operation), "getMetrics"].sort();
+  const etcd = ["etcdHealth", "etcdVersion", "etcdHealthCheck", "etcdHealthWatch"];
+  const probes = [...healthRoutes.map(({ operation }) => operation), "getMetrics", ...etcd].sort();
   const { panels } = JSON.parse(Deno.readTextFileSync(`${root}deploy/grafana/dashboard.json`));
   const selector = /ankylo_http_requests_total(\{[^}]*\})?/g;
   const inPanels = (panels as { targets?: { expr: string }[] }[])
