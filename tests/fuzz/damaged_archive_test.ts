@@ -160,15 +160,12 @@ function truthAt(writes: readonly PieceWrite[], to: number): Map<string, number>
   return new Map(living.map(([key, { version }]) => [key, version]));
 }
 
-const made = makeArchive(1);
-const other = makeArchive(2);
-
 Deno.test(
   "a damaged archive is named by verify, and never restored wrongly",
   withShare({ few: 20, sweep: 150 }, async (share) => {
-    const archive = await made;
+    const archive = await makeArchive(1);
     const { writes, end } = archive;
-    const cases = damagesOf(archive, await other);
+    const cases = damagesOf(archive, await makeArchive(2));
     ok(cases.length >= 500, `There are ${cases.length} cases`);
     const versions = [...new Set(writes.map(({ version }) => version))];
     for (const { what, name, changes } of share.of(cases)) {
