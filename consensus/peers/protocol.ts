@@ -110,7 +110,7 @@ export const protocolSince = {
   standbyControl: 16,
   /** Voters are chosen by zone, so a data node may stay a learner (`sharding/placement/voters.ts`). */
   reserves: 16,
-  /** A stopping node has the others pause their writes and complete the archives (`server/backup/clean_stop.ts`). */
+  /** A stopping node has the others pause their writes and complete the archives (`server/backup/archiving/clean_stop.ts`). */
   cleanStop: 16,
   /** The read locks of a cross-shard transaction expire (`sharding/shard/commands/locks.ts`). */
   expiringReadLocks: 16,

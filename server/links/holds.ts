@@ -7,7 +7,7 @@
  * @module
  */
 import type { Clock, Deadline } from "../../storage/env/mod.ts";
-import { WrittenBytes, type WrittenSources } from "../backup/written_bytes.ts";
+import { WrittenBytes, type WrittenSources } from "../backup/archiving/written_bytes.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import type { LinkPosition } from "../../sharding/cluster/state/meta_state.ts";
 import type { ClusterFeatures } from "../../sharding/shard/api/features.ts";

@@ -14,8 +14,8 @@ import {
   reshardOutcomeOf,
   shardIdOf,
 } from "../../sharding/cluster/state/shards_state.ts";
-import type { ArchiveTarget } from "../backup/archive_work.ts";
-import type { JobKind } from "../backup/schedule.ts";
+import type { ArchiveTarget } from "../backup/archiving/archive_work.ts";
+import type { JobKind } from "../backup/archiving/schedule.ts";
 import type { JobName } from "./background_jobs.ts";
 import type { JobSample, JobSource } from "./job_monitor.ts";
 import type { NodeParts } from "./opening.ts";

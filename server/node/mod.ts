@@ -4,21 +4,28 @@
  *
  * @module
  */
-export { archivedKeys, planArchived } from "../backup/archived_keys.ts";
-export { type ArchivedWrite, findWrites, type FoundWrites } from "../backup/archived_writes.ts";
-export { restoreFolder } from "../backup/restored_folder.ts";
+export { archivedKeys, planArchived } from "../backup/restore/archived_keys.ts";
+export {
+  type ArchivedWrite,
+  findWrites,
+  type FoundWrites,
+} from "../backup/restore/archived_writes.ts";
+export { restoreFolder } from "../backup/restore/restored_folder.ts";
 export { archivedJournal } from "../backup/archived_journal.ts";
-export { pausedText } from "../backup/restored_catalog.ts";
+export { pausedText } from "../backup/restore/restored_catalog.ts";
 export { type NodeId, type PeerChannel, peerSupports } from "../../consensus/mod.ts";
 export { auditDirectory, groupTitle } from "../../sharding/cluster/directory/data_folder.ts";
 export { readIdentity } from "../../sharding/cluster/directory/identity.ts";
 export { readSeals } from "../../sharding/cluster/directory/meta_machine.ts";
-export type { ArchiveAdmin, ArchiveStatus } from "../backup/archive_admin.ts";
-export { type ArchivedConfiguration, readConfiguration } from "../backup/archived_configuration.ts";
+export type { ArchiveAdmin, ArchiveStatus } from "../backup/archiving/archive_admin.ts";
+export {
+  type ArchivedConfiguration,
+  readConfiguration,
+} from "../backup/restore/archived_configuration.ts";
 export { translateTime, versionOfWallTime } from "../backup/archived_offsets.ts";
 export { distinctVersions, likelyVersions, meaningsOf } from "../../consensus/mod.ts";
 export { whyHandshakeFails } from "../../consensus/mod.ts";
-export { backlogBytesDefault } from "../backup/archives.ts";
+export { backlogBytesDefault } from "../backup/archiving/archives.ts";
 export { nodeOptionsDefault, valueSizeBytesBounds, watchCountBounds } from "./options.ts";
 export {
   nodeLogOptionsDefault,
@@ -34,8 +41,8 @@ export {
   treeOptionsDefault,
 } from "../../storage/mod.ts";
 export type { TimeScale } from "./offset_recorder.ts";
-export type { ArchiveTarget } from "../backup/archive_work.ts";
-export type { BackupSchedule, NextTime } from "../backup/schedule.ts";
+export type { ArchiveTarget } from "../backup/archiving/archive_work.ts";
+export type { BackupSchedule, NextTime } from "../backup/archiving/schedule.ts";
 export {
   type AccessChange,
   accessLimits,
@@ -71,8 +78,8 @@ export {
 export type { NonVoters, PreviewedCommand } from "../../sharding/cluster/state/member.ts";
 export type { NodeUsage } from "../../sharding/cluster/parts.ts";
 export * from "../../sharding/placement/failure_points.ts";
-export type { PromotionOptions, PromotionPlan } from "../backup/standby_commands.ts";
-export type { FollowedArchive, Standby, StandbyView } from "../backup/standby.ts";
+export type { PromotionOptions, PromotionPlan } from "../backup/standby/standby_commands.ts";
+export type { FollowedArchive, Standby, StandbyView } from "../backup/standby/standby.ts";
 export {
   replicaCountDefault,
   reshardOutcomeOf,
@@ -83,8 +90,11 @@ export {
   type SwitchoverPeer,
   type SwitchoverStatus,
   type SwitchoverStep,
-} from "../backup/switchover_steps.ts";
-export { type SwitchoverPlan, SwitchoverProcedure } from "../backup/switchover_procedure.ts";
+} from "../backup/switchover/switchover_steps.ts";
+export {
+  type SwitchoverPlan,
+  SwitchoverProcedure,
+} from "../backup/switchover/switchover_procedure.ts";
 export {
   isSwitchedOver,
   switchoverPhases,

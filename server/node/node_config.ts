@@ -4,11 +4,11 @@
  * @module
  */
 import type { Transport } from "../../consensus/mod.ts";
-import type { ArchiveTarget } from "../backup/archive_work.ts";
+import type { ArchiveTarget } from "../backup/archiving/archive_work.ts";
 import type { Founder } from "../../sharding/cluster/bootstrap/founding.ts";
 import type { NodeUsage } from "../../sharding/cluster/parts.ts";
 import type { MemberIntroduction } from "../../sharding/cluster/state/member.ts";
-import type { FollowedArchive, OpenArchive } from "../backup/standby.ts";
+import type { FollowedArchive, OpenArchive } from "../backup/standby/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
 import type { ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 import type { NodeOptions } from "./options.ts";

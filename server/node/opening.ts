@@ -18,10 +18,10 @@
  */
 import type { KeptHistory } from "../../sharding/shard/replica/horizon_drawing.ts";
 import type { Engine } from "../../storage/mod.ts";
-import { ArchiveJobs } from "../backup/archive_jobs.ts";
-import { Archives, type ArchivesConfig } from "../backup/archives.ts";
-import { CleanStop } from "../backup/clean_stop.ts";
-import { WriteHold } from "../backup/write_hold.ts";
+import { ArchiveJobs } from "../backup/archiving/archive_jobs.ts";
+import { Archives, type ArchivesConfig } from "../backup/archiving/archives.ts";
+import { CleanStop } from "../backup/archiving/clean_stop.ts";
+import { WriteHold } from "../backup/archiving/write_hold.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { isThread } from "../../sharding/cluster/state/machines.ts";
 import { damagedSetCount } from "./damaged_data.ts";
@@ -31,7 +31,7 @@ import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
 import { isSuperseded } from "../../sharding/cluster/state/switchover_state.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
 import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
-import { Standby } from "../backup/standby.ts";
+import { Standby } from "../backup/standby/standby.ts";
 import { machineIn } from "../../sharding/cluster/directory/identity.ts";
 import type { MetaMachine } from "../../sharding/cluster/directory/meta_machine.ts";
 import { checkGathered } from "../../sharding/cluster/bootstrap/thread_folders.ts";

@@ -5,8 +5,8 @@
  */
 import { hasArrayPathIndexes, hasCompoundUnique, hasLinks } from "../../storage/mod.ts";
 import { knownOlderMember } from "../../sharding/cluster/features.ts";
-import { PlacedData } from "../backup/placed_data.ts";
-import type { WriteHold } from "../backup/write_hold.ts";
+import { PlacedData } from "../backup/archiving/placed_data.ts";
+import type { WriteHold } from "../backup/archiving/write_hold.ts";
 import { ClusterControl } from "./admin/control.ts";
 import { hintsOf } from "../../sharding/cluster/bootstrap/founding.ts";
 import { groupTitle } from "../../sharding/cluster/directory/data_folder.ts";

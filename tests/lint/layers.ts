@@ -59,6 +59,10 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/resharding"],
 
   ["server/backup"],
+  ["server/backup/restore"],
+  ["server/backup/archiving"],
+  ["server/backup/standby"],
+  ["server/backup/switchover"],
   ["server/links"],
   ["server/node/files"],
   ["server/node/admin"],

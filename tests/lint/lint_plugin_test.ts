@@ -117,7 +117,7 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   },
   {
     name: "an import of the HTTP layer by the node",
-    path: "server/backup/archiver.ts",
+    path: "server/backup/archiving/archiver.ts",
     source: 'export type { Route } from "../middleware/route.ts";',
     want: ["ankylo/layers"],
   },

@@ -5,8 +5,8 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const restored = ["tests/server/backup/restored_catalog_test.ts"];
-const follower = ["tests/server/backup/archive_follower_test.ts"];
+const restored = ["tests/server/backup/restore/restored_catalog_test.ts"];
+const follower = ["tests/server/backup/standby/archive_follower_test.ts"];
 const builder = ["tests/storage/archive/tree_builder_test.ts"];
 const changes = ["tests/storage/archive/catalog_changes_test.ts"];
 
@@ -14,7 +14,7 @@ const changes = ["tests/storage/archive/catalog_changes_test.ts"];
 export const archivedCatalogBugs: readonly PlantedBug[] = [
   {
     name: "a drop waits for the next write before it is archived",
-    file: "server/backup/log_shipping.ts",
+    file: "server/backup/archiving/log_shipping.ts",
     find: " && part.changes === undefined",
     replace: "",
     tests: restored,
@@ -22,7 +22,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full backup has no drops and no indexes",
-    file: "server/backup/full_backup.ts",
+    file: "server/backup/archiving/full_backup.ts",
     find: ", changes: changesOfTrees(snapshots, to)",
     replace: "",
     tests: restored,
@@ -30,7 +30,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full backup of placed shards has no drops",
-    file: "server/backup/placed_data.ts",
+    file: "server/backup/archiving/placed_data.ts",
     find: "{ ...facts, changes, tables:",
     replace: "{ ...facts, tables:",
     tests: restored,
@@ -38,7 +38,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "the log of placed shards has no drops",
-    file: "server/backup/log_reader.ts",
+    file: "server/backup/archiving/log_reader.ts",
     find: "through, ...changes && { changes } }",
     replace: "through }",
     tests: restored,
@@ -89,7 +89,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restore of a prefix brings dropped keys back",
-    file: "server/backup/archived_keys.ts",
+    file: "server/backup/restore/archived_keys.ts",
     find: " || merge.isDropped",
     replace: "",
     tests: restored,
@@ -97,7 +97,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a restored rule drops what was restored",
-    file: "server/backup/restored_catalog.ts",
+    file: "server/backup/restore/restored_catalog.ts",
     find: "restoredJournal(journal, this.#to)",
     replace: "journal",
     tests: restored,
@@ -105,7 +105,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "restored entries outlive their keys",
-    file: "server/backup/restored_catalog.ts",
+    file: "server/backup/restore/restored_catalog.ts",
     find: "entryValue(entries, due)",
     replace: "entryValue(entries, Infinity)",
     tests: restored,
@@ -121,7 +121,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "a promotion ends before its indexes are whole",
-    file: "server/backup/archive_follower.ts",
+    file: "server/backup/standby/archive_follower.ts",
     find: "while (shards.some(isBuilding))",
     replace: "while (false)",
     tests: follower,
@@ -129,7 +129,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "behind a gap a standby keeps an index that was dropped",
-    file: "server/backup/archive_follower.ts",
+    file: "server/backup/standby/archive_follower.ts",
     find: "isAnew ? [] : this.#journal",
     replace: "this.#journal",
     tests: follower,

@@ -5,8 +5,14 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const restored = { tests: ["tests/server/backup/restored_catalog_test.ts"], filter: "link" };
-const follower = { tests: ["tests/server/backup/archive_follower_test.ts"], filter: "link" };
+const restored = {
+  tests: ["tests/server/backup/restore/restored_catalog_test.ts"],
+  filter: "link",
+};
+const follower = {
+  tests: ["tests/server/backup/standby/archive_follower_test.ts"],
+  filter: "link",
+};
 
 /** Every one of them. */
 export const archivedLinkBugs: readonly PlantedBug[] = [
@@ -20,42 +26,42 @@ export const archivedLinkBugs: readonly PlantedBug[] = [
   {
     ...restored,
     name: "a restore puts a record into another shard than its key",
-    file: "server/backup/restored_folder.ts",
+    file: "server/backup/restore/restored_folder.ts",
     find: "indexedKeyOf : carriedKeyOf",
     replace: "indexedKeyOf : userKeyOf",
   },
   {
     ...restored,
     name: "a restored prefix keeps the links of its cluster",
-    file: "server/backup/restored_folder.ts",
+    file: "server/backup/restore/restored_folder.ts",
     find: "isPartial: prefix !== undefined",
     replace: "isPartial: false",
   },
   {
     ...restored,
     name: "a restore renews a linked key",
-    file: "server/backup/restored_folder.ts",
+    file: "server/backup/restore/restored_folder.ts",
     find: "declared.mayRenew(treeKey) ?",
     replace: "true ?",
   },
   {
     ...follower,
     name: "a restore into a cluster renews a linked key",
-    file: "server/backup/archive_follower.ts",
+    file: "server/backup/standby/archive_follower.ts",
     find: " && mayRenew(links, name.key)",
     replace: "",
   },
   {
     ...follower,
     name: "a standby keeps records that went in a gap",
-    file: "server/backup/archive_follower.ts",
+    file: "server/backup/standby/archive_follower.ts",
     find: "{ ...carriedKeys, version, task }",
     replace: '{ start: "k", end: "l", version, task }',
   },
   {
     ...follower,
     name: "a promoted standby writes under the identity of the old cluster",
-    file: "server/backup/archive_follower.ts",
+    file: "server/backup/standby/archive_follower.ts",
     find: "if (!isPaused && !hasLinks({ declarations: own }))",
     replace: "if (!isPaused)",
   },

@@ -6,8 +6,8 @@
 import type { PlantedBug } from "./mutant_runner.ts";
 
 const fullBackup = {
-  file: "server/backup/full_backup.ts",
-  tests: ["tests/server/backup/full_backup_test.ts"],
+  file: "server/backup/archiving/full_backup.ts",
+  tests: ["tests/server/backup/archiving/full_backup_test.ts"],
 };
 
 const gatherer = {
@@ -26,12 +26,12 @@ const treeBuilder = {
 };
 
 const shipping = {
-  file: "server/backup/log_shipping.ts",
-  tests: ["tests/server/backup/log_shipping_test.ts"],
+  file: "server/backup/archiving/log_shipping.ts",
+  tests: ["tests/server/backup/archiving/log_shipping_test.ts"],
 };
 const archiver = {
-  file: "server/backup/archiver.ts",
-  tests: ["tests/server/backup/log_shipping_test.ts"],
+  file: "server/backup/archiving/archiver.ts",
+  tests: ["tests/server/backup/archiving/log_shipping_test.ts"],
 };
 const drawing = {
   file: "sharding/shard/replica/horizon_drawing.ts",
@@ -69,31 +69,31 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "a piece of the log lacks the commit at its end",
-    file: "server/backup/log_reader.ts",
+    file: "server/backup/archiving/log_reader.ts",
     find: "changesOf(store, { after, through }, task)",
     replace: "changesOf(store, { after, through: through - 1 }, task)",
-    tests: ["tests/server/backup/log_reader_test.ts"],
+    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
   },
   {
     name: "what a transaction settles late is left out of the log",
-    file: "server/backup/log_reader.ts",
+    file: "server/backup/archiving/log_reader.ts",
     find: "reading.replica.closedVersion < span.through",
     replace: "reading.replica.closedVersion < 0",
-    tests: ["tests/server/backup/log_reader_test.ts"],
+    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
   },
   {
     name: "a large piece of the log ends inside a commit",
-    file: "server/backup/log_reader.ts",
+    file: "server/backup/archiving/log_reader.ts",
     find: "    reached = version;\n",
     replace: "    reached = version + 1;\n",
-    tests: ["tests/server/backup/log_reader_test.ts"],
+    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
   },
   {
     name: "a raft snapshot makes a gap in the log that is archived",
-    file: "server/backup/log_reader.ts",
+    file: "server/backup/archiving/log_reader.ts",
     find: "hold.isEnded ? nothing : part",
     replace: "hold.isEnded ? undefined : part",
-    tests: ["tests/server/backup/log_reader_test.ts"],
+    tests: ["tests/server/backup/archiving/log_reader_test.ts"],
   },
   {
     ...shipping,
@@ -145,17 +145,17 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "an empty folder is taken for the archive whose disk is not mounted",
-    file: "server/backup/found_store.ts",
+    file: "server/backup/archiving/found_store.ts",
     find: "!isFound && past !== undefined",
     replace: "isFound === undefined && past !== undefined",
-    tests: ["tests/server/backup/found_store_test.ts"],
+    tests: ["tests/server/backup/archiving/found_store_test.ts"],
   },
   {
     name: "a node that ends the majority lets the others write during its last flush",
-    file: "server/backup/stop_peers.ts",
+    file: "server/backup/archiving/stop_peers.ts",
     find: "writes.set(source, hold);",
     replace: "writes.set(source, undefined);",
-    tests: ["tests/server/backup/clean_stop_test.ts"],
+    tests: ["tests/server/backup/archiving/clean_stop_test.ts"],
   },
   {
     ...archiver,
@@ -180,7 +180,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     ...fullBackup,
     name: "a full backup has tables of two snapshots of a tree",
-    file: "server/backup/tree_snapshots.ts",
+    file: "server/backup/archiving/tree_snapshots.ts",
     find: "const snapshots = engines.map((engine) => engine.snapshot());",
     replace: `const older = engines.map((engine) => engine.snapshot());
   for (const engine of engines) await engine.vacuum();
@@ -206,7 +206,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     ...fullBackup,
     name: "a full backup goes on though VACUUM has passed its version",
-    file: "server/backup/tree_snapshots.ts",
+    file: "server/backup/archiving/tree_snapshots.ts",
     find: " && horizonOver(applied.horizons, start, end) <= version",
     replace: "",
   },
@@ -306,7 +306,7 @@ export const backupBugs: readonly PlantedBug[] = [
     name: "the next archiver leaves out what the last one had not shipped",
     find: "this.#shipped = state.position;",
     replace: "this.#shipped = Math.max(state.position, newestOf(work));",
-    tests: ["tests/server/backup/archiver_test.ts"],
+    tests: ["tests/server/backup/archiving/archiver_test.ts"],
   },
   {
     name: "a full backup is laid over a state that is there",
@@ -355,51 +355,51 @@ export const backupBugs: readonly PlantedBug[] = [
   },
   {
     name: "a full backup behind a gap waits for its schedule",
-    file: "server/backup/schedule.ts",
+    file: "server/backup/archiving/schedule.ts",
     find: "!facts.isProtected && ",
     replace: "false && ",
-    tests: ["tests/server/backup/schedule_test.ts"],
+    tests: ["tests/server/backup/archiving/schedule_test.ts"],
   },
   {
     name: "a backup that was found damaged counts all the same",
-    file: "server/backup/archive_jobs.ts",
+    file: "server/backup/archiving/archive_jobs.ts",
     find: "return flaw === undefined && !this.#damaged.has(name);",
     replace: "return flaw === undefined;",
-    tests: ["tests/server/backup/archive_jobs_test.ts"],
+    tests: ["tests/server/backup/archiving/archive_jobs_test.ts"],
   },
   {
     name: "a piece of the log that the store has lost is not missed",
-    file: "server/backup/archive_jobs.ts",
+    file: "server/backup/archiving/archive_jobs.ts",
     find: "    await this.#noteBreak(past);\n",
     replace: "",
-    tests: ["tests/server/backup/archive_jobs_test.ts"],
+    tests: ["tests/server/backup/archiving/archive_jobs_test.ts"],
   },
   {
     ...shipping,
     name: "the second archiver of a past tells nobody of its first gap",
     find: " || !this.#config.isNew",
     replace: "",
-    tests: ["tests/server/backup/archiver_test.ts"],
+    tests: ["tests/server/backup/archiving/archiver_test.ts"],
   },
   {
     name: "a drill only counts keys",
-    file: "server/backup/drill.ts",
+    file: "server/backup/archiving/drill.ts",
     find: " && there.sum === here.sum",
     replace: "",
-    tests: ["tests/server/backup/drill_test.ts"],
+    tests: ["tests/server/backup/archiving/drill_test.ts"],
   },
   {
     name: "an archive is up to now without the last writes",
-    file: "server/backup/archives.ts",
+    file: "server/backup/archiving/archives.ts",
     find: "Math.max(version ?? 0, await",
     replace: "(version ?? await",
-    tests: ["tests/server/backup/archives_test.ts"],
+    tests: ["tests/server/backup/archiving/archives_test.ts"],
   },
   {
     name: "a backup right after a start is refused",
-    file: "server/backup/archives.ts",
+    file: "server/backup/archiving/archives.ts",
     find: "monotonicMs() + comparedMsMax",
     replace: "monotonicMs()",
-    tests: ["tests/server/backup/archives_test.ts"],
+    tests: ["tests/server/backup/archiving/archives_test.ts"],
   },
 ];

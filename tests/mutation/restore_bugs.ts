@@ -5,8 +5,8 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const file = "server/backup/restored_folder.ts";
-const tests = ["tests/server/backup/restored_folder_test.ts"];
+const file = "server/backup/restore/restored_folder.ts";
+const tests = ["tests/server/backup/restore/restored_folder_test.ts"];
 
 /** Every one of them. */
 export const restoreBugs: readonly PlantedBug[] = [
@@ -57,7 +57,7 @@ export const restoreBugs: readonly PlantedBug[] = [
     file: "server/middleware/restore_wait.ts",
     find: "while (database.isRestoreUnknown === true) {",
     replace: "while (false) {",
-    tests: ["tests/server/backup/restored_folder_test.ts"],
+    tests: ["tests/server/backup/restore/restored_folder_test.ts"],
   },
   {
     name: "a member that lags behind a promotion accepts a discarded session",

@@ -14,8 +14,8 @@ const replica = {
   tests: ["tests/sharding/shard/replica/replica_test.ts"],
 };
 const follower = {
-  file: "server/backup/archive_follower.ts",
-  tests: ["tests/server/backup/archive_follower_test.ts"],
+  file: "server/backup/standby/archive_follower.ts",
+  tests: ["tests/server/backup/standby/archive_follower_test.ts"],
 };
 
 /** Every one of them. */
@@ -110,17 +110,17 @@ export const standbyBugs: readonly PlantedBug[] = [
   },
   {
     name: "a repeated step leaves holes in the history",
-    file: "server/backup/archive_follower.ts",
+    file: "server/backup/standby/archive_follower.ts",
     find: "isBegun: target > from",
     replace: "isBegun: false",
-    tests: ["tests/server/backup/archive_follower_test.ts"],
+    tests: ["tests/server/backup/standby/archive_follower_test.ts"],
   },
   {
     name: "a fault after the first check of a promotion loses writes",
-    file: "server/backup/promotion_run.ts",
+    file: "server/backup/standby/promotion_run.ts",
     find: "refusal === undefined ? { leftBehind } : { refusal }",
     replace: "{ leftBehind }",
-    tests: ["tests/server/backup/promotion_run_test.ts"],
+    tests: ["tests/server/backup/standby/promotion_run_test.ts"],
     filter: "last segment disappears",
   },
 ];

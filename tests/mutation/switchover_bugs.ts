@@ -5,7 +5,7 @@
  */
 import type { PlantedBug } from "./mutant_runner.ts";
 
-const tests = ["tests/server/backup/switchover_test.ts"];
+const tests = ["tests/server/backup/switchover/switchover_test.ts"];
 const fenceTests = ["tests/sharding/shard/commands/write_fence_test.ts"];
 
 /** All of them. */
@@ -26,21 +26,21 @@ export const switchoverBugs: readonly PlantedBug[] = [
   },
   {
     name: "switchover: the shards are not fenced",
-    file: "server/backup/switchover.ts",
+    file: "server/backup/switchover/switchover.ts",
     find: "await this.#setFences({ id, successor: begun.successor }, options);",
     replace: "",
     tests,
   },
   {
     name: "switchover: a standby is promoted without the last commit",
-    file: "server/backup/switchover.ts",
+    file: "server/backup/switchover/switchover.ts",
     find: "if (reached >= version) return;",
     replace: "if (reached > 0) return;",
     tests,
   },
   {
     name: "switchover: an abort does not cancel the promotion",
-    file: "server/backup/switchover_procedure.ts",
+    file: "server/backup/switchover/switchover_procedure.ts",
     find: 'await this.#run(standby, { step: "cancel", id });',
     replace: "",
     tests,

@@ -2,7 +2,7 @@
  * `ankylo restore`: brings a past state back out of an archive, or out of retained versions.
  *
  * ```
- * --data-dir DIR                 everything, or one prefix, into a new folder   (server/backup/restored_folder.ts)
+ * --data-dir DIR                 everything, or one prefix, into a new folder   (server/backup/restore/restored_folder.ts)
  * --prefix P, --key K            one prefix or key into the running cluster     (restore_live.ts)
  * neither                        everything into an empty running cluster       (restore_into_cluster.ts)
  * ```

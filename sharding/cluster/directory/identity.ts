@@ -47,7 +47,7 @@ const layoutFormat = 4;
 const plainFormat = 3;
 /** The name of the file with the identity. */
 export const identityName = "NODE";
-/** Tells what is being restored into a folder; gone once `NODE` is there. See `backup/restored_folder.ts`. */
+/** Tells what is being restored into a folder; gone once `NODE` is there. See `backup/restore/restored_folder.ts`. */
 export const restoreMarkName = "RESTORE";
 const claimName = "CLAIM";
 const removalName = "REMOVED";

@@ -1,5 +1,5 @@
 /**
- * An exhaustive model of the clean stop (`server/backup/clean_stop.ts`), with the real outlook rule. Three voters
+ * An exhaustive model of the clean stop (`server/backup/archiving/clean_stop.ts`), with the real outlook rule. Three voters
  * stop at any times while clients write through those that run.
  *
  * Property: once all nodes are gone, the archive has every acknowledged write.
@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { outlookOf } from "../../../server/backup/stop_outlook.ts";
+import { outlookOf } from "../../../server/backup/archiving/stop_outlook.ts";
 
 /** Deliberate faults, each of which loses a write. */
 export const stopMistakes = {

@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
-import type { ArchiveStatus } from "../../../server/backup/archive_admin.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
+import type { ArchiveStatus } from "../../../server/backup/archiving/archive_admin.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { OffsetLog, versionOfWallTime } from "../../../server/backup/archived_offsets.ts";
-import { backUpFull } from "../../../server/backup/full_backup.ts";
+import { backUpFull } from "../../../server/backup/archiving/full_backup.ts";
 import { placeTime } from "../../../server/cli/backup/archive_clock.ts";
 import type { SurveyedPast } from "../../../server/node/mod.ts";
 import { timeText, versionstampText } from "../../../server/wire/times.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ArchiveWork } from "../../../server/backup/archive_work.ts";
+import type { ArchiveWork } from "../../../server/backup/archiving/archive_work.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
 import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";

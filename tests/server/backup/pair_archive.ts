@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Standby } from "../../../server/backup/standby.ts";
+import type { Standby } from "../../../server/backup/standby/standby.ts";
 import type { AdminOutcome } from "../../../sharding/cluster/state/member.ts";
 import type { NodeConfig } from "../../../server/node/node_config.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import type { StandbyView } from "../../../server/backup/standby.ts";
+import type { StandbyView } from "../../../server/backup/standby/standby.ts";
 import type {
   PromotionOptions,
   PromotionOutcome,
-} from "../../../server/backup/standby_commands.ts";
+} from "../../../server/backup/standby/standby_commands.ts";
 import { ArchiveError, type ObjectStore, putPast } from "../../../storage/mod.ts";
 import { foundersOf, type Power, SimMember, simWorld } from "../../sharding/cluster/sim_members.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { readConfiguration } from "../../../server/backup/archived_configuration.ts";
+import { readConfiguration } from "../../../server/backup/restore/archived_configuration.ts";
 import { restoredMetaState } from "../../../sharding/cluster/state/meta_state.ts";
 import { versionMax } from "../../../storage/mod.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";

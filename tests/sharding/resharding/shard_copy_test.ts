@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { DrillReport } from "../../../server/backup/drill.ts";
-import { restoreFolder } from "../../../server/backup/restored_folder.ts";
+import type { DrillReport } from "../../../server/backup/archiving/drill.ts";
+import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import { joinedHorizons } from "../../../sharding/resharding/shard_copy.ts";
 import type { Watch } from "../../../sharding/shard/api/database.ts";
 import { decodeCommand } from "../../../sharding/shard/commands/command.ts";

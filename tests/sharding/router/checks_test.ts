@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { prefixRange } from "../../../server/node/mod.ts";
-import { restoreFolder } from "../../../server/backup/restored_folder.ts";
+import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { type ArchivedCluster, target, TestStore } from "../../server/backup/archive_fixture.ts";
 import { dataDirectory, TestNode } from "../../support/sharding/test_node.ts";

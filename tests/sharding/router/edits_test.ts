@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
-import { restoreFolder } from "../../../server/backup/restored_folder.ts";
+import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import type { Command, CommandResult } from "../../../sharding/shard/api/database.ts";
 import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";

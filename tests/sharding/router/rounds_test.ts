@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { restoreFolder } from "../../../server/backup/restored_folder.ts";
+import { restoreFolder } from "../../../server/backup/restore/restored_folder.ts";
 import type { Command } from "../../../sharding/shard/api/database.ts";
 import type { Mutation } from "../../../sharding/shard/commands/mutation.ts";
 import { contentTypeU64 } from "../../../sharding/shard/model/kv_number.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archiving/archive_work.ts";
 import { expireArchive } from "../../../storage/archive/expire.ts";
 import { Gatherer } from "../../../storage/archive/gatherer.ts";
 import { ArchiveError } from "../../../storage/archive/object_store.ts";

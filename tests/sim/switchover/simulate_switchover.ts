@@ -11,8 +11,8 @@
  * @module
  */
 import { equal, ok, rejects } from "node:assert/strict";
-import { SwitchoverProcedure } from "../../../server/backup/switchover_procedure.ts";
-import type { SwitchoverPeer } from "../../../server/backup/switchover_steps.ts";
+import { SwitchoverProcedure } from "../../../server/backup/switchover/switchover_procedure.ts";
+import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { createIndex, putJson, putText } from "../../support/sharding/entry_building.ts";

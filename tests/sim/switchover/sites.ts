@@ -5,7 +5,7 @@
  */
 import { ok } from "node:assert/strict";
 import type { Node } from "../../../server/node/node.ts";
-import type { SwitchoverPeer } from "../../../server/backup/switchover_steps.ts";
+import type { SwitchoverPeer } from "../../../server/backup/switchover/switchover_steps.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { type Random, SeededRandom, withTimeLimit } from "../../../storage/env/mod.ts";

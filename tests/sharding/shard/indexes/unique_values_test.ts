@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { shownResult } from "../../../../server/access/gate.ts";
-import { restoreFolder } from "../../../../server/backup/restored_folder.ts";
+import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
 import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
 import { uniqueTexts } from "../../../../sharding/shard/indexes/unique_values.ts";
 import { declaredAt } from "../../../../sharding/shard/model/catalog_journal.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { restoreFolder } from "../../../../server/backup/restored_folder.ts";
+import { restoreFolder } from "../../../../server/backup/restore/restored_folder.ts";
 import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
 import { catalogOf, shortened } from "../../../../sharding/shard/model/catalog_journal.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";

@@ -1,0 +1,160 @@
+/**
+ * Brings one archive up to date without delay, at the request of a stopping node (`clean_stop.ts`).
+ *
+ * The regular archiver does the work, so the result is an ordinary timeline or pending log.
+ *
+ * @module
+ */
+import { peerSupports } from "../../../consensus/mod.ts";
+import { StorageError } from "../../../storage/mod.ts";
+import { archiveOf } from "../../../sharding/cluster/state/archive_state.ts";
+import { hasCode } from "../../../sharding/shard/model/failures.ts";
+import { pause, untilStopped } from "../../../sharding/shard/model/pause.ts";
+import type { ArchiveStatus } from "./archive_admin.ts";
+import type { Archiver, ArchivingNode } from "./archiver.ts";
+import { type LogReading, type LogSpan, readLog } from "./log_reader.ts";
+
+/** A request to flush an archive. On the wire. */
+export interface FlushRequest {
+  readonly target: string;
+  /** The version that an earlier attempt has chosen. Without it, the present is used. */
+  readonly version?: number;
+  /** Set if nobody may be left to finish the work: the node then claims the archive and takes a missing backup. */
+  readonly isLast: boolean;
+  readonly waitMs: number;
+}
+
+/** The result of one attempt. On the wire. */
+export interface FlushProgress {
+  /** The version to reach. Absent if the cluster could not provide one. */
+  readonly version?: number;
+  /** The archive can be restored up to this version; 0 if not at all. */
+  readonly archivedVersion: number;
+  /** Set if no full backup leads to the end of the log. */
+  readonly lacksBackup?: boolean;
+  /** The last error of the store, while its calls fail. */
+  readonly failure?: string;
+  /** Why `version` is not archived yet. Absent once it is. */
+  readonly reason?: string;
+}
+
+/** An archive on a node that may work for it. */
+export interface FlushedArchive {
+  readonly node: ArchivingNode;
+  readonly archiver: Archiver;
+  /** Aborted when the node closes. */
+  readonly signal: AbortSignal;
+  status(): ArchiveStatus | undefined;
+}
+
+const pollMs = 10;
+/** Makes a read of the log end after its first commits. */
+const probeShare = 0.0001;
+
+/** Waits up to `waitMs` until the archive has every write that was acknowledged before the first attempt. */
+export async function flushArchive(
+  archive: FlushedArchive,
+  request: FlushRequest,
+): Promise<FlushProgress> {
+  const { node: { clock, gate }, archiver, signal } = archive;
+  const deadlineMs = clock.monotonicMs() + request.waitMs;
+  if (request.isLast) archiver.hurry();
+  let { version } = request;
+  try {
+    version ??= await untilStopped(Promise.resolve(gate.version({ deadlineMs })), signal);
+  } catch (error) {
+    if (!isOperational(error)) throw error;
+  }
+  let urged: object | undefined;
+  let hasAskedForBackup = false;
+  while (version !== undefined && !signal.aborted) {
+    const { work } = archiver;
+    version = Math.max(version, work?.shipping.configurationVersion ?? 0);
+    const progress = progressOf(archive, { target: request.target, version });
+    if (progress.reason === undefined) return progress;
+    if (clock.monotonicMs() >= deadlineMs) break;
+    // The next check of the progress reveals a failure of either.
+    if (work !== urged) work?.shipping.archived(version).catch(() => {});
+    urged = work;
+    if (request.isLast && progress.lacksBackup && work?.jobs !== undefined && !hasAskedForBackup) {
+      hasAskedForBackup = true;
+      work.jobs.run("full").catch(() => {});
+    }
+    await pause(pollMs, { clock, signal });
+  }
+  const progress = progressOf(archive, { target: request.target, version });
+  if (version === undefined || signal.aborted) return progress;
+  const span = { after: progress.archivedVersion, through: version };
+  const isComplete = !progress.lacksBackup && await needsNothing(archive, request.target, span);
+  return isComplete ? { version, archivedVersion: version } : progress;
+}
+
+/** Tells whether nothing was written in a span. False if that cannot be determined. */
+export async function isUnwritten(reading: LogReading, span: LogSpan): Promise<boolean> {
+  if (span.through <= span.after) return true;
+  try {
+    const part = await readLog({ ...reading, share: probeShare }, span);
+    return part?.through === span.through && part.writes.length === 0 && part.changes === undefined;
+  } catch (error) {
+    if (!isOperational(error)) throw error;
+    return false;
+  }
+}
+
+function progressOf(
+  { node, archiver, status: statusOf }: FlushedArchive,
+  { target, version }: Pick<FlushRequest, "target" | "version">,
+): FlushProgress {
+  const status = statusOf();
+  const noVersion = version === undefined ? "a shard or the meta group has no leader" : undefined;
+  const shipping = archiver.work?.shipping;
+  if (status === undefined || shipping === undefined) {
+    const archivedVersion = archiveOf(node.machine.state.archives, target)?.position ?? 0;
+    return { version, archivedVersion, reason: noVersion ?? "no archiver has confirmed the log" };
+  }
+  const { isProtected, rpoMs, phase, waiting } = status;
+  const failure = phase === "waiting" ? waiting : undefined;
+  if (!shipping.isSurveyed) {
+    const reason = failure ?? noVersion ?? "the store did not respond";
+    return { version, archivedVersion: shipping.coveredVersion, failure, reason };
+  }
+  if (!isProtected) {
+    const archivedVersion = rpoMs === undefined ? 0 : node.replica.versionNow - rpoMs * 1_000;
+    const reason = failure ?? noVersion ?? "no full backup leads to the end of the log yet";
+    return { version, archivedVersion, lacksBackup: true, failure, reason };
+  }
+  const archivedVersion = shipping.coveredVersion;
+  if (version !== undefined && archivedVersion >= version) return { version, archivedVersion };
+  const reason = failure ?? noVersion ?? "the upload did not finish";
+  return { version, archivedVersion, failure, reason };
+}
+
+/** An idle cluster loses nothing if its store is unreachable, or if an older archiver only reports its position. */
+async function needsNothing(
+  { node, archiver, signal }: FlushedArchive,
+  target: string,
+  span: LogSpan,
+): Promise<boolean> {
+  const { replica, placed, clock, gate, channel, machine } = node;
+  const { work } = archiver;
+  if (work === undefined) {
+    const archiverId = archiveOf(machine.state.archives, target)?.archiverId ?? 0;
+    if (!channel.isConnected(archiverId) || peerSupports(channel, archiverId, "cleanStop")) {
+      return false;
+    }
+  } else if (work.shipping.configurationVersion > span.after) return false;
+  const check = async (): Promise<boolean> => {
+    await gate.reach(span.through, { deadlineMs: clock.monotonicMs() + 10 * pollMs });
+    return await isUnwritten({ replica, placed, clock, owner: target }, span);
+  };
+  try {
+    return await untilStopped(check(), signal) === true;
+  } catch (error) {
+    if (!isOperational(error)) throw error;
+    return false;
+  }
+}
+
+function isOperational(error: unknown): boolean {
+  return hasCode(error) || error instanceof StorageError;
+}

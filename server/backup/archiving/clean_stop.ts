@@ -1,0 +1,338 @@
+/**
+ * Completes the archives before a node closes, while it still votes.
+ *
+ * Archiving needs a majority in every group, and a stopping node helps to commit the writes that enter through other
+ * nodes. So the node marks itself as stopping, asks the others whether they are, and acts on the outlook:
+ *
+ * | outlook     | action                                                                                   |
+ * | ----------- | ---------------------------------------------------------------------------------------- |
+ * | `continues` | One brief flush. The remaining nodes archive the rest.                                   |
+ * | `ends`      | Pause writes on all nodes, wait for those in progress, flush, and tell all nodes so.     |
+ * | `ended`     | Extend a pause in progress, and check that no known write is beyond the archive.         |
+ *
+ * Invariants (`tests/models/backup/stop.ts`):
+ *
+ *  1. A node marks itself before it asks. Of two that stop together, at least one sees the other, so the nodes that
+ *     leave with `continues` never take a majority with them.
+ *  2. With `ends`, the version to archive is chosen after the last write that any node can acknowledge.
+ *
+ * @module
+ */
+import type { Membership } from "../../../consensus/mod.ts";
+import { archiveOf } from "../../../sharding/cluster/state/archive_state.ts";
+import type { Member } from "../../../sharding/cluster/state/member.ts";
+import { timeOf } from "../archive_event.ts";
+import { type FlushProgress, isUnwritten } from "./archive_flush.ts";
+import { newestOf } from "./archive_work.ts";
+import type { ArchiverStanding } from "./archiver.ts";
+import { outlookOf, type StopOutlook } from "./stop_outlook.ts";
+import { type Peer, StopPeers, type StopPeersConfig } from "./stop_peers.ts";
+import type { HoldRequest } from "./write_hold.ts";
+
+/** Dependencies of a {@linkcode CleanStop}. */
+export interface CleanStopConfig extends StopPeersConfig {
+  /** The time that a closing node waits for other nodes to take its leaderships. */
+  readonly handOverMs: number;
+  /** Returns the groups of all shards, wherever they are. */
+  shardGroups(): readonly { readonly membership: Membership }[];
+  isRemoved(): boolean;
+}
+
+/** The work on one archive. */
+interface Task {
+  readonly target: string;
+  /** `left`: the remaining nodes archive the rest. */
+  status: "open" | "complete" | "left";
+  /** The version to reach, once no write can follow it. */
+  version?: number;
+  progress?: FlushProgress;
+}
+
+/** What one survey has found. */
+interface Round {
+  readonly outlook: StopOutlook;
+  readonly peers: readonly Peer[];
+  /** False while a node may still acknowledge a write in spite of the hold. */
+  readonly isQuiet: boolean;
+  readonly deadlineMs: number;
+}
+
+const attemptMsMax = 1_000;
+/** The most that a flush adds to a rolling restart. */
+const briefAttemptMsMax = 500;
+const retryMs = 25;
+/** Time for which a node waits for a majority, or for a node that can archive. */
+const patienceMs = 2_000;
+/** Time for which another node's completion of an archive replaces a flush. */
+const completionMsMax = 5_000;
+const lastNoticeMsMax = 500;
+/** Attempts end this much before the timeout, at which a supervisor may kill the process and lose its report. */
+const reportMsMax = 500;
+/** A hold lasts this long beyond the time that its owner needs to close its groups. */
+const holdMarginMs = 5_000;
+const preference: readonly ArchiverStanding[] = ["working", "warm", "cold"];
+
+/** The clean stop of one node. It also answers other nodes that stop. */
+export class CleanStop {
+  readonly #config: CleanStopConfig;
+  readonly #peers: StopPeers;
+  readonly #tasks = new Map<string, Task>();
+  readonly #startedMicros: number;
+  /** The members that have taken no part in this stop, because their protocol is too old. */
+  readonly #olderNames = new Set<string>();
+  #hold: HoldRequest | undefined;
+
+  constructor(config: CleanStopConfig) {
+    this.#config = config;
+    this.#peers = new StopPeers(config);
+    this.#startedMicros = config.node.clock.wallMicros();
+  }
+
+  /** Resolves once the node may close, or at about `endMs`. Logs `archive_incomplete` for what is missing. */
+  async run(endMs: number): Promise<void> {
+    const { node, writes, archives, isRemoved } = this.#config;
+    const { clock, machine } = node;
+    writes.beginStop();
+    this.#add(machine.state.archives.map(({ target }) => target));
+    this.#add(Object.keys(archives.standings()));
+    if (this.#tasks.size === 0 || node.isStandby?.() === true || isRemoved()) return;
+    const deadlineMs = endMs - Math.min(reportMsMax, (endMs - clock.monotonicMs()) / 10);
+    let round: Round;
+    for (let hopefulAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {
+      const current = round = await this.#survey(deadlineMs);
+      await Promise.all(this.#open.map((task) => this.#advance(task, current)));
+      const nowMs = clock.monotonicMs();
+      if (this.#open.some((task) => canAdvance(task, current))) hopefulAtMs = nowMs;
+      if (this.#open.length === 0 || nowMs >= Math.min(deadlineMs, hopefulAtMs + patienceMs)) break;
+    }
+    for (const task of this.#open) {
+      if (task.progress === undefined) await this.#completeIfCovered(task, round);
+    }
+    for (const task of this.#tasks.values()) this.#report(task, round);
+    await this.#announce();
+  }
+
+  get #open(): readonly Task[] {
+    return [...this.#tasks.values()].filter(({ status }) => status === "open");
+  }
+
+  #add(targets: readonly string[]): void {
+    for (const target of targets) {
+      if (!this.#tasks.has(target)) this.#tasks.set(target, { target, status: "open" });
+    }
+  }
+
+  /** Determines the outlook, and places or releases the hold accordingly. */
+  async #survey(deadlineMs: number): Promise<Round> {
+    let peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
+    let outlook = this.#outlookWith(peers);
+    // A node that was too slow for one survey may respond to the next, and then the hold is not needed.
+    for (let count = 0; count < 2 && this.#needsHold(outlook) !== this.#hasHold; count++) {
+      const nodeIds = peers.filter(({ state }) => state?.isStopping === true)
+        .map(({ member }) => member.nodeId);
+      const durationMs = 2 * this.#config.handOverMs + holdMarginMs;
+      this.#hold = this.#hasHold ? undefined : { nodeIds, durationMs };
+      // Writes may have followed the versions that were chosen so far.
+      for (const { target } of this.#tasks.values()) {
+        this.#tasks.set(target, { target, status: "open" });
+      }
+      peers = await this.#peers.survey({ hold: this.#hold }, deadlineMs);
+      outlook = this.#outlookWith(peers);
+    }
+    for (const { member, isOlder } of peers) if (isOlder) this.#olderNames.add(member.name);
+    this.#add(peers.flatMap(({ state }) => Object.keys(state?.standings ?? {})));
+    const isQuiet = outlook !== "ends" || this.#hasHold &&
+        peers.every(({ state, isOlder, isSilent }) =>
+          state ? !state.isWriting : isOlder || isSilent
+        );
+    return { outlook, peers, isQuiet, deadlineMs };
+  }
+
+  get #hasHold(): boolean {
+    return this.#hold !== undefined;
+  }
+
+  #outlookWith(peers: readonly Peer[]): StopOutlook {
+    const { node: { metaGroup }, shardGroups } = this.#config;
+    return outlookOf([metaGroup, ...shardGroups()].map(({ membership }) => membership), {
+      presentIds: peers.map(({ member }) => member.nodeId),
+      stayingIds: peers.filter(({ isStaying }) => isStaying).map(({ member }) => member.nodeId),
+    });
+  }
+
+  /** A node that stops during a pause extends it: placed shards that keep their majority could not be archived. */
+  #needsHold(outlook: StopOutlook): boolean {
+    if (outlook === "ended") return this.#hasHold || this.#config.writes.isPaused;
+    return outlook === "ends";
+  }
+
+  /** Makes one attempt to complete an archive. */
+  async #advance(task: Task, round: Round): Promise<void> {
+    const { clock } = this.#config.node;
+    const { target } = task;
+    const { outlook, isQuiet, deadlineMs } = round;
+    const worker = this.#workerFor(target, round);
+    const isLeft = this.#isLeftToOthers(target, round);
+    if (isLeft) {
+      task.status = "left";
+      if (worker?.state?.standings[target] !== "working") return;
+    } else {
+      const completedAtMs = this.#peers.completed(target)?.atMs ?? -Infinity;
+      const isCompleted = clock.monotonicMs() - completedAtMs < completionMsMax;
+      if (isCompleted) task.progress = undefined;
+      if (isCompleted || outlook === "ended" || worker === undefined) {
+        if (await this.#completeIfCovered(task, round)) return;
+      }
+    }
+    if (worker === undefined) return;
+    const leftMs = Math.max(0, deadlineMs - clock.monotonicMs());
+    const progress = await this.#peers.flush(worker.member.nodeId, {
+      target,
+      version: task.version,
+      isLast: !isLeft && outlook !== "ended",
+      waitMs: Math.min(leftMs, isLeft ? briefAttemptMsMax : attemptMsMax),
+    });
+    if (progress === undefined) return;
+    task.progress = progress;
+    if (!isQuiet) return;
+    // A slow store would never catch up with a version that is chosen anew for each attempt.
+    task.version = progress.version;
+    if (progress.reason === undefined) task.status = "complete";
+  }
+
+  /** Returns the node to ask. All stopping nodes choose the same one, so they do not compete for the claim. */
+  #workerFor(target: string, { peers }: Round): Peer | undefined {
+    const archiverId = archiveOf(this.#config.node.machine.state.archives, target)?.archiverId;
+    for (const standing of preference) {
+      const able = peers.filter(({ state }) => state?.standings[target] === standing);
+      const found = able.find(({ member }) => member.nodeId === archiverId) ?? able.at(0);
+      if (found !== undefined) return found;
+    }
+    return undefined;
+  }
+
+  /** Tells whether an archive does not depend on this node's stop. */
+  #isLeftToOthers(target: string, { outlook, peers }: Round): boolean {
+    const { node: { machine }, archives } = this.#config;
+    const able = peers.filter((peer) => mayArchive(peer, target));
+    if (outlook === "continues") {
+      return !(target in archives.standings()) || able.some(({ isStaying }) => isStaying);
+    }
+    // No node is configured for it any more, so it only waits to be forgotten.
+    return able.length === 0 &&
+      machine.state.members.filter(holdsData).every(({ nodeId }) =>
+        peers.some(({ member, state }) => member.nodeId === nodeId && state !== undefined)
+      );
+  }
+
+  /** Completes a task without an archiver if no known write is missing. */
+  async #completeIfCovered(task: Task, round: Round): Promise<boolean> {
+    const { shards, clock, identity } = this.#config.node;
+    const after = this.#archivedVersion(task);
+    if (!round.isQuiet || task.progress?.lacksBackup || acknowledgedIn(round) > after) return false;
+    for (const { replica } of holdsData(identity) ? shards() : []) {
+      const span = { after, through: replica.closedVersion };
+      if (!await isUnwritten({ replica, clock, owner: task.target }, span)) return false;
+    }
+    task.status = "complete";
+    return true;
+  }
+
+  #archivedVersion({ target, progress }: Task): number {
+    if (progress?.lacksBackup) return progress.archivedVersion;
+    return Math.max(
+      progress?.archivedVersion ?? 0,
+      this.#peers.completed(target)?.version ?? 0,
+      archiveOf(this.#config.node.machine.state.archives, target)?.position ?? 0,
+    );
+  }
+
+  #report(task: Task, round: Round): void {
+    const { node } = this.#config;
+    const { target: archive, status, progress } = task;
+    const archived = this.#archivedVersion(task);
+    const from = archived === 0 ? "the beginning" : timeOf(archived);
+    const doubt = this.#doubtAbout(task, round);
+    if (doubt !== undefined) {
+      return node.logger.log("warn", "archive_unconfirmed", { archive, from, reason: doubt });
+    }
+    if (status === "complete") {
+      return node.logger.log("info", "archive_complete", { archive, through: from });
+    }
+    if (status === "left") {
+      const reason = progress?.failure;
+      const level = reason === undefined ? "info" : "warn";
+      return node.logger.log(level, "archive_left_to_others", { archive, from, reason });
+    }
+    // Its copy of the position may be older than its data, and it has taken part in no commit.
+    const isBystander = round.outlook === "ended" && acknowledgedIn(round) === 0 &&
+      newestOf(node) < this.#startedMicros;
+    if (isBystander) {
+      const reason = "the node has not been part of a majority since it started";
+      return node.logger.log("warn", "archive_unconfirmed", { archive, from, reason });
+    }
+    const newest = Math.max(archived, acknowledgedIn(round), newestOf(node), task.version ?? 0);
+    node.logger.log("error", "archive_incomplete", {
+      archive,
+      from,
+      to: timeOf(newest || node.replica.versionNow),
+      reason: reasonOf(progress, round),
+      advice: "a restore or a promoted standby may lack the writes of this interval; " +
+        "keep the data directories, and start the cluster again to archive them",
+    });
+  }
+
+  /** Returns why an archive may lack writes that this node does not know of. */
+  #doubtAbout({ target, status, progress }: Task, { outlook }: Round): string | undefined {
+    if (status === "open") return undefined;
+    if (this.#olderNames.size > 0) {
+      const names = [...this.#olderNames].sort().join(", ");
+      return `members with an older peer protocol neither pause nor archive writes at a stop: ${names}; ` +
+        "before you stop the whole cluster, stop its clients and wait for the archive to catch up";
+    }
+    const isFlushed = progress !== undefined && progress.reason === undefined;
+    if (status === "left" || outlook !== "ended" || isFlushed) return undefined;
+    return this.#peers.completed(target) === undefined
+      ? "a majority was lost without a clean stop, so this node may not know the last writes"
+      : undefined;
+  }
+
+  /** Tells the other nodes what is archived: without a majority they could not find out. */
+  async #announce(): Promise<void> {
+    const complete = [...this.#tasks.values()].filter(({ status }) => status === "complete");
+    if (this.#hold === undefined || complete.length === 0) return;
+    const archived = Object.fromEntries(
+      complete.map((task) => [task.target, this.#archivedVersion(task)]),
+    );
+    const deadlineMs = this.#config.node.clock.monotonicMs() + lastNoticeMsMax;
+    const peers = await this.#peers.survey({ hold: this.#hold, archived }, deadlineMs);
+    // A member may have returned during the last flush.
+    if (this.#outlookWith(peers) === "continues") await this.#peers.survey({}, deadlineMs);
+  }
+}
+
+function holdsData({ role }: Pick<Member, "role">): boolean {
+  return role === "data" || role === "learner";
+}
+
+/** An older node cannot be asked, and most likely has the same archives. */
+function mayArchive({ member, state, isOlder }: Peer, target: string): boolean {
+  return isOlder ? holdsData(member) : state?.standings[target] !== undefined;
+}
+
+function canAdvance({ target }: Task, { outlook, peers }: Round): boolean {
+  return outlook !== "ended" && peers.some((peer) => mayArchive(peer, target));
+}
+
+function acknowledgedIn({ peers }: Round): number {
+  return Math.max(0, ...peers.map(({ state }) => state?.acknowledgedVersion ?? 0));
+}
+
+function reasonOf(progress: FlushProgress | undefined, { outlook, isQuiet }: Round): string {
+  if (progress?.reason === undefined && !isQuiet) {
+    return "a node did not confirm that its writes have finished";
+  }
+  const majority = outlook === "ended" ? "a shard or the meta group has no majority" : undefined;
+  const reasons = [majority, progress?.reason].filter((reason) => reason !== undefined);
+  return reasons.join("; ") || "no node that uses this archive has responded";
+}

@@ -1,0 +1,106 @@
+/**
+ * Queues changes of settings, quotas, tokens and features in use until the archiver writes them.
+ *
+ * The meta group has no versions, so a snapshot gets the version at which the archiver saw the change. It is written
+ * before the log piece that covers that version.
+ *
+ * @module
+ */
+import {
+  configurationName,
+  listRevocations,
+  type ObjectStore,
+  putNote,
+  putRevocation,
+} from "../../../storage/mod.ts";
+import { emptyAccess } from "../../../sharding/cluster/state/access_state.ts";
+import {
+  type Configuration,
+  inheritedFeatures,
+} from "../../../sharding/cluster/state/imported_configuration.ts";
+import type { MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+
+type ObservedState = Pick<MetaState, "settings" | "access" | "features">;
+
+/** Changes within one such interval share a snapshot. */
+const intervalMicros = 250_000;
+const queuedCountMax = 64;
+/** Revocations per call, so that a long list does not delay the log. */
+const revocationCountMax = 32;
+
+/** The configuration changes that one archiver has seen. */
+export class ConfigurationLog {
+  #queue: { readonly version: number; readonly configuration: Configuration }[] = [];
+  #observed: ObservedState | undefined;
+  #text = "";
+  #version = 0;
+  readonly #unwrittenIds = new Set<string>();
+  #writtenIds: Set<string> | undefined;
+
+  /** The version of the last change; 0 before the first snapshot. */
+  get version(): number {
+    return this.#version;
+  }
+
+  /** Queues a snapshot if the configuration has changed. */
+  observe(state: ObservedState, version: number): void {
+    const before = this.#observed;
+    const isSame = state.settings === before?.settings && state.access === before.access &&
+      state.features === before.features;
+    if (isSame) return;
+    this.#observed = state;
+    const { settings, access: { quotas, tokens, revokedIds = [] } = emptyAccess } = state;
+    for (const id of revokedIds) this.#unwrittenIds.add(id);
+    const features = inheritedFeatures.filter((name) => state.features?.includes(name));
+    const configuration = {
+      settings,
+      quotas,
+      tokens: tokens.map(({ usedAtMicros: _, ...token }) => token),
+      ...features.length > 0 && { features },
+    };
+    const text = JSON.stringify(configuration);
+    if (text === this.#text) return;
+    const isClose =
+      Math.floor(version / intervalMicros) === Math.floor(this.#version / intervalMicros);
+    // The first one stays: it may be the only snapshot before a backup.
+    const count = this.#queue.length;
+    if ((isClose && count > 1) || count === queuedCountMax) this.#queue.pop();
+    this.#text = text;
+    this.#version = Math.max(version, this.#version + 1);
+    this.#queue.push({ version: this.#version, configuration });
+  }
+
+  /** Tells whether a snapshot in (from, to] is queued. */
+  has(from: number, to: number): boolean {
+    return this.#queue.some(({ version }) => version > from && version <= to);
+  }
+
+  /** Writes the snapshots in (from, to] into a folder. @throws {ArchiveError} */
+  async write(
+    store: ObjectStore,
+    { folder, from, to }: { readonly folder: string; readonly from: number; readonly to: number },
+  ): Promise<void> {
+    for (const { version, configuration } of [...this.#queue]) {
+      if (version <= from || version > to) continue;
+      await putNote(store, configurationName(folder, version), configuration);
+    }
+  }
+
+  /** Drops the snapshots that the timeline has. */
+  release(to: number): void {
+    this.#queue = this.#queue.filter(({ version }) => version > to);
+  }
+
+  get hasRevocations(): boolean {
+    return this.#unwrittenIds.size > 0;
+  }
+
+  /** Writes revocations. They need no version, so they do not wait for a shard without a leader. @throws {ArchiveError} */
+  async writeRevocations(store: ObjectStore): Promise<void> {
+    if (!this.hasRevocations) return;
+    const written = this.#writtenIds ??= await listRevocations(store);
+    const ids = [...this.#unwrittenIds].filter((id) => !written.has(id)).slice(-revocationCountMax);
+    await Promise.all(ids.map((id) => putRevocation(store, id).then(() => written.add(id))));
+    for (const id of this.#unwrittenIds) if (written.has(id)) this.#unwrittenIds.delete(id);
+  }
+}

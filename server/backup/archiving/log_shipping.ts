@@ -1,0 +1,773 @@
+/**
+ * Ships the log into one past of an archive, while this node is its archiver.
+ *
+ * ```
+ * watch     after a start of all nodes: does another cluster, on copies of the disks, ship there too?
+ *           meanwhile the log goes into a pending log (`pending_shipping.ts`)
+ * compare   what the archive has beyond the position must be what the cluster has
+ * ship      each second, if something was written: read it, put a piece, then move the position
+ * ```
+ *
+ * While the store is away the log waits in the trees: VACUUM leaves what lies above the position. If that becomes
+ * too much, the position is **let go**: a gap begins there, over which no restore leads, and a full backup is due.
+ *
+ * Another **past** begins where the archive has what the cluster has not: a folder of its own, so that no restore
+ * ever mixes two histories.
+ *
+ * Invariants:
+ *
+ *  1. The position moves after the put, and VACUUM after the position.
+ *  2. A piece has every write of its span: the trees here were held at its beginning while it was read.
+ *  3. A gap ends at a version that all shards have closed.
+ *  4. What was not compared is never let go: then another past begins.
+ *
+ * @module
+ */
+import type { Timer } from "../../../storage/env/mod.ts";
+import {
+  ArchiveError,
+  hasPast,
+  type Piece,
+  pieceName,
+  piecesIn,
+  putPast,
+  reachOf,
+  type RetentionRule,
+  StorageError,
+  versionName,
+  writeLogPiece,
+} from "../../../storage/mod.ts";
+import type { ArchiveState, PastBeginning } from "../../../sharding/cluster/state/archive_state.ts";
+import type { EventText, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
+import { eventOf, timeOf } from "../archive_event.ts";
+import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
+import { OffsetLog } from "../archived_offsets.ts";
+import { ConfigurationLog } from "./configuration_log.ts";
+import { compareLog } from "./log_comparison.ts";
+import { type LogPart, readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
+import { PatientStore } from "./patient_store.ts";
+import { PendingShipping } from "./pending_shipping.ts";
+import type { WrittenBytes } from "./written_bytes.ts";
+
+/** Dependencies of {@linkcode LogShipping}. */
+export interface ShippingConfig {
+  readonly archive: Omit<ArchiveTarget, "schedule">;
+  /** The means of all jobs, but for those that the shipping itself gives. */
+  readonly work: Omit<ArchiveWork, "state" | "archived" | "isProtected" | "shippedBytes">;
+  /** The state with which the work begins. */
+  readonly state: ArchiveState;
+  /** True in a past that has just begun: there is nothing to compare. */
+  readonly isNew: boolean;
+  /** No version above it was given out before all nodes were started. */
+  readonly lastWindow: number;
+  readonly written: WrittenBytes;
+  /** Returns the free bytes of the data disk. */
+  roomBytes(): number;
+  /** Commits a change. @throws {PlaceLostError} @throws {ShardError} */
+  change(state: ArchiveState, set: Partial<ArchiveState>, event?: EventText): Promise<ArchiveState>;
+  /** Called once the archive is known to be that of this cluster: other jobs may begin. */
+  compared(): void;
+}
+
+/** Another node is the archiver now, or the archive was forgotten. */
+export class PlaceLostError extends Error {
+  override readonly name = "PlaceLostError";
+}
+
+/** Thrown where another past begins. */
+class PastEndedError extends Error {
+  override readonly name = "PastEndedError";
+  readonly next: ArchiveState;
+
+  constructor(next: ArchiveState) {
+    super(`Timeline ${next.past} is starting`);
+    this.next = next;
+  }
+}
+
+/** Thrown where the position was let go: whoever works from it begins again. */
+class LetGoError extends Error {
+  override readonly name = "LetGoError";
+}
+
+/** The last look for pieces that another cluster has put. */
+interface Look {
+  atMs: number;
+  /** The end of the log then. */
+  to: number;
+  /** Ends of the pieces that this node has put since. */
+  readonly ends: Set<number>;
+  /** Set after a change of the archiver: the one before may have gone on for a moment. */
+  isFirst: boolean;
+}
+
+/** A job that waits until a version is in the archive. */
+interface Waiter {
+  readonly version: number;
+  resolve(): void;
+  reject(error: unknown): void;
+}
+
+const idleMs = 60_000;
+const commitMs = 10_000;
+/** The pause between two pieces while a job waits for the log. */
+const awaitedPauseMs = 50;
+const watchMs = 70_000;
+const watchPauseMs = 5_000;
+/** Time for which a listing may be old. */
+const staleMsMax = 60_000;
+const comparePauseMs = 5_000;
+/** Time between two looks for pieces of another cluster. */
+const lookMs = 30_000;
+const retryMsMin = 1_000;
+const retryMsMax = 30_000;
+const stuckMs = 300_000;
+/** A backlog of this size is worth no gap, however full the disk is. */
+const backlogBytesMin = 67_108_864;
+/** A store that answers may be so far behind, however little is kept for one that is away. */
+const answeredBytesMin = 8 * 1_073_741_824;
+/** Pause between two gaps that are there because the disk is full. */
+const fullMs = 60_000;
+const gapCountMax = 16;
+/** Distance to the present that clocks may have. */
+const toleranceMicros = 100_000;
+
+/** Ships the log of one past. */
+export class LogShipping {
+  readonly #config: ShippingConfig;
+  #state: ArchiveState;
+  /** All up to it is in the archive. */
+  #shipped: number;
+  /** Nothing was written between the last piece and this version. */
+  #quiet = 0;
+  /** The version from which the log in the archive is whole. */
+  #wholeFrom: number;
+  /** The newest moment that can be restored; 0 for none. */
+  #restorable = 0;
+  #isProtected = false;
+  #isSurveyed = false;
+  #phase: ArchivePhase = "comparing";
+  readonly #waiters = new Set<Waiter>();
+  #pausing: { readonly timer: Timer; resolve(): void } | undefined;
+  readonly #store: PatientStore;
+  readonly #offsets = new OffsetLog();
+  readonly #configuration = new ConfigurationLog();
+  /** Set from a full restart until the timeline has caught up. */
+  #pending: PendingShipping | undefined;
+  #putAtMs = -Infinity;
+  /** Set once a segment may be in the archive, even if its upload seemed to fail. */
+  #hasTriedPut = false;
+  readonly #look: Look;
+  #committedAtMs: number;
+  #stuckSinceMs = Infinity;
+  #letGoAtMs = -Infinity;
+  #gaps: ArchiveGap[] = [];
+  /** The last failure of the data here. */
+  #lastError: string | undefined;
+  #counts = { shippedBytes: 0, shippedCount: 0, gapCount: 0 };
+
+  constructor(config: ShippingConfig) {
+    const { state, work } = config;
+    this.#config = config;
+    this.#state = state;
+    this.#shipped = state.position;
+    this.#wholeFrom = state.position;
+    this.#committedAtMs = work.clock.monotonicMs();
+    this.#look = {
+      atMs: -Infinity,
+      to: state.position,
+      ends: new Set(),
+      isFirst: state.isCompared,
+    };
+    this.#store = new PatientStore({
+      ...work,
+      failed: () => this.#waited(),
+      pause: (delayMs) => this.#pause(delayMs),
+    });
+    work.signal.addEventListener("abort", () => {
+      this.#wake();
+      for (const waiter of this.#waiters) waiter.reject(work.signal.reason);
+      this.#waiters.clear();
+    });
+  }
+
+  /** The state as the meta group has it. */
+  get committed(): ArchiveState {
+    return this.#state;
+  }
+
+  /** True if every step has failed for minutes: another node may be luckier. */
+  get isStuck(): boolean {
+    return this.#stuckMs >= stuckMs;
+  }
+
+  /** Time for which every step has failed, at the store or here. */
+  get #stuckMs(): number {
+    const hereMs = this.#config.work.clock.monotonicMs() - this.#stuckSinceMs;
+    return Math.max(0, hereMs, this.#store.awayMs);
+  }
+
+  /** The state as this node knows it: the position may not be committed yet. */
+  get state(): ArchiveState {
+    return { ...this.#state, position: this.#shipped };
+  }
+
+  /** Every write up to this version is in the timeline or in the pending log, but for gaps. */
+  get coveredVersion(): number {
+    return Math.max(this.#shipped, this.#pending?.covered ?? 0);
+  }
+
+  /** False until this node has listed the archive, and so knows whether it has a full backup. */
+  get isSurveyed(): boolean {
+    return this.#isSurveyed;
+  }
+
+  get shippedBytes(): number {
+    return this.#counts.shippedBytes;
+  }
+
+  get figures(): ShippingFigures {
+    const { written, work: { replica } } = this.#config;
+    const pending = this.#pending?.covered ?? 0;
+    const isProtected = this.#isProtected && (this.#phase === "shipping" || pending > 0);
+    const reached = isProtected ? Math.max(this.#shipped, this.#quiet, pending) : this.#restorable;
+    const isAllThere = isProtected && newestOf(this.#config.work) <= reached;
+    const ageMs = Math.max(0, Math.round((replica.versionNow - reached) / 1_000));
+    const phase = this.#store.isAway ? "waiting" : this.#phase;
+    return {
+      phase,
+      waiting: this.#waitingIn(phase),
+      isProtected,
+      rpoMs: reached === 0 ? undefined : isAllThere ? 0 : ageMs,
+      backlogBytes: written.since(this.#shipped),
+      failedCount: this.#store.failedCount,
+      lastError: this.#store.lastError ?? this.#lastError,
+      gaps: this.#gaps,
+      ...this.#counts,
+    };
+  }
+
+  /** The version from which the archive has the current configuration. */
+  get configurationVersion(): number {
+    return Math.min(this.#configuration.version, this.#config.work.replica.versionNow);
+  }
+
+  /** Records changes of settings, quotas and tokens. */
+  observe(meta: MetaState): void {
+    const { isNew, state, work: { replica } } = this.#config;
+    const isFirst = isNew && this.#configuration.version === 0;
+    const now = Math.max(replica.versionNow, replica.closedVersion + 1);
+    this.#configuration.observe(meta, isFirst ? state.began.at : now);
+  }
+
+  /** Says why nothing is shipped now. */
+  #waitingIn(phase: ArchivePhase): string | undefined {
+    switch (phase) {
+      case "watching":
+        return "after a full cluster restart, the archiver checks for cloned clusters for 70 s " +
+          "and writes a pending log meanwhile";
+      case "comparing":
+        return "comparing the end of the archive with the cluster";
+      case "waiting":
+        return `writes to the archive are failing: ${this.#store.lastError}`;
+      case "shipping":
+        return undefined;
+    }
+  }
+
+  /**
+   * Works until `signal` is aborted, and rejects with its reason then.
+   *
+   * @returns The state of the next past, once one has begun.
+   * @throws {PlaceLostError}
+   */
+  async run(): Promise<ArchiveState> {
+    try {
+      return await this.#run();
+    } finally {
+      await this.#pending?.stop();
+    }
+  }
+
+  async #run(): Promise<ArchiveState> {
+    let isCompared = this.#config.isNew;
+    for (;;) {
+      try {
+        // No comparison would find them: they may lie below the position.
+        if (this.#state.isAhead === true) {
+          const why = "may have commits that were lost with the majority of a shard";
+          await this.#beginPast("commits_lost", `${this.#state.target} ${why}`);
+        }
+        if (!isCompared) {
+          if (!this.#state.isCompared) await this.#watch();
+          await this.#compare();
+          isCompared = true;
+        }
+        await this.#prepare();
+        this.#config.compared();
+        await this.#ship();
+      } catch (error) {
+        if (error instanceof PastEndedError) return error.next;
+        if (!(error instanceof LetGoError)) throw error;
+        await this.#pause(retryMsMin);
+      }
+    }
+  }
+
+  /** Has the log shipped at once. See `ArchiveWork.archived`. */
+  async archived(version: number): Promise<void> {
+    const gap = this.#gaps.find(({ from, to }) => from < version && version < to);
+    if (gap !== undefined) throw letGoFailure(version, gap);
+    if (version <= this.#shipped) return;
+    // Nobody would tell who comes later.
+    this.#config.work.signal.throwIfAborted();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    this.#waiters.add({ version, resolve, reject });
+    this.#wake();
+    this.#pending?.hurry(version);
+    await promise;
+  }
+
+  /** See `ArchiveWork.isProtected`. */
+  async isProtected(): Promise<boolean> {
+    if (!this.#isProtected) await this.#survey();
+    return this.#isProtected;
+  }
+
+  /** Looks for pieces that another cluster puts. */
+  async #watch(): Promise<void> {
+    const { work: { clock, replica }, lastWindow } = this.#config;
+    this.#phase = "watching";
+    const pending = this.#pending ??= new PendingShipping({
+      work: this.#config.work,
+      position: this.#state.position,
+      everyMs: this.#config.archive.everyMs,
+      configuration: this.#configuration,
+      closed: (wanted) => this.#closed(wanted),
+      encode: (piece, part) => this.#encode(piece, part),
+    });
+    const known = new Set((await this.#logPieces(lastWindow)).map(pieceName));
+    const startVersion = replica.versionNow;
+    const startMs = clock.monotonicMs();
+    await this.#store.call(() => this.#survey());
+    for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
+      await this.#pause(watchPauseMs);
+      for (const piece of await this.#logPieces(lastWindow)) {
+        if (known.has(pieceName(piece))) continue;
+        known.add(pieceName(piece));
+        // The first listing may have been old, and lack what this cluster has put.
+        const isLate = clock.monotonicMs() - startMs >= staleMsMax;
+        if (isLate || piece.to > startVersion) await this.#endAsClone();
+      }
+    }
+    if (await this.#store.call(() => pending.hasEarlierClone())) await this.#endAsClone();
+  }
+
+  /** Compares until the archive has what the cluster has, or surely something else. */
+  async #compare(): Promise<void> {
+    const { clock } = this.#config.work;
+    this.#phase = "comparing";
+    const startMs = clock.monotonicMs();
+    for (;;) {
+      const { position: from } = this.#state;
+      const found = await this.#untilCalm(async () => {
+        const pieces = await this.#logPieces(from);
+        return await this.#store.call(() => compareLog(this.#config.work, { pieces, from }));
+      });
+      if (typeof found === "number") {
+        this.#shipped = this.#look.to = Math.max(this.#shipped, found);
+        this.#look.atMs = clock.monotonicMs();
+        if (this.#state.isCompared) return;
+        // It counts as compared with the first piece: until then nobody could see this cluster there.
+        const set = { position: this.#shipped };
+        return await this.#untilCalm(() => this.#change(set));
+      }
+      this.#lastError = found;
+      if (clock.monotonicMs() - startMs >= staleMsMax) {
+        await this.#beginPast("commits_lost", `${this.#state.target} ${found}`);
+      }
+      await this.#pause(comparePauseMs);
+    }
+  }
+
+  /** Tells the archive of this past, and finds out what can be restored. */
+  async #prepare(): Promise<void> {
+    const { store, folder, cluster: { clusterId } } = this.#config.work;
+    const { past: name, began: { at: beganAt, reason, origin }, knownPast } = this.#state;
+    if (!await this.#store.call(() => hasPast(store, name))) {
+      const past = { name, beganAt, clusterId, reason, origin };
+      await this.#store.call(() => putPast(store, past));
+    }
+    if (knownPast !== name) await this.#untilCalm(() => this.#change({ knownPast: name }));
+    const objects = await this.#store.call(() => store.list(folder));
+    // What was set aside in folders of its own does not count.
+    const pieces = piecesIn(objects.map((object) => object.name))
+      .filter((piece) => piece.folder === folder);
+    this.#wholeFrom = wholeFrom(pieces, this.#shipped);
+    this.#noteReach(pieces);
+  }
+
+  /** Ships for ever. */
+  async #ship(): Promise<never> {
+    const { work: { clock }, archive: { everyMs } } = this.#config;
+    this.#phase = "shipping";
+    for (;;) {
+      const startMs = clock.monotonicMs();
+      if (await this.#untilCalm(() => this.#shipNext())) continue;
+      if (this.#shipped > this.#state.position) {
+        const isIdle = newestOf(this.#config.work) <= Math.max(this.#shipped, this.#quiet);
+        if (isIdle || clock.monotonicMs() - this.#committedAtMs >= commitMs) await this.#commit();
+      }
+      const pauseMs = this.#waiters.size > 0 ? Math.min(everyMs, awaitedPauseMs) : everyMs;
+      await this.#pause(Math.max(1, startMs + pauseMs - clock.monotonicMs()));
+    }
+  }
+
+  /** Puts the next piece, if one is due. @returns `true` if there is more to ship at once. */
+  async #shipNext(): Promise<boolean> {
+    const { work, written } = this.#config;
+    const { clock, folder } = work;
+    written.sample();
+    const configuration = this.#configuration;
+    if (configuration.hasRevocations) {
+      await this.#store.call(() => configuration.writeRevocations(work.store));
+    }
+    await this.#writeOffsets();
+    const after = this.#shipped;
+    const wanted = Math.max(0, ...[...this.#waiters].map(({ version }) => version));
+    const isDue = wanted > after || clock.monotonicMs() - this.#putAtMs >= idleMs ||
+      this.#pending !== undefined ||
+      configuration.has(0, work.replica.versionNow - toleranceMicros);
+    const through = await this.#closed(isDue ? wanted : undefined);
+    if (through <= after) return false;
+    await this.#checkBacklog();
+    let part = await readLog(this.#reading, { after, through });
+    if (part === undefined) return await this.#letGo("VACUUM had already removed those versions");
+    if (part.through === after) return false;
+    if (part.through === through) await this.#pending?.stop();
+    part = this.#pending?.aligned(part, after) ?? part;
+    if (part.writes.length === 0 && part.changes === undefined && !isDue) {
+      this.#quiet = part.through;
+      return false;
+    }
+    const piece: Piece = { folder, from: after, to: part.through, job: undefined };
+    const sizeBytes = await this.#put(piece, part);
+    this.#shipped = piece.to;
+    configuration.release(piece.to);
+    if (piece.to === through) this.#pending = undefined;
+    this.#putAtMs = clock.monotonicMs();
+    this.#counts.shippedCount++;
+    this.#counts.shippedBytes += sizeBytes;
+    this.#answerWaiters();
+    const isLate = this.#putAtMs - this.#committedAtMs >= commitMs;
+    if (isLate || !this.#state.isCompared) await this.#commit();
+    return part.through < through;
+  }
+
+  /**
+   * Returns a version that all shards have closed here, above all that was written until now.
+   *
+   * @param wanted Set to have it reach this version, and the present.
+   */
+  async #closed(wanted: number | undefined): Promise<number> {
+    const { replica, reach, present } = this.#config.work;
+    try {
+      if (wanted !== undefined) {
+        await reach(Math.max(wanted, replica.versionNow - toleranceMicros));
+      } else if (newestOf(this.#config.work) > replica.closedVersion) {
+        await present();
+      }
+    } catch (error) {
+      // Without a leader the archive gets what is here.
+      if (!(error instanceof ShardError)) throw error;
+    }
+    return replica.closedVersion;
+  }
+
+  async #writeOffsets(): Promise<void> {
+    const { offsets, store, folder } = this.#config.work;
+    const samples = offsets?.samples() ?? [];
+    if (!this.#offsets.isDue(samples)) return;
+    await this.#store.call(() => this.#offsets.write(store, { folder, samples }));
+  }
+
+  #encode(piece: Piece, { writes, changes }: LogPart): Promise<Uint8Array> {
+    const { scratch, clock, replica, cluster: { clusterId } } = this.#config.work;
+    const note = { clusterId, rules: lastingRules(replica.horizons.rules), changes };
+    return writeLogPiece(piece, writes, { scratch, clock, note, threadShare });
+  }
+
+  async #put(piece: Piece, part: LogPart): Promise<number> {
+    const { store } = this.#config.work;
+    const bytes = await this.#encode(piece, part);
+    const isAlone = await this.#store.call(async () => {
+      if (!await this.#isAlone(piece.to)) return false;
+      await this.#configuration.write(store, { ...piece, from: 0 });
+      this.#hasTriedPut = true;
+      await store.put(pieceName(piece), bytes);
+      return true;
+    });
+    if (!isAlone) await this.#endAsClone();
+    return bytes.length;
+  }
+
+  /**
+   * Tells whether only this node puts pieces. A copy of the cluster may have been started while this one could
+   * not be seen in the archive.
+   *
+   * @param end Of the piece that is about to be put, and may be there already: an answer may have been lost.
+   */
+  async #isAlone(end: number): Promise<boolean> {
+    const look = this.#look;
+    const nowMs = this.#config.work.clock.monotonicMs();
+    look.ends.add(end);
+    if (nowMs - look.atMs < lookMs) return true;
+    const pieces = await this.#listLog(look.to);
+    // What was gathered ends where one of its parts did.
+    if (!look.isFirst && pieces.some(({ to }) => !look.ends.has(to))) return false;
+    look.isFirst = false;
+    look.atMs = nowMs;
+    look.to = Math.max(this.#shipped, ...pieces.map(({ to }) => to));
+    look.ends.clear();
+    look.ends.add(end);
+    return true;
+  }
+
+  #answerWaiters(): void {
+    for (const waiter of this.#waiters) {
+      if (waiter.version > this.#shipped) continue;
+      this.#waiters.delete(waiter);
+      waiter.resolve();
+    }
+  }
+
+  /** Moves the committed position, if the meta group takes it now. @throws {PlaceLostError} */
+  async #commit(): Promise<void> {
+    try {
+      const isCompared = this.#state.isCompared || this.#putAtMs > -Infinity;
+      await this.#change({ position: this.#shipped, isCompared });
+      this.#committedAtMs = this.#config.work.clock.monotonicMs();
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+    }
+  }
+
+  async #change(set: Partial<ArchiveState>, event?: EventText): Promise<void> {
+    this.#state = await this.#config.change(this.#state, set, event);
+  }
+
+  /** Repeats a step until shards and disk let it through. Meanwhile the backlog may become too much. */
+  async #untilCalm<Result>(step: () => Promise<Result>): Promise<Result> {
+    for (let pauseMs = retryMsMin;; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
+      try {
+        const result = await step();
+        this.#stuckSinceMs = Infinity;
+        return result;
+      } catch (error) {
+        if (!(error instanceof ShardError) && !(error instanceof StorageError)) throw error;
+        const { signal, clock } = this.#config.work;
+        signal.throwIfAborted();
+        this.#lastError = error.message;
+        this.#stuckSinceMs = Math.min(this.#stuckSinceMs, clock.monotonicMs());
+      }
+      await this.#pause(pauseMs);
+      await this.#checkBacklogCalmly();
+    }
+  }
+
+  /** Goes on with what must not wait for the store. @throws {LetGoError} @throws {PlaceLostError} */
+  async #waited(): Promise<void> {
+    const { clock } = this.#config.work;
+    // Whoever sees the state change knows that some node was there all the time.
+    if (clock.monotonicMs() - this.#committedAtMs >= commitMs) await this.#commit();
+    await this.#checkBacklogCalmly();
+  }
+
+  /** As `checkBacklog`; what fails is tried at the next look. @throws {LetGoError} */
+  async #checkBacklogCalmly(): Promise<void> {
+    try {
+      await this.#checkBacklog();
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+    }
+  }
+
+  /** Lets the position go if too much was written behind it. @throws {LetGoError} @throws {ShardError} */
+  async #checkBacklog(): Promise<void> {
+    const why = this.#excess();
+    if (why !== undefined) await this.#letGo(why);
+  }
+
+  /** Says why the backlog is too large; undefined if it is not. */
+  #excess(): string | undefined {
+    const { archive, written, roomBytes, work: { clock } } = this.#config;
+    const backlogBytes = written.since(this.#shipped);
+    const size = `${Math.round(backlogBytes / 1_048_576)} MiB`;
+    // Writes alone are no reason: a gap would follow the other, and no full backup would ever end.
+    const answeredBytesMax = Math.max(archive.backlogBytesMax, answeredBytesMin);
+    const backlogBytesMax = this.#store.isAway ? archive.backlogBytesMax : answeredBytesMax;
+    if (backlogBytes > backlogBytesMax) return `the backlog reached ${size}`;
+    if (backlogBytes > Math.max(roomBytes(), backlogBytesMin)) {
+      return `the backlog reached ${size}, which is too much for the free disk space`;
+    }
+    const nowMs = clock.monotonicMs();
+    const isFull = isAnyFull(this.#config.work);
+    // Only VACUUM may make room.
+    const isStuck = isFull && this.#stuckMs >= fullMs && nowMs - this.#letGoAtMs >= fullMs;
+    return isStuck && newestOf(this.#config.work) > this.#shipped
+      ? "the data disk is full"
+      : undefined;
+  }
+
+  /** Gives the versions up to now up. @throws {LetGoError} always, or {ShardError}. */
+  async #letGo(why: string): Promise<never> {
+    const { work: { clock, present } } = this.#config;
+    const { target, isCompared, began } = this.#state;
+    const from = this.#shipped;
+    if (!isCompared) {
+      const reason =
+        "was not compared with the cluster, or not written since, before its backlog had " +
+        `to be discarded: ${why}`;
+      await this.#beginPast("commits_lost", `${target} ${reason}`);
+    }
+    // Not the newest version: what is on its way below that could still be written.
+    const to = await present();
+    // At its beginning, nobody has relied on the past yet. But an archiver before may have been beyond the position.
+    const isTold = from > began.at || this.#hasTriedPut || !this.#config.isNew;
+    const text = `${target} has a permanent gap from ${timeOf(from)} to ${timeOf(to)}: ${why}`;
+    await this.#change({ position: to }, isTold ? eventOf("archive_gap", text) : undefined);
+    if (isTold) {
+      this.#gaps = [...this.#gaps, { from, to, reason: why }].slice(-gapCountMax);
+      this.#counts.gapCount++;
+    }
+    if (this.#isProtected) this.#restorable = from;
+    this.#isProtected = false;
+    this.#letGoAtMs = clock.monotonicMs();
+    this.#shipped = this.#wholeFrom = to;
+    for (const waiter of this.#waiters) {
+      if (waiter.version >= to) continue;
+      this.#waiters.delete(waiter);
+      waiter.reject(letGoFailure(waiter.version, { from, to, reason: why }));
+    }
+    throw new LetGoError(text);
+  }
+
+  #endAsClone(): Promise<never> {
+    const text = `a clone of this cluster also archives to ${this.#state.target}`;
+    return this.#beginPast("cloned", text);
+  }
+
+  /** Ends this past, and begins another. @throws {PastEndedError} always. */
+  async #beginPast(reason: PastBeginning["reason"], why: string): Promise<never> {
+    for (;;) {
+      try {
+        await this.#changePast(reason, why);
+        throw new PastEndedError(this.#state);
+      } catch (error) {
+        // What is known now might not be seen again: so it is not given up.
+        if (!(error instanceof ShardError)) throw error;
+        await this.#pause(retryMsMin);
+      }
+    }
+  }
+
+  async #changePast(reason: PastBeginning["reason"], why: string): Promise<void> {
+    const { work: { present, random, replica } } = this.#config;
+    const at = await present();
+    const past = newPastName(replica.versionNow, random);
+    const text =
+      `${why}. Timeline ${past} starts at ${timeOf(at)} with a full backup; the previous ` +
+      `timeline was ${this.#state.past}, up to ${timeOf(this.#shipped)}`;
+    const began = { at, reason, origin: this.#state.past };
+    const kind = reason === "cloned" ? "archive_cloned" : "commits_lost";
+    const set = { past, began, position: at, isCompared: true };
+    await this.#change(this.#state.isAhead ? { ...set, isAhead: false } : set, eventOf(kind, text));
+  }
+
+  /** Lists the pieces of the log that end above a version, once the store answers. */
+  #logPieces(after: number): Promise<readonly Piece[]> {
+    return this.#store.call(() => this.#listLog(after));
+  }
+
+  async #listLog(after: number): Promise<readonly Piece[]> {
+    const { store, folder } = this.#config.work;
+    const prefix = `${folder}log/`;
+    const objects = await store.list(prefix, { after: prefix + versionName(after) });
+    return piecesIn(objects.map(({ name }) => name)).filter(({ to }) => to > after);
+  }
+
+  /** Looks for a full backup that leads to now. @throws {ArchiveError} */
+  async #survey(): Promise<void> {
+    const { store, folder } = this.#config.work;
+    const objects = await store.list(folder);
+    const pieces = piecesIn(objects.map(({ name }) => name))
+      .filter((piece) => piece.folder === folder);
+    // The listing at the start may have been old, and a backup that went on after a restart begins before it.
+    this.#wholeFrom = wholeFrom(pieces, this.#wholeFrom);
+    this.#noteReach(pieces);
+  }
+
+  #noteReach(pieces: readonly Piece[]): void {
+    const to = this.#shipped;
+    const log = { folder: "", from: this.#wholeFrom, to, job: undefined };
+    const newest = reachOf([...pieces, log]).at(-1)?.to ?? 0;
+    this.#restorable = Math.max(this.#restorable, newest);
+    this.#isProtected = newest >= to;
+    this.#isSurveyed = true;
+  }
+
+  get #reading() {
+    const { replica, placed, clock } = this.#config.work;
+    return { replica, placed, clock, owner: this.#state.target };
+  }
+
+  async #pause(delayMs: number): Promise<void> {
+    const { clock, signal } = this.#config.work;
+    signal.throwIfAborted();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#pausing = { timer: clock.setTimer(delayMs, resolve), resolve };
+    await promise;
+    signal.throwIfAborted();
+  }
+
+  #wake(): void {
+    this.#pausing?.timer.cancel();
+    this.#pausing?.resolve();
+  }
+}
+
+/** Returns the name of a new past: the time of now, and something that no other one has. */
+export function newPastName(now: number, random: ArchiveWork["random"]): string {
+  return `${versionName(now).slice(0, 15)}-${random.bytes(4).toHex()}`;
+}
+
+/** Returns the version from which the pieces of a log lead to another without a gap. */
+function wholeFrom(pieces: readonly Piece[], to: number): number {
+  let from = to;
+  const log = pieces.filter(({ job }) => job === undefined);
+  for (const piece of log.sort((left, right) => right.to - left.to)) {
+    if (piece.to >= from) from = Math.min(from, piece.from);
+  }
+  return from;
+}
+
+/** Returns the rules without what changes all the time, so that equal pieces have equal bytes. */
+function lastingRules(rules: readonly RetentionRule[]): readonly RetentionRule[] {
+  return rules.filter(({ isRetired }) => !isRetired).map((rule) => ({
+    prefix: rule.prefix,
+    retentionMicros: rule.retentionMicros,
+    versionCount: rule.versionCount,
+    isRetired: false,
+    version: 0,
+  }));
+}
+
+function letGoFailure(version: number, { from, to, reason }: ArchiveGap): ArchiveError {
+  const gap = `the log from ${timeOf(from)} to ${timeOf(to)} was discarded: ${reason}`;
+  return new ArchiveError(
+    "not_covered",
+    `The archive has a permanent gap at ${timeOf(version)}: ${gap}`,
+  );
+}

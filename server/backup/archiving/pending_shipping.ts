@@ -1,0 +1,195 @@
+/**
+ * Writes a pending log (`storage/archive/pending_log.ts`), so that the RPO holds while the timeline is checked for
+ * clones, and until the timeline has caught up.
+ *
+ * It never moves the archive position. The cluster therefore keeps everything that is written here, and ships it to
+ * the timeline later: the timeline does not depend on a pending log.
+ *
+ * @module
+ */
+import {
+  ArchiveError,
+  changesWithin,
+  listPendingLogs,
+  type ObjectStore,
+  type Piece,
+  piecesIn,
+  StorageError,
+  versionName,
+} from "../../../storage/mod.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import { pause } from "../../../sharding/shard/model/pause.ts";
+import type { ArchiveWork } from "./archive_work.ts";
+import { OffsetLog } from "../archived_offsets.ts";
+import type { ConfigurationLog } from "./configuration_log.ts";
+import { endingStore, unlessAborted } from "../ending_store.ts";
+import { type ComparedWork, compareLog } from "./log_comparison.ts";
+import { type LogPart, readLog } from "./log_reader.ts";
+
+/** Dependencies of {@linkcode PendingShipping}. */
+export interface PendingShippingConfig {
+  readonly work:
+    & ComparedWork
+    & Pick<ArchiveWork, "folder" | "random" | "logger" | "present" | "offsets">;
+  /** The committed archive position. */
+  readonly position: number;
+  readonly everyMs: number;
+  readonly configuration: ConfigurationLog;
+  /** Returns a closed version. With `wanted` it advances to the present even without writes. */
+  closed(wanted: number | undefined): Promise<number>;
+  encode(piece: Piece, part: LogPart): Promise<Uint8Array>;
+}
+
+const retryMs = 500;
+/** The pause between two pieces while somebody waits for a version. */
+const hurriedPauseMs = 50;
+/** An idle cluster writes a piece this often, so that a clone can tell it from one that has stopped. */
+const heartbeatMs = 15_000;
+/** The previous archiver of the same cluster may go on for this long. */
+const overlapMicrosMax = 10_000_000;
+
+/** Runs from its construction until `stop`. */
+export class PendingShipping {
+  readonly #config: PendingShippingConfig;
+  readonly #stopping = new AbortController();
+  readonly #store: ObjectStore;
+  readonly #offsets = new OffsetLog();
+  readonly #running: Promise<void>;
+  /** The ends of the written pieces. */
+  readonly #ends: number[] = [];
+  /** The end of the last piece that may be in the store. */
+  #attempted = 0;
+  #base = 0;
+  #start = Infinity;
+  #name = "";
+  #writtenAtMs = -Infinity;
+  #covered = 0;
+  #hasDiverged = false;
+  #wanted = 0;
+  /** Ends the pause between two pieces. */
+  #resting = new AbortController();
+
+  constructor(config: PendingShippingConfig) {
+    this.#config = config;
+    this.#store = endingStore(config.work.store, this.#stopping.signal);
+    this.#running = this.#run();
+    // `stop` rethrows it.
+    this.#running.catch(() => {});
+  }
+
+  /** Every write up to this version is archived. 0 if the log is empty or conflicts with the timeline. */
+  get covered(): number {
+    return this.#hasDiverged ? 0 : this.#covered;
+  }
+
+  /** Writes the log up to a version without the usual pause. */
+  hurry(version: number): void {
+    this.#wanted = Math.max(this.#wanted, version);
+    this.#resting.abort();
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort(new ShardError("stopped", "Cannot write the pending log: it is closed"));
+    this.#resting.abort();
+    await this.#running;
+  }
+
+  /**
+   * Tells whether a clone that started first writes a pending log too. Of two clones that start together, neither
+   * sees the other in the timeline.
+   *
+   * @throws {ArchiveError}
+   */
+  async hasEarlierClone(): Promise<boolean> {
+    const { store, folder } = this.#config.work;
+    return (await listPendingLogs(store, folder.slice(0, -1)))
+      .some(({ name, end }) => name < this.#name && end > this.#start + overlapMicrosMax);
+  }
+
+  /** Shortens a part for the timeline to the end of a pending piece. Readers then see that the two logs agree. */
+  aligned(part: LogPart, after: number): LogPart {
+    const through = this.#ends.findLast((end) => end > after && end <= part.through);
+    if (part.through >= this.#attempted || through === undefined) return part;
+    const writes = part.writes.filter(({ version }) => version <= through);
+    return { writes, changes: changesWithin(part.changes, { after, to: through }), through };
+  }
+
+  async #run(): Promise<void> {
+    const { work, everyMs } = this.#config;
+    const { clock, logger, target } = work;
+    const { signal } = this.#stopping;
+    let folder: string | undefined;
+    let failureCount = 0;
+    while (!signal.aborted) {
+      let nextMs = clock.monotonicMs() + everyMs;
+      try {
+        folder ??= await this.#open();
+        if (await this.#shipNext(folder)) continue;
+        failureCount = 0;
+      } catch (error) {
+        if (error === signal.reason || error === work.signal.reason) return;
+        const isExpected = error instanceof ArchiveError || error instanceof ShardError ||
+          error instanceof StorageError;
+        if (!isExpected) throw error;
+        if (failureCount++ === 0) {
+          logger.log("warn", "archive_waits", { target, reason: error.message });
+        }
+        nextMs = clock.monotonicMs() + retryMs * Math.min(failureCount, 10);
+      }
+      if (signal.aborted) return;
+      const isHurried = failureCount === 0 && this.#wanted > this.#covered;
+      const pauseMs = Math.min(nextMs - clock.monotonicMs(), isHurried ? hurriedPauseMs : Infinity);
+      this.#resting = new AbortController();
+      await pause(Math.max(1, pauseMs), { clock, signal: this.#resting.signal });
+    }
+  }
+
+  /** Determines the base, and returns the folder of the log. */
+  async #open(): Promise<string> {
+    const { work, position: from } = this.#config;
+    const store = this.#store;
+    const prefix = `${work.folder}log/`;
+    const objects = await store.list(prefix, { after: prefix + versionName(from) });
+    const pieces = piecesIn(objects.map(({ name }) => name)).filter(({ to }) => to > from);
+    const reach = (version: number): Promise<void> =>
+      unlessAborted(this.#stopping.signal, () => work.reach(version));
+    const found = await compareLog({ ...work, store, reach }, { pieces, from });
+    this.#hasDiverged = typeof found !== "number";
+    this.#base = typeof found === "number" ? found : from;
+    const present = await unlessAborted(this.#stopping.signal, work.present);
+    this.#start = Math.max(present, work.replica.versionNow);
+    const id = work.random.bytes(4).toHex();
+    this.#name = `${versionName(this.#start)}-${versionName(this.#base)}-${id}`;
+    return `${work.folder}pending/${this.#name}/`;
+  }
+
+  /** Writes the next piece, if one is due. Returns true if more is waiting. */
+  async #shipNext(folder: string): Promise<boolean> {
+    const { work, configuration, encode } = this.#config;
+    await configuration.writeRevocations(this.#store);
+    await this.#offsets.write(this.#store, { folder, samples: work.offsets?.samples() ?? [] });
+    const after = this.#ends.at(-1) ?? this.#base;
+    const isDue = this.#wanted > this.#covered || configuration.has(after, Infinity) ||
+      work.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;
+    const through = await this.#closed(isDue ? Math.max(after, this.#wanted) : undefined);
+    if (through <= after) return false;
+    const part = await readLog({ ...work, owner: work.target }, { after, through });
+    if (part === undefined || part.through === after) return false;
+    const span = { from: after, to: part.through };
+    if (part.writes.length > 0 || part.changes !== undefined || isDue) {
+      // Its checksums are those of a piece of the timeline, which is how readers see it.
+      const bytes = await encode({ ...span, folder: work.folder, job: undefined }, part);
+      await configuration.write(this.#store, { ...span, folder });
+      this.#attempted = span.to;
+      await this.#store.put(`${folder}${versionName(span.to)}-${versionName(after)}.sst`, bytes);
+      this.#ends.push(span.to);
+      this.#writtenAtMs = work.clock.monotonicMs();
+    }
+    this.#covered = span.to;
+    return span.to < through;
+  }
+
+  #closed(wanted: number | undefined): Promise<number> {
+    return unlessAborted(this.#stopping.signal, () => this.#config.closed(wanted));
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * The messages of a clean stop (`clean_stop.ts`), on the node that stops and on those that answer it.
+ *
+ * @module
+ */
+import { type NodeId, peerSupports } from "../../../consensus/mod.ts";
+import { withTimeLimit } from "../../../storage/env/mod.ts";
+import { knownMembers } from "../../../sharding/cluster/parts.ts";
+import { machineOf } from "../../../sharding/cluster/state/machines.ts";
+import type { Member } from "../../../sharding/cluster/state/member.ts";
+import { hasCode } from "../../../sharding/shard/model/failures.ts";
+import { untilStopped } from "../../../sharding/shard/model/pause.ts";
+import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import type { FlushProgress, FlushRequest } from "./archive_flush.ts";
+import type { ArchiverStanding, ArchivingNode } from "./archiver.ts";
+import type { HoldRequest, WriteHold } from "./write_hold.ts";
+
+/** What a stopping node tells the others. On the wire. */
+export interface StopNotice {
+  /** Absent if writes may continue. */
+  readonly hold?: HoldRequest;
+  /** By target: the version up to which the sender has completed the archive. */
+  readonly archived?: Readonly<Record<string, number>>;
+}
+
+/** The response to a {@linkcode StopNotice}. On the wire. */
+export interface PeerState {
+  readonly isStopping: boolean;
+  /** Set if a write from before the hold is still in progress. */
+  readonly isWriting: boolean;
+  readonly acknowledgedVersion: number;
+  /** By target: the archives that the node can work for. */
+  readonly standings: Readonly<Record<string, ArchiverStanding>>;
+}
+
+/** A connected member, or this node. */
+export interface Peer {
+  readonly member: Member;
+  /** Absent if it has not responded, or is older. */
+  readonly state?: PeerState;
+  /** Set if it does not know these messages. */
+  readonly isOlder: boolean;
+  /** Set if it has sent nothing at all for a while. */
+  readonly isSilent: boolean;
+  readonly isStaying: boolean;
+}
+
+/** Dependencies of {@linkcode StopPeers}. */
+export interface StopPeersConfig {
+  readonly node: ArchivingNode;
+  readonly channel: { heardAtMs(nodeId: NodeId): number };
+  readonly writes: WriteHold;
+  readonly archives: {
+    standings(): PeerState["standings"];
+    flush(request: FlushRequest): Promise<FlushProgress>;
+  };
+}
+
+const noticeKind = jsonKind<StopNotice, PeerState>("stop_notice", { isForMembers: true });
+const flushKind = jsonKind<FlushRequest, FlushProgress>("archive_flush", { isForMembers: true });
+
+const responseMsMax = 1_000;
+/** Applies even after the deadline: a node that has had no time to respond would count as stopping. */
+const responseMsMin = 200;
+const silentMs = 3_000;
+/** Time for which a response waits for the writes in progress. */
+const writesMsMax = 200;
+const writesPollMs = 5;
+/** Time for the response to a flush, after its wait. */
+const flushMarginMs = 250;
+
+/** Sends and answers the messages. */
+export class StopPeers {
+  readonly #config: StopPeersConfig;
+  readonly #completed = new Map<string, { readonly version: number; readonly atMs: number }>();
+  #completion = new AbortController();
+
+  constructor(config: StopPeersConfig) {
+    const { node: { calls, metaGroup, identity }, archives } = this.#config = config;
+    calls.handle(
+      noticeKind,
+      metaGroup,
+      (notice, _, source) => this.#answer(notice, source ?? identity.nodeId),
+    );
+    calls.handle(flushKind, metaGroup, (request) => archives.flush(request));
+  }
+
+  /** Returns the last report of another node that it has completed an archive. */
+  completed(target: string): { readonly version: number; readonly atMs: number } | undefined {
+    return this.#completed.get(target);
+  }
+
+  /** Sends a notice to this node and all connected members, and collects their states. */
+  survey(notice: StopNotice, deadlineMs: number): Promise<readonly Peer[]> {
+    const { machine, identity, channel, clock } = this.#config.node;
+    const members = knownMembers(machine, identity);
+    const own = members.find(({ nodeId }) => nodeId === identity.nodeId);
+    const nowMs = clock.monotonicMs();
+    const limitMs = Math.min(Math.max(deadlineMs, nowMs + responseMsMin), nowMs + responseMsMax);
+    const present = members.filter((member) =>
+      member === own || channel.isConnected(member.nodeId)
+    );
+    return Promise.all(present.map(async (member): Promise<Peer> => {
+      const { nodeId } = member;
+      if (member === own) {
+        const state = await this.#answer({ hold: notice.hold }, nodeId);
+        return { member, state, isOlder: false, isSilent: false, isStaying: false };
+      }
+      const isOlder = !peerSupports(channel, nodeId, "cleanStop");
+      const isSilent = clock.monotonicMs() - this.#config.channel.heardAtMs(nodeId) > silentMs;
+      const state = isOlder ? undefined : await this.#ask(nodeId, { notice, deadlineMs: limitMs });
+      // The threads of a process stop together.
+      const isSibling = own !== undefined && machineOf(own) === machineOf(member);
+      const isStaying = !isSibling && (isOlder ? !isSilent : state?.isStopping === false);
+      return { member, state, isOlder, isSilent, isStaying };
+    }));
+  }
+
+  /** Has a node flush an archive. Returns undefined without a response, or once another node has completed one. */
+  async flush(nodeId: NodeId, request: FlushRequest): Promise<FlushProgress | undefined> {
+    const { node: { calls, metaGroup: group, identity, clock }, archives } = this.#config;
+    const limitMs = request.waitMs + flushMarginMs;
+    const call = { kind: flushKind, group, question: request };
+    const progress = nodeId === identity.nodeId
+      ? archives.flush(request)
+      : calls.atNode(nodeId, call, { deadlineMs: clock.monotonicMs() + limitMs });
+    try {
+      return await withTimeLimit(untilStopped(progress, this.#completion.signal), {
+        clock,
+        limitMs,
+      });
+    } catch (error) {
+      if (!hasCode(error)) throw error;
+      return undefined;
+    }
+  }
+
+  async #ask(
+    nodeId: NodeId,
+    { notice, deadlineMs }: { readonly notice: StopNotice; readonly deadlineMs: number },
+  ): Promise<PeerState | undefined> {
+    const { calls, metaGroup: group } = this.#config.node;
+    try {
+      const call = { kind: noticeKind, group, question: notice, isUrgent: true };
+      return await calls.atNode(nodeId, call, { deadlineMs });
+    } catch (error) {
+      if (!hasCode(error)) throw error;
+      return undefined;
+    }
+  }
+
+  async #answer({ hold, archived }: StopNotice, source: NodeId): Promise<PeerState> {
+    const { node: { clock }, writes, archives } = this.#config;
+    writes.set(source, hold);
+    const atMs = clock.monotonicMs();
+    if (archived !== undefined) {
+      for (const [target, version] of Object.entries(archived)) {
+        const known = this.#completed.get(target)?.version ?? 0;
+        this.#completed.set(target, { version: Math.max(known, version), atMs });
+      }
+      this.#completion.abort();
+      this.#completion = new AbortController();
+    }
+    while (hold !== undefined && writes.isWriting && clock.monotonicMs() - atMs < writesMsMax) {
+      await clock.sleep(writesPollMs);
+    }
+    const { isStopping, isWriting, acknowledgedVersion } = writes;
+    return { isStopping, isWriting, acknowledgedVersion, standings: archives.standings() };
+  }
+}

@@ -1,0 +1,175 @@
+/**
+ * Reads the configuration that a restore or a standby takes from an archive.
+ *
+ * Settings and quotas are those of the recovery target. Tokens are not rolled back: a token must have existed at the
+ * target and still be valid at the end of the archive, and it gets its newest digest.
+ *
+ * @module
+ */
+import {
+  configurationsIn,
+  getSoundNote,
+  listConfigurations,
+  type ListedConfiguration,
+  listPendingLogs,
+  listRevocations,
+  type ObjectStore,
+  pendingBase,
+  timelineNames,
+} from "../../../storage/mod.ts";
+import type { MadeToken } from "../../../sharding/cluster/state/access_state.ts";
+import {
+  type Configuration,
+  inheritedFeatures,
+  nothingImported,
+} from "../../../sharding/cluster/state/imported_configuration.ts";
+
+/** The recovery target whose configuration is read. */
+export interface ConfigurationRequest {
+  /** The archive itself, not a view with a pending log. */
+  readonly store: ObjectStore;
+  /** Of a timeline or a kept moment, with a trailing "/". */
+  readonly folder: string;
+  readonly pendingLog?: string;
+  readonly to: number;
+  readonly nowMicros: number;
+  /** Set to leave all tokens out: the reason, for the report. */
+  readonly withoutTokens?: string;
+  /** Set by a standby that polls: snapshots already read. Rotations in other timelines are then not looked for. */
+  readonly cache?: Map<string, Configuration>;
+}
+
+/** The configuration to restore. */
+export interface ArchivedConfiguration extends Configuration {
+  /** The snapshot of the settings and quotas; 0 if there is no readable one. */
+  readonly version: number;
+  /** The snapshot of the digests; 0 if there is no readable one. */
+  readonly tokenVersion: number;
+  /** The things that are not restored, each with its reason. */
+  readonly notRestored: readonly string[];
+  /** Tells whether the archive shows that a token is no longer valid. */
+  hasEnded(id: string): boolean;
+}
+
+/** The things that no archive contains. */
+export const neverArchived =
+  "members, shard placement, node flags and token files, the audit log, idempotency keys: " +
+  "they are not archived";
+
+const namedCountMax = 10;
+
+/** Reads the configuration. Missing and damaged snapshots are reported, not thrown. @throws {ArchiveError} */
+export async function readConfiguration(
+  request: ConfigurationRequest,
+): Promise<ArchivedConfiguration> {
+  const { store, to, nowMicros, withoutTokens, cache = new Map<string, Configuration>() } = request;
+  const snapshots = await snapshotsOf(request);
+  const target = snapshots.findLast(({ version }) => version <= to);
+  const last = snapshots.at(-1);
+  for (const name of cache.keys()) {
+    if (name !== target?.name && name !== last?.name) cache.delete(name);
+  }
+  const then = target && await readSnapshot(store, target, cache);
+  const newest = last && await readSnapshot(store, last, cache);
+  const current = new Map(newest?.tokens.map((token) => [token.id, token]));
+  const hasTokens = newest === undefined ? last !== undefined : current.size > 0;
+  const ended = hasTokens ? await listRevocations(store) : new Set<string>();
+  let damaged = newest === undefined ? last : undefined;
+  const looksFurther = hasTokens && request.cache === undefined && withoutTokens === undefined;
+  for (const other of looksFurther ? await lastSnapshots(store) : []) {
+    if (other.version <= (last?.version ?? 0)) continue;
+    const later = await readSnapshot(store, other, cache);
+    if (later === undefined) damaged = other;
+    for (const { id, digest } of later?.tokens ?? []) {
+      if (current.get(id)?.digest !== digest) ended.add(id);
+    }
+  }
+  const hasEnded = (id: string): boolean =>
+    ended.has(id) || (newest !== undefined && !current.has(id));
+  const isLive = ({ expiresAtMicros = Infinity }: MadeToken): boolean =>
+    expiresAtMicros > nowMicros;
+  const existed = then?.tokens.filter(isLive) ?? [];
+  const valid = existed.filter(({ id }) => !hasEnded(id));
+  const existedIds = new Set(existed.map(({ id }) => id));
+  const issuedLater = [...current.values()]
+    .filter((token) => isLive(token) && !existedIds.has(token.id));
+  const refusal = withoutTokens ??
+    (damaged && `${damaged.name} is corrupt, so they may have been revoked or rotated`);
+  const missing = target === undefined
+    ? "the archive has no record of them at that time"
+    : `${target.name} is corrupt`;
+  const notRestored = then === undefined
+    ? [`quotas, cluster settings and API tokens: ${missing}`]
+    : [
+      ...refusal === undefined ? [] : tokenReport(valid, refusal),
+      ...tokenReport(existed.filter(({ id }) => hasEnded(id)), "revoked or replaced since"),
+      ...tokenReport(issuedLater, "issued after that time"),
+    ];
+  const { settings, quotas } = then ?? nothingImported;
+  // A feature stays in use for good, so the newest snapshot has all of them.
+  const used = (newest ?? then)?.features;
+  const features = inheritedFeatures.filter((name) => Array.isArray(used) && used.includes(name));
+  return {
+    settings,
+    quotas,
+    ...features.length > 0 && { features },
+    tokens: refusal === undefined ? valid.flatMap(({ id }) => current.get(id) ?? []) : [],
+    version: (then && target?.version) ?? 0,
+    tokenVersion: (newest && last?.version) ?? 0,
+    notRestored: [...notRestored, neverArchived],
+    hasEnded,
+  };
+}
+
+/** Returns the report line for tokens that are not restored; none for an empty list. */
+export function tokenReport(tokens: readonly MadeToken[], reason: string): string[] {
+  if (tokens.length === 0) return [];
+  const names = tokens.slice(0, namedCountMax).map(({ name }) => name).join(", ");
+  const more = tokens.length > namedCountMax ? ` and ${tokens.length - namedCountMax} more` : "";
+  return [`API ${tokens.length === 1 ? "token" : "tokens"} ${names}${more}: ${reason}`];
+}
+
+/** Lists the snapshots of the target's history, oldest first. */
+async function snapshotsOf(
+  { store, folder, pendingLog }: ConfigurationRequest,
+): Promise<readonly ListedConfiguration[]> {
+  const timeline = `${folder.split("/")[0]}/`;
+  const own = await listConfigurations(store, timeline);
+  if (folder !== timeline) {
+    return [...await listConfigurations(store, folder), ...own]
+      .sort((left, right) => left.version - right.version);
+  }
+  if (pendingLog === undefined) return own;
+  return [
+    ...own.filter(({ version }) => version <= pendingBase(pendingLog)),
+    ...await listConfigurations(store, `${folder}pending/${pendingLog}/`),
+  ];
+}
+
+/** Lists the last snapshot of every timeline and pending log. */
+async function lastSnapshots(store: ObjectStore): Promise<readonly ListedConfiguration[]> {
+  const found: ListedConfiguration[] = [];
+  for (const past of await timelineNames(store)) {
+    found.push(...(await listConfigurations(store, `${past}/`)).slice(-1));
+    for (const { objects } of await listPendingLogs(store, past)) {
+      found.push(...configurationsIn(objects).slice(-1));
+    }
+  }
+  return found;
+}
+
+async function readSnapshot(
+  store: ObjectStore,
+  { name }: ListedConfiguration,
+  cache: Map<string, Configuration>,
+): Promise<Configuration | undefined> {
+  const found = cache.get(name) ?? await getSoundNote<Configuration>(store, name);
+  // A note without a checksum is accepted as it is, so its shape is checked here.
+  const isValid = typeof found?.settings?.autoReplaceAfterMs === "number" &&
+    Array.isArray(found.quotas) && Array.isArray(found.tokens) &&
+    found.quotas.every((quota) => typeof quota?.prefix === "string") &&
+    found.tokens.every((token) => Array.isArray(token?.rights) && Array.isArray(token.makers));
+  if (!isValid) return undefined;
+  cache.set(name, found);
+  return found;
+}

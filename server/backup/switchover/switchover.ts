@@ -1,0 +1,314 @@
+/**
+ * A data node's part in a planned switchover: it runs the steps of `switchover_procedure.ts` for its cluster.
+ *
+ * It keeps no state of its own, so any data node can take any step.
+ *
+ * @module
+ */
+import { type Clock, withTimeLimit } from "../../../storage/env/mod.ts";
+import { type Catalog, hasLinks } from "../../../storage/mod.ts";
+import { featureRefusal, isInUse } from "../../../sharding/cluster/feature_gate.ts";
+import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
+import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
+import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
+import {
+  type MetaCommand,
+  type MetaState,
+  switchoverObstacle,
+} from "../../../sharding/cluster/state/meta_state.ts";
+import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts";
+import type { SwitchoverChange } from "../../../sharding/cluster/state/switchover_state.ts";
+import { offerOf } from "../../../sharding/router/transaction_steps.ts";
+import type { WriteFence } from "../../../sharding/shard/model/write_fence.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
+import { answerMsMax, resharding } from "../../../sharding/shard/model/failures.ts";
+import type { Leader } from "../../../sharding/shard/replica/leader.ts";
+import {
+  type GroupCalls,
+  type GroupView,
+  jsonKind,
+} from "../../../sharding/shard/rpc/group_calls.ts";
+import type { ArchiveAdmin } from "../archiving/archive_admin.ts";
+import type { Standby } from "../standby/standby.ts";
+import {
+  type PrimaryStep,
+  type StandbyStep,
+  SwitchoverError,
+  type SwitchoverPeer,
+  type SwitchoverStatus,
+  type SwitchoverStep,
+} from "./switchover_steps.ts";
+
+/** Dependencies of a {@linkcode Switchover}. */
+export type SwitchoverConfig = GateSources & {
+  readonly metaGroup: GroupView;
+  readonly control: MetaProposer & {
+    refreshAccess(options: Deadline): Promise<void>;
+    nowMicros(): number;
+  };
+  readonly calls: GroupCalls;
+  readonly clock: Clock;
+  readonly archives: Pick<ArchiveAdmin, "archived" | "status">;
+  readonly hasArchive: boolean;
+  readonly hasRootToken: boolean;
+  readonly standby: Pick<Standby, "here" | "reach">;
+  /** Returns the leaders of all shards, wherever they are. */
+  leaders(): readonly Pick<Leader, "runStep">[];
+  catalog(): Catalog | undefined;
+  /** Tells whether a shard on this node still follows an archive. */
+  isFollowing(): boolean;
+};
+
+interface Deadline {
+  readonly deadlineMs: number;
+}
+
+/** Asks the archiver to archive all writes so far. The response is their version. */
+const archiveKind = jsonKind<string, number>("archive_now", { isForMembers: true });
+
+/** A lost leader does not respond, and the next one does. */
+const attemptMsMax = 5_000;
+/** Time for the archives that the standby does not follow. */
+const otherArchivesMsMax = 1_000;
+
+/** Runs the steps of a switchover on either side. */
+export class Switchover implements SwitchoverPeer {
+  readonly #config: SwitchoverConfig;
+
+  constructor(config: SwitchoverConfig) {
+    this.#config = config;
+    const { calls, metaGroup } = config;
+    calls.handle(archiveKind, metaGroup, (target, options) => this.#archiveHere(target, options));
+  }
+
+  /** @throws {ShardError} */
+  async status(options: Deadline): Promise<SwitchoverStatus> {
+    await this.#config.control.refreshAccess(options);
+    return this.#status;
+  }
+
+  /** @throws {SwitchoverError} @throws {ShardError} */
+  async run(step: SwitchoverStep, options: Deadline): Promise<SwitchoverStatus> {
+    await this.#config.control.refreshAccess(options);
+    if (step.clusterId !== this.#state.clusterId) {
+      const message = "Another cluster has responded: each list of URLs must name one cluster";
+      throw new SwitchoverError("other_cluster", message);
+    }
+    switch (step.step) {
+      case "check": {
+        this.#checkPrimary();
+        const archivedVersion = await this.#archive(step.timeline, options);
+        return { ...this.#status, archivedVersion };
+      }
+      case "fence":
+        await this.#fence(step, options);
+        break;
+      case "commit":
+      case "finish": {
+        const phase = step.step === "commit" ? "promoting" : "done";
+        await this.#change({ id: step.id, phase }, options);
+        break;
+      }
+      case "abort":
+        await this.#abort(step, options);
+        break;
+      default:
+        await this.#onStandby(step, options);
+    }
+    return this.#status;
+  }
+
+  get #state(): MetaState {
+    return this.#config.machine.state;
+  }
+
+  get #status(): SwitchoverStatus {
+    const { control, hasArchive, hasRootToken, catalog, isFollowing } = this.#config;
+    const { clusterId, switchover = null, standby, access } = this.#state;
+    const isPromoted = standby?.end !== undefined && !isFollowing();
+    const isPromoting = standby?.isEnding === true || standby?.end !== undefined;
+    return {
+      clusterId,
+      // A time, so that IDs rise although a forced recovery may lose the last one.
+      nextId: Math.max(Math.floor(control.nowMicros()), (switchover?.id ?? 0) + 1),
+      switchover,
+      standby: standby === undefined || standby.until !== undefined && !isPromoting ? null : {
+        timeline: standby.past,
+        state: isPromoted ? "promoted" : isPromoting ? "promoting" : "following",
+        warnings: endWarningsOf(standby.end),
+        notRestored: standby.notRestored ?? [],
+      },
+      requiresToken: hasRootToken || access?.isClosed === true,
+      hasArchive,
+      indexCount: catalog()?.indexes.length ?? 0,
+      hasLinks: hasLinks(catalog()),
+      archivedVersion: null,
+    };
+  }
+
+  #checkPrimary(): void {
+    const obstacle = switchoverObstacle(this.#state);
+    if (obstacle !== undefined) throw new SwitchoverError(obstacle.code, obstacle.reason);
+    this.#checkMembers();
+  }
+
+  #checkMembers(): void {
+    const message = featureRefusal(this.#config, "switchover");
+    if (message !== undefined) throw new SwitchoverError("older_version", message);
+  }
+
+  /** Records that the cluster has commands which older nodes cannot apply. */
+  async #enable(options: Deadline): Promise<void> {
+    if (isInUse(this.#config, "switchover")) return;
+    this.#checkMembers();
+    await this.#commit({ kind: "feature", feature: "switchover" }, options);
+  }
+
+  async #fence(
+    { id, successor, standbyId, timeline }: Extract<PrimaryStep, { step: "fence" }>,
+    options: Deadline,
+  ): Promise<void> {
+    if (this.#state.switchover?.id !== id) this.#archiveOf(timeline);
+    await this.#enable(options);
+    const target = { successor, standbyId, timeline };
+    await this.#change({ id, phase: "fencing", target }, options);
+    const begun = this.#state.switchover;
+    if (begun?.id !== id || begun.phase !== "fencing") return;
+    await this.#setFences({ id, successor: begun.successor }, options);
+    const lastVersion = await this.#archive(begun.timeline, options);
+    await this.#change({ id, phase: "archived", lastVersion }, options);
+  }
+
+  async #abort(
+    { id, force }: Extract<PrimaryStep, { step: "abort" }>,
+    options: Deadline,
+  ): Promise<void> {
+    await this.#enable(options);
+    await this.#change({ id, phase: "aborting", force }, options);
+    await this.#setFences({ id, successor: "" }, options);
+    await this.#change({ id, phase: "aborted" }, options);
+  }
+
+  /** Resolves once every shard has applied a fence, or a later one. */
+  async #setFences(fence: WriteFence, { deadlineMs }: Deadline): Promise<void> {
+    const { calls, clock, leaders } = this.#config;
+    const offer = offerOf({ kind: "write_fence", ...fence }, {}, { isRemembered: true });
+    await calls.retry(async () => {
+      // Shards that were created after an abort have not heard of it.
+      const { id, phase } = this.#state.switchover ?? {};
+      if (id !== fence.id || phase !== (fence.successor === "" ? "aborting" : "fencing")) return;
+      const attempt = { deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + attemptMsMax) };
+      const results = await Promise.all(leaders().map((leader) => leader.runStep(offer, attempt)));
+      // A split has just ended, and this node does not route to its shards yet.
+      if (results.some(({ outcome }) => outcome !== "committed")) throw resharding();
+    }, { deadlineMs, effect: "idempotent" });
+  }
+
+  /** Archives all writes so far. Returns a version up to which a timeline has them. */
+  async #archive(timeline: string, options: Deadline): Promise<number> {
+    const { clock } = this.#config;
+    const followed = this.#archiveOf(timeline);
+    // The cluster stops archiving after the switchover. An archive that is down must not prevent it.
+    const brief = { deadlineMs: clock.monotonicMs() + otherArchivesMsMax };
+    const others = Promise.allSettled(
+      this.#state.archives.filter((archive) => archive !== followed)
+        .map((archive) => this.#archiveNow(archive, brief)),
+    );
+    const version = await this.#archiveNow(followed, options);
+    await withTimeLimit(others, { clock, limitMs: otherArchivesMsMax });
+    await this.#config.control.refreshAccess(options);
+    this.#archiveOf(timeline);
+    return version;
+  }
+
+  async #archiveNow({ target, archiverId }: ArchiveState, options: Deadline): Promise<number> {
+    const { identity, calls, metaGroup: group } = this.#config;
+    try {
+      return archiverId === identity.nodeId
+        ? await this.#archiveHere(target, options)
+        : await calls.atNode(archiverId, { kind: archiveKind, group, question: target }, options);
+    } catch (cause) {
+      if (!(cause instanceof Error && "code" in cause)) throw cause;
+      const message = `Cannot archive the last writes to ${target}: ${cause.message}`;
+      throw new SwitchoverError("behind", message, { cause });
+    }
+  }
+
+  /** Runs on the archiver. @throws {ShardError} */
+  async #archiveHere(target: string, { deadlineMs }: Deadline): Promise<number> {
+    const { archives, control } = this.#config;
+    const { phase, waiting } = archives.status(target) ?? {};
+    if (phase === "watching" || phase === "waiting") {
+      const restart = "after a restart of all nodes, it checks for clones for 70 seconds";
+      throw new ShardError("overloaded", `the archiver is waiting: ${waiting ?? restart}`);
+    }
+    // The archive must get the last change of tokens, quotas and settings too.
+    await control.refreshAccess({ deadlineMs });
+    return await archives.archived(target, { deadlineMs: deadlineMs - answerMsMax });
+  }
+
+  #archiveOf(timeline: string): ArchiveState {
+    const { archives } = this.#state;
+    const archive = archives.find(({ past }) => past === timeline);
+    if (archive !== undefined) return archive;
+    const own = archives.length === 0
+      ? "has no archive"
+      : `archives to ${archives.map(({ past }) => past).join(" and ")}`;
+    const message = `The standby follows the timeline ${timeline}, but the primary ${own}`;
+    throw new SwitchoverError("other_timeline", message);
+  }
+
+  async #onStandby(step: StandbyStep, options: Deadline): Promise<void> {
+    const { standby } = this.#status;
+    if (standby === null) throw new SwitchoverError("no_standby", "The cluster is not a standby");
+    this.#checkMembers();
+    if (step.step === "wait") return await this.#reach(step.version, options);
+    if (step.step === "prepare" && standby.state !== "following") {
+      throw new SwitchoverError("promoted", "The standby has been promoted");
+    }
+    await this.#enable(options);
+    if (step.step === "prepare") return;
+    if (step.step === "promote") await this.#reach(step.version, options);
+    await this.#commit({ kind: "takeover", step: step.step, id: step.id }, options);
+  }
+
+  async #reach(version: number, options: Deadline): Promise<void> {
+    const { standby } = this.#config;
+    const { position = 0, delayMs = 0, isPaused = false, end } = standby.here ?? {};
+    if (position >= version) return;
+    if (end !== undefined) {
+      const message = `The standby was promoted with data as of ${position}, ` +
+        `but the primary may have writes up to ${version}`;
+      throw new SwitchoverError("promoted", message);
+    }
+    if (delayMs > 0) {
+      const message = "The standby is delayed: run `ankylo standby resume --delay 0s`";
+      throw new SwitchoverError("delayed", message);
+    }
+    if (isPaused) {
+      throw new SwitchoverError("paused", "The standby is paused: run `ankylo standby resume`");
+    }
+    const reached = await standby.reach(version, options);
+    if (reached >= version) return;
+    const found = reached === 0 ? "has no data yet" : `has replayed up to ${reached}`;
+    throw new SwitchoverError("behind", `The standby ${found}, and needs ${version}`);
+  }
+
+  #change(change: SwitchoverChange, options: Deadline): Promise<void> {
+    return this.#commit({ kind: "switchover", change }, options);
+  }
+
+  /** Commits a command, and waits until this node has applied it. */
+  async #commit(command: MetaCommand, { deadlineMs }: Deadline): Promise<void> {
+    const { calls, control, clock } = this.#config;
+    const outcome = await calls.retry(
+      () =>
+        control.propose(command, {
+          deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + attemptMsMax),
+        }),
+      { deadlineMs, effect: "idempotent" },
+    );
+    if (!outcome.isDone) throw new SwitchoverError(outcome.code, outcome.reason);
+    await control.refreshAccess({ deadlineMs });
+  }
+}

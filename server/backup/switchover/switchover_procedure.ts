@@ -1,0 +1,311 @@
+/**
+ * The procedure of a planned switchover, and of its abort. `tests/models/switchover/` has the model.
+ *
+ * ```
+ * primary   check                fence ─ writes pause ─▶ commit                 finish
+ * standby         wait  prepare                    wait          promote ─ writes resume
+ * ```
+ *
+ * The procedure keeps no state. A later run continues from what the two clusters have recorded.
+ *
+ * @module
+ */
+import type { Clock } from "../../../storage/env/mod.ts";
+import { isSwitchedOver } from "../../../sharding/cluster/state/switchover_state.ts";
+import {
+  type PrimaryStep,
+  type StandbyStep,
+  SwitchoverError,
+  type SwitchoverPeer,
+  type SwitchoverStatus,
+} from "./switchover_steps.ts";
+
+/** Dependencies of a {@linkcode SwitchoverProcedure}. */
+export interface SwitchoverProcedureConfig {
+  readonly primary: SwitchoverPeer;
+  readonly clock: Clock;
+  /** Time for each step, with its retries. */
+  readonly timeoutMs: number;
+  /** Ends a switchover early. It is aborted if it still can be. */
+  readonly signal?: AbortSignal;
+  onProgress?(text: string): void;
+}
+
+/** A cluster, and the ID under which it has responded. */
+interface Party {
+  readonly peer: SwitchoverPeer;
+  readonly clusterId: string;
+}
+
+/** A switchover whose checks have passed. */
+export interface SwitchoverPlan {
+  readonly id: number;
+  readonly primary: Party;
+  readonly standby: Party;
+  /** URL of the standby. */
+  readonly successor: string;
+  readonly timeline: string;
+  /** How far an earlier run has come. */
+  readonly progress: "new" | "begun" | "done";
+  readonly warnings: readonly string[];
+}
+
+/** A completed switchover. */
+export interface SwitchoverResult {
+  /** The successor has all writes, and none has a higher version. */
+  readonly lastVersion: number;
+  /** Time from the fence until the successor accepted writes; undefined if an earlier run set the fence. */
+  readonly pauseMs: number | undefined;
+  readonly warnings: readonly string[];
+  readonly notRestored: readonly string[];
+}
+
+/** Failures that another attempt may overcome. */
+const transientCodes: ReadonlySet<string> = new Set([
+  "behind",
+  "contended",
+  "deadline_exceeded",
+  "http_502",
+  "http_503",
+  "http_504",
+  "no_leader",
+  "outcome_unknown",
+  "overloaded",
+  "repairing",
+  "stopped",
+  "stopping",
+  "unreachable",
+]);
+
+const attemptMsMax = 5_000;
+const retryMs = 100;
+const pollMsMin = 10;
+const pollMsMax = 250;
+
+/** Runs a switchover from one primary. All methods throw errors with a `code`. */
+export class SwitchoverProcedure {
+  readonly #config: SwitchoverProcedureConfig;
+
+  constructor(config: SwitchoverProcedureConfig) {
+    this.#config = config;
+  }
+
+  /** Checks both clusters, and has the standby catch up so that the pause is short. Changes nothing. */
+  async plan(peer: SwitchoverPeer, successor: string): Promise<SwitchoverPlan> {
+    const { signal } = this.#config;
+    const from = await this.#status(this.#config.primary);
+    const to = await this.#status(peer);
+    const primary = { peer: this.#config.primary, clusterId: from.clusterId };
+    const standby = { peer, clusterId: to.clusterId };
+    if (to.clusterId === from.clusterId) {
+      throw new SwitchoverError("no_standby", `${successor} is the primary itself`);
+    }
+    const known = from.switchover ?? undefined;
+    if (isSwitchedOver(known)) {
+      if (known.phase === "aborting") {
+        throw new SwitchoverError("aborted", "An abort was interrupted: repeat it with --abort");
+      }
+      const progress = known.phase === "done" ? "done" : "begun";
+      if (known.standbyId === to.clusterId) {
+        return { ...known, primary, standby, progress, warnings: [] };
+      }
+      const what = progress === "done" ? "has switched over" : "is switching over";
+      throw new SwitchoverError("other_switchover", `The primary ${what} to ${known.successor}`);
+    }
+    if (to.standby?.state !== "following") {
+      const what = to.standby === null ? "is not a standby" : "has been promoted already";
+      throw new SwitchoverError("no_standby", `${successor} ${what}`);
+    }
+    if (from.requiresToken && !to.requiresToken) {
+      const message = "The primary requires tokens, and the standby would serve anyone: " +
+        "restart its nodes with --access-token-file";
+      throw new SwitchoverError("no_root_token", message);
+    }
+    const { timeline } = to.standby;
+    const checked = await this.#run(primary, { step: "check", timeline }, signal);
+    await this.#run(standby, { step: "wait", version: checked.archivedVersion ?? 0 }, signal);
+    const warnings = warningsOf(from, to);
+    return { id: from.nextId, primary, standby, successor, timeline, progress: "new", warnings };
+  }
+
+  /** Switches over. If that fails before the promotion, the primary accepts writes again if possible. */
+  async switchOver(plan: SwitchoverPlan): Promise<SwitchoverResult> {
+    const { clock, signal, onProgress } = this.#config;
+    const { id, primary, standby } = plan;
+    const isNew = plan.progress === "new";
+    if (isNew) await this.#run(standby, { step: "prepare" }, signal);
+    const startMs = clock.monotonicMs();
+    const lastVersion = await this.#promote(plan).catch((error) => this.#rollBack(plan, error));
+    try {
+      const { warnings, notRestored } = await this.#whenPromoted(standby);
+      const pauseMs = isNew ? Math.round(clock.monotonicMs() - startMs) : undefined;
+      onProgress?.("the standby accepts writes");
+      await this.#run(primary, { step: "finish", id });
+      return { lastVersion, pauseMs, warnings, notRestored };
+    } catch (error) {
+      throw withOutcome(error, "The promotion has begun: repeat the command to complete it");
+    }
+  }
+
+  /**
+   * Makes the primary accept writes again, unless the standby has been promoted.
+   *
+   * @param standbyAt Returns the standby, given the URL that the switchover has recorded.
+   * @param options.force Goes on if the standby does not respond. The operator ensures that it never runs again.
+   * @returns False if no switchover was in progress.
+   */
+  async abort(
+    standbyAt: (successor: string) => SwitchoverPeer,
+    { force }: { readonly force: boolean },
+  ): Promise<boolean> {
+    const { clusterId, switchover, nextId, standby } = await this.#status(this.#config.primary);
+    if (standby !== null && standby.state !== "promoted") {
+      throw new SwitchoverError("standby", "The cluster is a standby: abort on the primary");
+    }
+    const primary = { peer: this.#config.primary, clusterId };
+    const known = switchover ?? undefined;
+    const isKnown = isSwitchedOver(known);
+    if (isKnown && known.phase !== "aborting") {
+      const standby = { peer: standbyAt(known.successor), clusterId: known.standbyId };
+      await this.#abort({ id: known.id, primary, standby }, force);
+    } else {
+      // Without a record, a first request may be in flight, or a forced recovery may have lost it.
+      await this.#run(primary, { step: "abort", id: isKnown ? known.id : nextId, force: false });
+    }
+    return isKnown;
+  }
+
+  /** Runs the steps up to the decision of the standby. Returns the last version. */
+  async #promote({ id, primary, standby, successor, timeline }: SwitchoverPlan): Promise<number> {
+    const { signal, onProgress } = this.#config;
+    const fence = { step: "fence", id, successor, standbyId: standby.clusterId, timeline } as const;
+    const { switchover } = await this.#run(primary, fence, signal);
+    if (switchover?.id !== id || switchover.lastVersion === 0) {
+      throw new SwitchoverError("aborted", "Another run has aborted the switchover");
+    }
+    const version = switchover.lastVersion;
+    onProgress?.("the primary refuses writes, and has archived its last commit");
+    await this.#run(standby, { step: "wait", version }, signal);
+    await this.#run(primary, { step: "commit", id }, signal);
+    await this.#run(standby, { step: "promote", id, version }, signal);
+    onProgress?.("the standby has the last commit, and is being promoted");
+    return version;
+  }
+
+  /** Aborts after a failure, and throws it with what has become of the primary. */
+  async #rollBack(plan: SwitchoverPlan, failure: unknown): Promise<never> {
+    const outcome = await this.#abort(plan, false).then(
+      () => "The switchover was aborted, and the primary accepts writes",
+      (error) => {
+        const code = codeOf(error);
+        if (code === undefined) throw error;
+        if (code === "other_switchover") return "Another run has intervened: see `ankylo status`";
+        if (code !== "promoted") {
+          return `The abort failed too (${error.message}), so the primary may refuse writes: ` +
+            "repeat the command, or run it with --abort";
+        }
+        return codeOf(failure) === "promoted"
+          ? "The primary stays read-only: to return to it, shut the standby down for good, and " +
+            "run the command with --abort --force"
+          : "The promotion has begun: repeat the command to complete it";
+      },
+    );
+    throw withOutcome(failure, outcome);
+  }
+
+  async #abort(
+    { id, primary, standby }: Pick<SwitchoverPlan, "id" | "primary" | "standby">,
+    force: boolean,
+  ): Promise<void> {
+    const { clock } = this.#config;
+    // An operator may have promoted it by hand. A standby that does not respond must not prevent the abort.
+    const found = await standby.peer.status({ deadlineMs: clock.monotonicMs() + attemptMsMax })
+      .catch((error) => codeOf(error) === undefined ? Promise.reject(error) : undefined);
+    const isFound = found?.clusterId === standby.clusterId;
+    if (isFound && found.standby?.state !== "following") {
+      throw new SwitchoverError("promoted", "The standby has been promoted, and is running");
+    }
+    try {
+      await this.#run(primary, { step: "abort", id, force: force && !isFound });
+    } catch (error) {
+      if (codeOf(error) !== "promoting") throw error;
+      await this.#run(standby, { step: "cancel", id });
+      await this.#run(primary, { step: "abort", id, force: true });
+    }
+  }
+
+  /** Waits for as long as the standby responds: it may have large indexes to build. */
+  async #whenPromoted(standby: Party): Promise<NonNullable<SwitchoverStatus["standby"]>> {
+    const { clock, signal } = this.#config;
+    const startMs = clock.monotonicMs();
+    for (;;) {
+      const found = await this.#status(standby.peer, signal);
+      if (found.clusterId !== standby.clusterId) {
+        throw new SwitchoverError("other_cluster", "Another cluster has responded as the standby");
+      }
+      if (found.standby?.state === "promoted") return found.standby;
+      if (found.standby?.state !== "promoting") {
+        throw new SwitchoverError("refused", "A concurrent promotion by hand has been refused");
+      }
+      const waitedMs = clock.monotonicMs() - startMs;
+      await clock.sleep(Math.min(pollMsMax, Math.max(pollMsMin, Math.ceil(waitedMs / 10))));
+    }
+  }
+
+  #status(peer: SwitchoverPeer, signal?: AbortSignal): Promise<SwitchoverStatus> {
+    return this.#retry((options) => peer.status(options), signal);
+  }
+
+  #run(
+    { peer, clusterId }: Party,
+    step: PrimaryStep | StandbyStep,
+    signal?: AbortSignal,
+  ): Promise<SwitchoverStatus> {
+    return this.#retry((options) => peer.run({ ...step, clusterId }, options), signal);
+  }
+
+  async #retry(
+    attempt: SwitchoverPeer["status"],
+    signal: AbortSignal | undefined,
+  ): Promise<SwitchoverStatus> {
+    const { clock, timeoutMs } = this.#config;
+    const endMs = clock.monotonicMs() + timeoutMs;
+    for (;;) {
+      if (signal?.aborted) throw new SwitchoverError("interrupted", "Interrupted");
+      try {
+        return await attempt({ deadlineMs: Math.min(endMs, clock.monotonicMs() + attemptMsMax) });
+      } catch (error) {
+        // The error of a very short attempt would say nothing of the cause.
+        const isLate = clock.monotonicMs() + 5 * retryMs >= endMs;
+        if (isLate || !transientCodes.has(codeOf(error) ?? "")) throw error;
+      }
+      await clock.sleep(retryMs);
+    }
+  }
+}
+
+function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): string[] {
+  const warnings: string[] = [];
+  if (!standby.hasArchive) {
+    warnings.push("the standby has no --archive, so it will have no backups, and no standby");
+  }
+  if (primary.indexCount > 0) {
+    warnings.push("writes stay paused until the standby has built the indexes");
+  }
+  if (primary.hasLinks) {
+    warnings.push("links will be paused on the successor: resume them, and redirect their peers");
+  }
+  return warnings;
+}
+
+function codeOf(error: unknown): string | undefined {
+  const code = error instanceof Error && "code" in error ? error.code : undefined;
+  return typeof code === "string" ? code : undefined;
+}
+
+/** Adds the state in which a failure has left the clusters. A bug passes unchanged. */
+function withOutcome(cause: unknown, outcome: string): unknown {
+  const code = codeOf(cause);
+  if (code === undefined) return cause;
+  return new SwitchoverError(code, `${(cause as Error).message}. ${outcome}`, { cause });
+}

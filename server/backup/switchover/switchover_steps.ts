@@ -1,0 +1,80 @@
+/**
+ * The interface between the procedure of a switchover and its two clusters.
+ *
+ * Every step can be repeated, and may arrive late.
+ *
+ * @module
+ */
+import type {
+  SwitchoverState,
+  SwitchoverTarget,
+} from "../../../sharding/cluster/state/switchover_state.ts";
+
+/** A step on the primary. */
+export type PrimaryStep =
+  /** Checks that a switchover could begin, and archives all writes so far. */
+  | { readonly step: "check"; readonly timeline: string }
+  /** Makes all shards refuse writes, and archives the last commit. */
+  | { readonly step: "fence"; readonly id: number } & SwitchoverTarget
+  /** Records that the promotion is about to be requested, or has completed. */
+  | { readonly step: "commit" | "finish"; readonly id: number }
+  /** Makes all shards accept writes again. */
+  | { readonly step: "abort"; readonly id: number; readonly force: boolean };
+
+/** A step on the standby. */
+export type StandbyStep =
+  /** Checks that it still follows, and makes sure that it can record a decision. */
+  | { readonly step: "prepare" }
+  /** Waits until a version is replayed. */
+  | { readonly step: "wait"; readonly version: number }
+  /** Starts the promotion, if the version is replayed and the switchover is not cancelled. */
+  | { readonly step: "promote"; readonly version: number; readonly id: number }
+  /** Rules out the promotion by this switchover, unless the cluster is promoted already. */
+  | { readonly step: "cancel"; readonly id: number };
+
+/** A step on either cluster. A list of URLs may lead to another cluster, which then refuses it. */
+export type SwitchoverStep = (PrimaryStep | StandbyStep) & { readonly clusterId: string };
+
+/** A cluster, as a switchover sees it. Plain data, sent as JSON. */
+export interface SwitchoverStatus {
+  readonly clusterId: string;
+  /** The ID for a new switchover. */
+  readonly nextId: number;
+  /** The last switchover away from this cluster. */
+  readonly switchover: SwitchoverState | null;
+  /** Set if the cluster is or was a standby. */
+  readonly standby: {
+    readonly timeline: string;
+    readonly state: "following" | "promoting" | "promoted";
+    /** Set once it is promoted. */
+    readonly warnings: readonly string[];
+    readonly notRestored: readonly string[];
+  } | null;
+  /** Requests need a token. */
+  readonly requiresToken: boolean;
+  /** The node has an archive of its own configured. */
+  readonly hasArchive: boolean;
+  readonly indexCount: number;
+  readonly hasLinks: boolean;
+  /** The response to `check`: the archive has all writes up to this version. */
+  readonly archivedVersion: number | null;
+}
+
+/** One of the two clusters. Failures have a `code`; a refusal is a {@linkcode SwitchoverError}. */
+export interface SwitchoverPeer {
+  /** Returns the current state. Both methods give up at a deadline on the caller's monotonic clock. */
+  status(options: { readonly deadlineMs: number }): Promise<SwitchoverStatus>;
+  /** Returns the state after the step. */
+  run(step: SwitchoverStep, options: { readonly deadlineMs: number }): Promise<SwitchoverStatus>;
+}
+
+/** A refusal of a step, or the failure of a switchover. */
+export class SwitchoverError extends Error {
+  override readonly name = "SwitchoverError";
+  readonly code: string;
+
+  constructor(code: string, message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.code = code;
+  }
+}

@@ -1,0 +1,610 @@
+import { deepEqual, equal, match, notEqual } from "node:assert/strict";
+import {
+  ArchiveFollower,
+  type FollowerConfig,
+} from "../../../../server/backup/standby/archive_follower.ts";
+import type { ArchiveTarget } from "../../../../server/backup/archiving/archive_work.ts";
+import { ReplayPace } from "../../../../server/backup/standby/replay_pace.ts";
+import type { StandbyState } from "../../../../sharding/cluster/state/standby_state.ts";
+import type { AbandonedSpan } from "../../../../sharding/shard/model/abandoned_span.ts";
+import { decodeCommand, type ImportCommand } from "../../../../sharding/shard/commands/command.ts";
+import type { AppliedResult } from "../../../../sharding/shard/model/command_result.ts";
+import { type Following, nothingFollowed } from "../../../../sharding/shard/commands/following.ts";
+import { ShardMap } from "../../../../sharding/shard/model/shard_map.ts";
+import { ByteWriter } from "../../../../storage/env/mod.ts";
+import { noHorizons, pieceName } from "../../../../storage/mod.ts";
+import { numbersTo, withShare } from "../../../support/share.ts";
+import { SimClock } from "../../../sim/sim_clock.ts";
+import { createIndex, putJson } from "../../../support/sharding/entry_building.ts";
+import { commit } from "../../../sharding/router/placed_cluster.ts";
+import { buildUnique, putUser, setUsers, told } from "../../../support/sharding/unique_users.ts";
+import { ArchivedCluster, target, TestStore } from "../archive_fixture.ts";
+import {
+  centuryMicros,
+  DeclaredHistory,
+  declaredIn,
+  hasMoment,
+  keysOf,
+  paused,
+  protect,
+} from "../declared_history.ts";
+import { LinkedHistory, setLinks, treesOf } from "../linked_history.ts";
+import {
+  foundersOf,
+  type Power,
+  SimMember,
+  type SimWorld,
+  simWorld,
+} from "../../../sharding/cluster/sim_members.ts";
+import { folder, TestArchive, write } from "../../../storage/archive/archive_fixture.ts";
+import { AppliedStore } from "../../../support/sharding/applied_store.ts";
+import { buildEntry } from "../../../support/sharding/entry_building.ts";
+import {
+  done,
+  ended,
+  follows,
+  has,
+  openThree,
+  PairArchive,
+  seen,
+  standbyOf,
+  url,
+} from "../pair_archive.ts";
+
+/** Lets virtual time pass until power is lost, or nothing is left to do. */
+async function untilLost({ scheduler }: SimWorld, power: Power, member: Promise<SimMember>) {
+  const clock = new SimClock(scheduler);
+  let opened: SimMember | undefined;
+  void member.then((one) => opened = one);
+  for (let count = 0; count < 600 && power.left === undefined; count++) {
+    await scheduler.until(clock.sleep(10));
+  }
+  return power.left ?? opened?.kill();
+}
+
+Deno.test(
+  "ArchiveFollower goes on where it was, wherever its node loses power",
+  withShare({ few: 4, sweep: 40 }, async (share) => {
+    for (const lostAt of share.of(numbersTo(240))) {
+      const pairs = await PairArchive.begun();
+      await pairs.log(3);
+      const world = simWorld();
+      const standby = { ...pairs.opening, follow: { url, delayMs: 0 } };
+      const given = { standby, shardCount: 3, memtableSizeBytesMax: 2_048 };
+      const power: Power = { lostAt };
+      const opening = SimMember.open(world, "a", undefined, { ...given, power });
+      const left = await untilLost(world, power, opening);
+      // By now, the way may begin with another full backup.
+      await pairs.log(6);
+      if (lostAt % 2 === 0) await pairs.backup();
+      const member = await world.scheduler.until(SimMember.open(world, "a", left, given));
+      await follows(member, pairs);
+      await pairs.log(2);
+      await follows(member, pairs);
+      deepEqual(member.fatal, [], `Lost at ${lostAt}`);
+      member.kill();
+    }
+  }),
+);
+
+Deno.test("ArchiveFollower begins anew behind a gap: keys that were deleted in it go", async () => {
+  const pairs = await PairArchive.begun();
+  await pairs.log(3);
+  const [member] = await openThree(pairs, { url, delayMs: 0 });
+  await follows(member, pairs);
+  // It is never archived.
+  pairs.commit(30);
+  await pairs.backup();
+  await pairs.log(3);
+  await follows(member, pairs);
+});
+
+Deno.test("ArchiveFollower stays behind by its delay, and is promoted with what it has", async () => {
+  const pairs = await PairArchive.begun();
+  await pairs.log(100);
+  const delayMs = 330_000;
+  const [member] = await openThree(pairs, { url, delayMs });
+  const { scheduler, clock } = member;
+  let found = await seen(member);
+  for (; found === undefined; found = await seen(member)) await scheduler.until(clock.sleep(50));
+  const { version } = found;
+  equal(version <= clock.wallMicros() - delayMs * 1_000, true);
+  deepEqual(found.keys, pairs.at(version));
+  done(await scheduler.until(standbyOf(member).promote({ ...member.soon, force: true })));
+  await ended(member);
+  const kept = member.node.database.abandoned?.after ?? 0;
+  equal(kept < version + 60_000_000, true);
+  await has(member, pairs, kept);
+});
+
+Deno.test("ArchiveFollower gives all shards the retention rules of the archived cluster", async () => {
+  const pairs = await PairArchive.begun();
+  const [member] = await openThree(pairs, { url, delayMs: 0 });
+  const keeping = (prefix: string, versionCount: number) => ({
+    prefix,
+    versionCount,
+    retentionMicros: undefined,
+    isRetired: false,
+    version: 1,
+  });
+  const counts = () =>
+    member.node.database.retention().rules.map(({ prefix, term }) =>
+      `${prefix} ${term.kind === "versions" ? term.versionCount : term.kind}`
+    );
+  await pairs.log(3, [keeping("ka", 3), keeping("kb", 5)]);
+  await follows(member, pairs);
+  deepEqual(counts(), ["a 3", "b 5"]);
+  await pairs.log(3, [keeping("ka", 4)]);
+  await follows(member, pairs);
+  deepEqual(counts(), ["a 4"]);
+});
+
+Deno.test("ArchiveFollower has another node go on once its own is gone", async () => {
+  const pairs = await PairArchive.begun();
+  const members = await openThree(pairs, { url, delayMs: 0 });
+  await follows(members[0], pairs);
+  await pairs.log(9);
+  const { scheduler } = members[0];
+  const clock = new SimClock(scheduler);
+  const leads = ({ node }: SimMember) => node.shardProgress()[0].isLeader;
+  // The nodes share the leaderships in the first seconds.
+  while (!members.some(leads)) await scheduler.until(clock.sleep(1));
+  const worker = members.find(leads);
+  const others = members.filter((member) => member !== worker);
+  const { position } = standbyOf(others[0]).here ?? {};
+  // It begins the step, and does not end it.
+  const importCount = () => worker?.node.statistics().commands?.import;
+  const before = importCount();
+  while (importCount() === before) await scheduler.until(clock.sleep(1));
+  worker?.kill();
+  equal(standbyOf(others[0]).here?.position, position);
+  for (const member of others) await follows(member, pairs);
+  for (const { fatal } of others) deepEqual(fatal, []);
+});
+
+Deno.test(
+  "ArchiveFollower ends a promotion though its node loses power in it",
+  withShare({ few: 4, sweep: 30 }, async (share) => {
+    for (const lostAfter of share.of(numbersTo(60))) {
+      const pairs = await PairArchive.begun();
+      await pairs.log(3);
+      const world = simWorld();
+      const standby = { ...pairs.opening, follow: { url, delayMs: 0 } };
+      const given = { standby, shardCount: 3 };
+      const power: Power = {};
+      const opening = SimMember.open(world, "a", undefined, { ...given, power });
+      const before = await world.scheduler.until(opening);
+      await follows(before, pairs);
+      done(await world.scheduler.until(standbyOf(before).promote(before.soon)));
+      power.lostAt = before.disk.operationCount + lostAfter;
+      const left = await untilLost(world, power, opening);
+      const after = await world.scheduler.until(SimMember.open(world, "a", left, given));
+      await ended(after);
+      await has(after, pairs, pairs.position);
+      await after.put("x", "1");
+      deepEqual(after.fatal, []);
+      after.kill();
+    }
+  }),
+);
+
+Deno.test("ArchiveFollower follows a cluster whose clocks are ahead, and begins above its versions", async () => {
+  const pairs = await PairArchive.begun();
+  await pairs.log(9_000);
+  const [member] = await openThree(pairs, { url, delayMs: 0 });
+  await follows(member, pairs);
+  equal(pairs.position > member.clock.wallMicros() + 3_600_000_000, true);
+  done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
+  await ended(member);
+  await member.put("x", "1");
+  const { version } = await member.scheduler.until(member.node.database.get("x", member.soon));
+  equal(version > pairs.position + 1_000_000, true);
+});
+
+Deno.test("ArchiveFollower goes on after a gap before it is promoted, though it has just looked", async () => {
+  const pairs = await PairArchive.begun();
+  const [member] = await openThree(pairs, { url, delayMs: 0 });
+  await follows(member, pairs);
+  pairs.commit(30);
+  await pairs.log(3);
+  const { scheduler, clock } = member;
+  await scheduler.until(clock.sleep(2_500));
+  await pairs.backup();
+  done(await scheduler.until(standbyOf(member).promote(member.soon)));
+  await ended(member);
+  await has(member, pairs, pairs.position);
+});
+
+Deno.test("ArchiveFollower keeps history while the archived cluster is idle", async () => {
+  const pairs = await PairArchive.begun();
+  const [member] = await openThree(pairs, { url, delayMs: 0 });
+  await follows(member, pairs);
+  const before = pairs.position;
+  // A piece a minute, or a moment later.
+  pairs.position += 61_000_000;
+  await pairs.archive.log(before, pairs.position, []);
+  await follows(member, pairs);
+  const { node: { database }, scheduler, soon } = member;
+  const { entries } = await scheduler.until(database.scan({}, { ...soon, at: before, limit: 99 }));
+  equal(entries.length, pairs.at(before).length);
+});
+
+Deno.test("ArchiveFollower waits before a value that only a later version knows", async () => {
+  const pairs = await PairArchive.begun();
+  const [member] = await openThree(pairs, { url, delayMs: 0 });
+  await follows(member, pairs);
+  const { position } = pairs;
+  // In all shards: this node leads some of them.
+  const later = [..."cdefghij"].map((name) => write(`k${name}`, position + 1, "\x3ec"));
+  await pairs.archive.log(position, position + 5, later);
+  const { scheduler, clock, soon } = member;
+  await scheduler.until(clock.sleep(5_000));
+  const view = await scheduler.until(standbyOf(member).view(soon));
+  match(view?.waiting ?? "", /newer release/);
+  equal(view?.position, position);
+  deepEqual(member.fatal, []);
+});
+
+/** A shard that takes imports, without a group. */
+class BareShard {
+  readonly applied = new AppliedStore();
+  following: Following | undefined = nothingFollowed;
+  abandoned: AbandonedSpan | undefined;
+  #version = 1_000;
+
+  take(command: ImportCommand): AppliedResult {
+    const { following, abandoned, applied: { applier, horizons } } = this;
+    const base = ++this.#version;
+    const payload = buildEntry({ base }, [{ command }]);
+    const outcome = applier.apply(payload, { base, horizons, following, abandoned });
+    ({ following: this.following, abandoned: this.abandoned } = outcome);
+    this.applied.horizons = outcome.horizons;
+    return outcome.results[0];
+  }
+}
+
+type BareConfig = Partial<FollowerConfig> & Pick<FollowerConfig, "store" | "scratch" | "clock"> & {
+  onImport?(): void;
+};
+
+/** Returns the second worker of some shards. */
+function bareFollower(
+  shards: readonly BareShard[],
+  { onImport, ...given }: BareConfig,
+): ArchiveFollower {
+  return new ArchiveFollower({
+    worker: 2,
+    clusterId: "ab",
+    map: new ShardMap(shards.length, { kind: "whole" }),
+    shards: shards.map((shard) => ({
+      replica: {
+        get following() {
+          return shard.following;
+        },
+        get abandoned() {
+          return shard.abandoned;
+        },
+        versionNow: 2_000,
+        horizons: noHorizons,
+        drawAbove: () => {},
+      },
+      group: { whenApplied: () => Promise.resolve() },
+      leader: {
+        run: () => Promise.reject(new Error("It sets no rules")),
+        reads: { readIndex: () => Promise.resolve({ mark: 0, index: 0 }) },
+        runStep: ({ encode }) => {
+          const out = new ByteWriter();
+          encode(out);
+          const { command } = decodeCommand(out.copy(), 0, out.length);
+          if (command.kind !== "import") throw new Error(`It is ${command.kind}`);
+          onImport?.();
+          return Promise.resolve(shard.take(command));
+        },
+      },
+    })),
+    calls: { retry: (attempt) => attempt() },
+    replica: { store: shards[0].applied.store, watermark: 0 },
+    oracle: undefined,
+    signal: new AbortController().signal,
+    progress: { doneBytes: 0, totalBytes: 0 },
+    pace: new ReplayPace(given.clock),
+    promotion: {
+      isSwitchover: () => false,
+      selectPendingLog: () => Promise.resolve(false),
+      assess: () => Promise.reject(new Error("It is not promoted")),
+      decide: () => Promise.resolve(),
+      forgetPendingLog: () => Promise.resolve(),
+      report: () => {},
+    },
+    standby: () => undefined,
+    onStep: () => {},
+    onAttempt: () => {},
+    end: () => Promise.resolve(),
+    ...given,
+  });
+}
+
+Deno.test("ArchiveFollower ends a release that the worker before it goes on with", async () => {
+  const { store, scratch, clock } = new TestArchive();
+  const shards = [new BareShard(), new BareShard()];
+  const before = { kind: "import", worker: 1, writes: [] } as const;
+  for (const shard of shards) shard.take({ ...before, number: 1, from: 0, to: 100, end: "step" });
+  const end: string[] = [];
+  const follower = bareFollower(shards, {
+    store,
+    scratch,
+    clock,
+    end: (reason) => Promise.resolve(void end.push(reason)),
+    onImport() {
+      // The release of the worker before it was on its way.
+      shards[0].take({ ...before, number: 2, from: 100, to: 900, end: "release" });
+    },
+  });
+  await follower.run();
+  deepEqual(end, ["the cluster no longer follows an archive"]);
+  const abandoned = { after: 100, before: 901 };
+  deepEqual(shards.map((shard) => shard.abandoned), [abandoned, abandoned]);
+});
+
+Deno.test("ArchiveFollower shows no history with holes in a step that another worker has begun", async () => {
+  const archive = new TestArchive();
+  await archive.log(100, 200, [write("ka", 120), write("ka", 150)]);
+  for (const isBegun of [false, true]) {
+    const shard = new BareShard();
+    const before = { kind: "import", worker: 1 } as const;
+    shard.take({ ...before, number: 1, from: 0, to: 100, end: "step", writes: [] });
+    // Its way led over a backup.
+    const writes = [write("a", 150)];
+    if (isBegun) shard.take({ ...before, number: 2, from: 100, to: 200, end: "none", writes });
+    const state = { past: folder.slice(0, -1), until: 200, delayMs: 0 } as StandbyState;
+    const standby = () => shard.following?.position === 100 ? state : undefined;
+    await bareFollower([shard], { ...archive, standby }).run();
+    deepEqual(
+      [shard.applied.story("a"), shard.applied.horizons.userVersion],
+      isBegun ? [["150 delete"], 200] : [["120 delete", "150 delete"], 0],
+    );
+  }
+});
+
+/** Opens a new cluster in the world of another one, with a way to its archive. */
+function openBeside(
+  { world, store }: Pick<ArchivedCluster, "world" | "store">,
+  { names = ["s"], image, isStandby = true, ...given }: {
+    readonly names?: readonly string[];
+    readonly image?: ReturnType<SimMember["kill"]>;
+    readonly isStandby?: boolean;
+    readonly shardCount?: number;
+    readonly protocolVersion?: number;
+    readonly archives?: readonly ArchiveTarget[];
+  } = {},
+): Promise<SimMember[]> {
+  const follow = isStandby ? { url, delayMs: 0 } : undefined;
+  const standby = { openArchive: () => Promise.resolve({ store }), follow };
+  const options = { ...given, founders: foundersOf(names), standby, memtableSizeBytesMax: 2_048 };
+  return world.scheduler.until(
+    Promise.all(names.map((name) => SimMember.open(world, name, image, options))),
+  );
+}
+
+/** Reads until a standby has the end of a history. All that it shows before must have been true. */
+async function followsHistory(member: SimMember, history: DeclaredHistory): Promise<void> {
+  const { node, scheduler, clock } = member;
+  for (let count = 0; count < 2_000; count++) {
+    await scheduler.until(clock.sleep(50));
+    const { version = 0 } = await seen(member) ?? {};
+    if (version < history.moments[0].version) continue;
+    const found = await scheduler.until(keysOf(node));
+    deepEqual(found.keys, history.at(found.version).keys);
+    if (found.version >= history.last.version) return;
+  }
+  throw new Error("The node does not get to the end of the archive");
+}
+
+Deno.test(
+  "ArchiveFollower brings drops and declarations, and a promotion ends with whole indexes",
+  withShare(1, async (share) => {
+    for (const seed of share.of(numbersTo(200))) {
+      await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+      const history = new DeclaredHistory(cluster, seed);
+      await history.go(15);
+      await history.job("full");
+      const shardCount = 1 + seed % 3;
+      let [member] = await openBeside(cluster, { shardCount });
+      const restart = async () =>
+        [member] = await openBeside(cluster, { shardCount, image: member.kill() });
+      for (let round = 0; round < 4; round++) {
+        await history.go(10);
+        await cluster.run(seed * 7 % 2_000);
+        if (round % 2 === 0) await restart();
+        await followsHistory(member, history);
+      }
+      await history.put("e/2026-11-01/last", { n: 1 });
+      await history.declare({ action: "create_index", prefix: "e/", fields: "n", isUnique: false });
+      await followsHistory(member, history);
+      done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
+      if (seed % 2 === 0) {
+        while (member.node.database.abandoned === undefined) await cluster.run(1);
+        await restart();
+      }
+      equal(await ended(member), "the cluster no longer follows an archive");
+      await member.scheduler.until(hasMoment(member.node, history.last));
+      deepEqual(member.fatal, []);
+      member.kill();
+    }
+  }),
+);
+
+Deno.test("ArchiveFollower has a drop at its version, and the catalog of a full backup behind a gap", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { retentionMs: 0 }));
+  const history = new DeclaredHistory(cluster, 1);
+  const index = { prefix: "e/", fields: "n" };
+  await history.declare({ action: "create_index", ...index, isUnique: false });
+  await history.put("f/1", { n: 1 });
+  const [member] = await openBeside(cluster, { shardCount: 2 });
+  await followsHistory(member, history);
+  await history.put("e/1", { n: 1 });
+  await history.declare({ action: "drop", prefix: "e/" });
+  await history.put("e/2", { n: 1 });
+  await followsHistory(member, history);
+  for (const { version, keys } of history.moments.slice(2)) {
+    deepEqual((await member.scheduler.until(keysOf(member.node, version))).keys, keys);
+  }
+  const image = member.kill();
+  await history.declare({ action: "drop_index", ...index });
+  await history.declare({ action: "drop", prefix: "f/" });
+  for (const unit of ["day", "year"] as const) {
+    // So the journal forgets the index.
+    await cluster.run(15_000);
+    await history.declare({ action: "set_partitions", prefix: "e/", unit, keepMicros: 0 });
+  }
+  const { to } = await history.job("full") as { to: number };
+  for (const piece of await cluster.store.pieces(cluster.state().past)) {
+    if (piece.to < to) await cluster.store.delete(pieceName(piece));
+  }
+  const [again] = await openBeside(cluster, { shardCount: 2, image });
+  await followsHistory(again, history);
+  const catalog = await again.scheduler.until(again.node.database.catalog(again.soon));
+  deepEqual(declaredIn(catalog), { indexes: [], rules: history.last.rules });
+  again.kill();
+});
+
+// Guarantee: BAK-2
+Deno.test("ArchiveFollower ends a restore with whole indexes, and with rules that drop nothing", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const history = new DeclaredHistory(cluster, 1);
+  await history.declare({
+    action: "set_partitions",
+    prefix: "e/",
+    unit: "day",
+    keepMicros: centuryMicros,
+  });
+  await history.declare({ action: "create_index", prefix: "e/", fields: "n", isUnique: false });
+  for (let n = 0; n < 9; n++) await history.put(`e/2026-11-01/${n}`, { n });
+  const until = await history.declare({ action: "drop", prefix: "e/2026-11-01" }) - 1;
+  await history.declare({ action: "drop_index", prefix: "e/", fields: "n" });
+  await cluster.run(3_000);
+  const members = await openBeside(cluster, { names: ["s", "t"], shardCount: 3, isStandby: false });
+  const [member, { node, scheduler }] = members;
+  done(await scheduler.until(standbyOf(member).follow({ from: url, until }, member.soon)));
+  for (const one of members) {
+    match(String(await ended(one)), /an archive; old partitions of "e\/" stay .* 36500d$/);
+  }
+  await scheduler.until(hasMoment(node, paused(history.at(until))));
+  for (const one of members) one.kill();
+});
+
+Deno.test("ArchiveFollower brings no catalog to a member that runs an older version", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  await new DeclaredHistory(cluster, 1).declare({ action: "drop", prefix: "e/" });
+  await cluster.run(3_000);
+  const members = await openBeside(cluster, { names: ["s", "t"], protocolVersion: 10 });
+  const [member] = members;
+  await cluster.run(3_000);
+  const view = await member.scheduler.until(standbyOf(member).view(member.soon));
+  match(String(view?.waiting), /runs an older version/);
+  equal(view?.position, 0);
+  for (const one of members) one.kill();
+});
+
+Deno.test("A promoted standby keeps the array paths of its indexes", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const [member] = await openBeside(cluster, { shardCount: 2 });
+  const { node, scheduler } = member;
+  await commit(cluster, createIndex("u/", "tags.0", true));
+  await commit(cluster, createIndex("u/", "sizes.name,sizes.code", true));
+  const sizes = [{ name: "S", code: 1 }, { name: "M", code: 2 }];
+  await commit(cluster, putJson("u/a", { tags: ["x", "y"], sizes }));
+  await cluster.run(3_000);
+  done(await scheduler.until(standbyOf(member).promote(member.soon)));
+  await ended(member);
+  const put = async (value: object) =>
+    told(await scheduler.until(node.database.run(putJson("u/b", value), member.soon)));
+  equal(await put({ tags: ["x"] }), "u/a");
+  equal(await put({ sizes: [{ name: "M", code: 2 }] }), "u/a");
+  equal(await put({ tags: ["y", "x"], sizes: [{ name: "S", code: 2 }] }), "committed");
+  deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
+  member.kill();
+});
+
+Deno.test("ArchiveFollower ends a restore once the builds of unique indexes have ended, well or not", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  await commit(cluster, setUsers({ "a/x": 1, "b/x": 2 }));
+  await buildUnique(cluster);
+  const until = await commit(cluster, createIndex("u/", "/3", true));
+  await cluster.run(3_000);
+  const [member] = await openBeside(cluster, { shardCount: 3, isStandby: false });
+  const { node: { database }, scheduler } = member;
+  done(await scheduler.until(standbyOf(member).follow({ from: url, until }, member.soon)));
+  await ended(member);
+  const { indexes } = await scheduler.until(database.catalog(member.soon));
+  deepEqual(indexes.map(({ clash }) => clash?.toSorted()), [undefined, ["u/a/x", "u/b/x"]]);
+  equal(told(await scheduler.until(database.run(putUser("c", 2), member.soon))), "u/b/x");
+  member.kill();
+});
+
+Deno.test("ArchiveFollower brings links, also behind a gap, and each promotion begins a past", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+  const history = await LinkedHistory.begin(cluster, 1);
+  await history.go(15);
+  const store = new TestStore();
+  const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
+  const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
+  const [first] = await openBeside(cluster, { shardCount: 3, archives });
+  await cluster.run(4_000);
+  const image = first.kill();
+  await history.go(25);
+  const { to } = await new DeclaredHistory(cluster, 1).job("full") as { to: number };
+  for (const piece of await cluster.store.pieces(cluster.state().past)) {
+    if (piece.to < to) await cluster.store.delete(pieceName(piece));
+  }
+  await history.go(5);
+  const [second] = await openBeside(cluster, { shardCount: 3, archives, image });
+  const promoted = async (member: SimMember) => {
+    await cluster.run(4_000);
+    done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
+    await ended(member);
+    return await treesOf(member);
+  };
+  await using once = await promoted(second);
+  await using truth = await treesOf(cluster.member());
+  await cluster.until(() => second.node.archives.status(target)?.isProtected === true);
+  const [third] = await openBeside({ world: cluster.world, store }, { names: ["t"] });
+  await using twice = await promoted(third);
+  const pasts = twice.links?.pasts ?? [];
+  for (const [place, trees] of [once, twice].entries()) {
+    const { after, identity } = pasts[place + 1];
+    deepEqual(trees.at(after), truth.at(after));
+    deepEqual([trees.links?.pasts, trees.links?.isRestored], [pasts.slice(0, place + 2), true]);
+    notEqual(identity, pasts[place].identity);
+  }
+  for (const member of [second, third]) member.kill();
+});
+
+Deno.test("ArchiveFollower renews no linked key", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const { last: until } = await LinkedHistory.begin(cluster, 1);
+  await cluster.run(3_000);
+  const [member] = await openBeside(cluster, { isStandby: false });
+  const request = { from: url, until, renewsTtl: true };
+  done(await member.scheduler.until(standbyOf(member).follow(request, member.soon)));
+  await ended(member);
+  await using trees = await treesOf(member);
+  await using truth = await treesOf(cluster.member());
+  const [[unlinked, ...linked], [then, ...others]] = [trees.at(until), truth.at(until)];
+  deepEqual(linked, others);
+  notEqual(unlinked, then);
+  member.kill();
+});
+
+Deno.test("ArchiveFollower brings no links to a member that runs an older version", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  await commit(cluster, setLinks());
+  await cluster.run(3_000);
+  const members = await openBeside(cluster, { names: ["s", "t"], protocolVersion: 11 });
+  const [member] = members;
+  await cluster.run(3_000);
+  const view = await member.scheduler.until(standbyOf(member).view(member.soon));
+  match(String(view?.waiting), /does not support links/);
+  equal(view?.position, 0);
+  for (const one of members) one.kill();
+});

@@ -1,0 +1,257 @@
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { neverArchived } from "../../../../server/backup/restore/archived_configuration.ts";
+import type { AccessChange } from "../../../../sharding/cluster/state/access_state.ts";
+import { MetaMachine } from "../../../../sharding/cluster/directory/meta_machine.ts";
+import { versionMax } from "../../../../storage/mod.ts";
+import { isLongRun } from "../../../support/share.ts";
+import { MemoryHub } from "../../../consensus/memory_transport.ts";
+import { foundersOf, SimMember } from "../../../sharding/cluster/sim_members.ts";
+import { ArchivedCluster, target } from "../archive_fixture.ts";
+import { configurationOf, digestsOf, tokenOf } from "../configuration_fixture.ts";
+import { done, isEnding, standbyOf } from "../pair_archive.ts";
+
+const { settings, quotas } = configurationOf(2 ** 40);
+
+async function change(primary: ArchivedCluster, ...changes: AccessChange[]): Promise<void> {
+  for (const change of changes) done(await primary.member().run({ kind: "access", change }));
+}
+
+function revoke(name: string): AccessChange {
+  return { step: "revoke", id: tokenOf(name).id, withMade: false };
+}
+
+/** Starts a cluster with a setting, a quota and the tokens a, b and c. */
+async function openPrimary(): Promise<ArchivedCluster> {
+  const primary = await ArchivedCluster.open(["a"]);
+  await primary.shipping();
+  await primary.put("k", "first");
+  done(await primary.member().run({ kind: "set", settings }));
+  await change(primary, { step: "quota", ...quotas[0] });
+  for (const name of "abc") await change(primary, { step: "create", token: tokenOf(name) });
+  await primary.run(3_000);
+  return primary;
+}
+
+/** Starts another cluster; with `delayMs` as a standby. */
+async function openOther(
+  { world, store }: ArchivedCluster,
+  { delayMs, hasRootToken = true, protocolVersion }: {
+    delayMs?: number;
+    hasRootToken?: boolean;
+    protocolVersion?: number;
+  },
+): Promise<SimMember> {
+  const names = (protocolVersion === undefined ? ["s"] : ["s", "t"]).map((name) =>
+    name + world.startCount
+  );
+  const follow = delayMs === undefined ? undefined : { url: target, delayMs };
+  const standby = { openArchive: () => Promise.resolve({ store }), follow, hasRootToken };
+  const given = { founders: foundersOf(names), standby, protocolVersion };
+  const opening = names.map((name) => SimMember.open(world, name, undefined, given));
+  return (await world.scheduler.until(Promise.all(opening)))[0];
+}
+
+async function report(member: SimMember, promotionNumber?: number): Promise<string> {
+  const { notRestored = [] } = await member.scheduler.until(
+    standbyOf(member).ended(() => {}, promotionNumber),
+  );
+  deepEqual(member.fatal, []);
+  return notRestored.join("\n");
+}
+
+async function promote(member: SimMember, { force = false } = {}): Promise<string> {
+  const outcome = await member.scheduler.until(
+    standbyOf(member).promote({ ...member.soon, force }),
+  );
+  done(outcome);
+  return await report(member, outcome.number);
+}
+
+Deno.test("a standby takes tokens, revocations, quotas and settings, and its promotion applies a pending log", async () => {
+  await using primary = await openPrimary();
+  const standby = await openOther(primary, { delayMs: 0 });
+  const delayed = await openOther(primary, { delayMs: 20_000 });
+  await primary.until(() => delayed.node.cluster.access.tokens.length === 3, 120_000);
+  await change(primary, revoke("a"));
+  await primary.run(4_000);
+  for (const { node } of [standby, delayed]) {
+    deepEqual(digestsOf(node.cluster.access), ["b1", "c1"]);
+  }
+  await primary.start([["a", primary.kill("a")]]);
+  await primary.put("k", "last");
+  await change(primary, revoke("b"), { step: "create", token: tokenOf("d") });
+  await primary.run(3_000);
+  primary.kill("a");
+  equal(await promote(standby), neverArchived);
+  equal(await standby.text("k"), "last");
+  const { cluster } = standby.node;
+  deepEqual([digestsOf(cluster.access), cluster.access.quotas], [["c1", "d1"], quotas]);
+  equal(
+    (await standby.scheduler.until(cluster.view(standby.soon))).settings.splitSizeBytes,
+    2 ** 40,
+  );
+  primary.store.isAway = true;
+  match(await promote(delayed, { force: true }), /including revocations: Nobody can reach/);
+  deepEqual(digestsOf(delayed.node.cluster.access), ["c1"]);
+});
+
+Deno.test("a restore into a cluster takes tokens only on request, and none that was revoked later", async () => {
+  await using primary = await openPrimary();
+  const before = primary.state().position;
+  await primary.start([["a", primary.kill("a")]]);
+  await primary.put("k", "last");
+  await change(primary, revoke("a"));
+  await primary.run(3_000);
+  primary.kill("a");
+  for (const withTokens of [true, false]) {
+    const member = await openOther(primary, {});
+    // A follower starts to wait before it has applied the request.
+    const early = standbyOf(member).ended(() => {});
+    const request = { from: target, until: withTokens ? before : versionMax, withTokens };
+    done(await member.scheduler.until(standbyOf(member).follow(request, member.soon)));
+    await member.scheduler.until(early);
+    match(await report(member), withTokens ? /^API token a: revoked/ : /^API tokens b, c: --with/);
+    const { access } = member.node.cluster;
+    deepEqual([digestsOf(access), access.quotas], [withTokens ? ["b1", "c1"] : [], quotas]);
+    equal(await member.text("k"), withTokens ? "first" : "last");
+  }
+});
+
+Deno.test("a standby takes no token without a root token, and nothing with an older member", async () => {
+  await using primary = await openPrimary();
+  const open = await openOther(primary, { delayMs: 0, hasRootToken: false });
+  const older = await openOther(primary, { delayMs: 0, protocolVersion: 13 });
+  await primary.run(4_000);
+  match(await promote(open), /^API tokens a, b, c: .*locked out/);
+  deepEqual([open.node.cluster.access.isClosed, open.node.cluster.access.quotas], [false, quotas]);
+  match(await promote(older), /a member ran an older version/);
+  deepEqual(older.node.cluster.access.quotas, []);
+});
+
+Deno.test("a promotion reports, and does not apply, the pending log of disks that were rolled back", async () => {
+  await using primary = await openPrimary();
+  const image = primary.member().disk.image.fork();
+  const standby = await openOther(primary, { delayMs: 0 });
+  await primary.put("k", "original");
+  await primary.run(3_000);
+  primary.kill("a");
+  await primary.start([["a", image]]);
+  await primary.put("other", "clone");
+  await primary.run(3_000);
+  await rejects(promote(standby), /writes_left_behind.*--pending-log \d/);
+  match(await promote(standby, { force: true }), /a restore with --pending-log \d/);
+  deepEqual([await standby.text("k"), await standby.text("other")], ["original", undefined]);
+});
+
+Deno.test("a promotion or restore with an older member down brings the configuration in commands that it knows", async () => {
+  await using primary = await openPrimary();
+  const { store } = primary;
+  const { apply } = MetaMachine.prototype;
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => void (MetaMachine.prototype.apply = apply));
+  let hasImport = false;
+  MetaMachine.prototype.apply = function (entry) {
+    hasImport ||= new TextDecoder().decode(entry.payload).includes('"kind":"import"');
+    return apply.call(this, entry);
+  };
+  for (const until of [undefined, versionMax]) {
+    // A shared hub would confuse the node ids of different clusters on a disconnect.
+    const world = { ...primary.world, hub: new MemoryHub(primary.world.hub.clock, { delayMs: 1 }) };
+    const names = ["s", "t", "u"];
+    const standby = { openArchive: () => Promise.resolve({ store }), hasRootToken: true };
+    const given = { founders: foundersOf(names), standby };
+    const old = { ...given, protocolVersion: 13 };
+    const [member, , older] = await world.scheduler.until(Promise.all(
+      names.map((name, at) => SimMember.open(world, name, undefined, at === 2 ? old : given)),
+    ));
+    await primary.run(1_500);
+    const image = older.kill();
+    await primary.run(2_000);
+    const request = { from: target, until, withTokens: until !== undefined };
+    done(await world.scheduler.until(standbyOf(member).follow(request, member.soon)));
+    await primary.run(3_000);
+    equal(await (until === undefined ? promote(member) : report(member)), neverArchived);
+    const back = await world.scheduler.until(SimMember.open(world, names[2], image, old));
+    await primary.run(2_000);
+    for (const { node: { cluster }, soon } of [member, back]) {
+      deepEqual([digestsOf(cluster.access), cluster.access.quotas], [["a1", "b1", "c1"], quotas]);
+      equal((await world.scheduler.until(cluster.view(soon))).settings.splitSizeBytes, 2 ** 40);
+    }
+    deepEqual([hasImport, back.fatal], [false, []]);
+  }
+});
+
+Deno.test("a promotion refuses a corrupt pending log without selecting it, and stops at a target inside a sound one", async () => {
+  await using primary = await openPrimary();
+  const standby = await openOther(primary, { delayMs: 0 });
+  await primary.start([["a", primary.kill("a")]]);
+  const micros = Number((await primary.put("k", "wanted")).split("@")[1]);
+  await primary.put("k", "mistake");
+  await primary.run(3_000);
+  primary.kill("a");
+  const { store } = primary;
+  const get = store.get.bind(store);
+  store.get = (name) =>
+    /pending.*sst$/.test(name) ? Promise.resolve(new Uint8Array(99)) : get(name);
+  await rejects(promote(standby), /writes_left_behind.*corrupt/);
+  store.get = get;
+  done(
+    await standby.scheduler.until(standbyOf(standby).promote({ ...standby.soon, to: { micros } })),
+  );
+  match(await report(standby), /later than the target/);
+  equal(await standby.text("k"), "wanted");
+});
+
+Deno.test("a standby returns to its timeline if the selected pending log turns out to be corrupt", {
+  ignore: !isLongRun,
+}, async () => {
+  await using primary = await openPrimary();
+  const standby = await openOther(primary, { delayMs: 0 });
+  await primary.start([["a", primary.kill("a")]]);
+  await primary.put("k", "pending");
+  await primary.run(3_000);
+  const { store } = primary;
+  const get = store.get.bind(store);
+  store.get = (name) =>
+    /pending.*sst$/.test(name) && isEnding(standby)
+      ? Promise.resolve(new Uint8Array(99))
+      : get(name);
+  await rejects(promote(standby), /corrupt.*remains a standby/);
+  await primary.shipping();
+  const version = Number((await primary.put("k", "later")).split("@")[1]);
+  await primary.until(() => (standbyOf(standby).here?.position ?? 0) >= version, 40_000);
+  equal(await standby.text("k"), "later");
+});
+
+// Guarantee: BAK-7
+Deno.test(
+  "a standby that has replayed a pending log is not promoted once the timeline has gone beyond it",
+  {
+    ignore: !isLongRun,
+  },
+  async () => {
+    await using primary = await openPrimary();
+    const standby = await openOther(primary, { delayMs: 0 });
+    await primary.start([["a", primary.kill("a")]]);
+    for (const value of ["first", "second"]) {
+      await primary.put("k", value);
+      await primary.run(3_000);
+    }
+    const { store } = primary;
+    const get = store.get.bind(store);
+    const last = (await store.list("")).findLast(({ name }) => /pending.*sst$/.test(name))?.name;
+    store.get = (name) =>
+      name === last && isEnding(standby) ? Promise.resolve(new Uint8Array(99)) : get(name);
+    await rejects(promote(standby), /corrupt.*remains a standby/);
+    store.get = get;
+    const plan = await standby.scheduler.until(standbyOf(standby).planPromotion(standby.soon));
+    deepEqual("code" in plan ? plan : plan.leftBehind, []);
+    await primary.shipping();
+    await primary.put("k", "later");
+    await primary.run(3_000);
+    primary.kill("a");
+    await rejects(promote(standby), /writes_left_behind.*timeline has gone on/);
+    match(await promote(standby, { force: true }), /timeline has gone on/);
+    equal(await standby.text("k"), "second");
+  },
+);
