@@ -73,9 +73,9 @@ export class Sites {
   }
 
   /** Runs a scenario in simulated time, and checks that no node has failed. */
-  async run<Result>(scenario: () => Promise<Result>): Promise<Result> {
+  async run<Result>(scenario: () => Promise<Result>, limitMs = 3_600_000): Promise<Result> {
     try {
-      return await this.scheduler.until(scenario(), 3_600_000);
+      return await this.scheduler.until(scenario(), limitMs);
     } finally {
       for (const site of this.all) for (const name of [...site.members.keys()]) site.kill(name);
     }
@@ -88,6 +88,8 @@ export class Site {
   readonly names: readonly string[];
   readonly members = new Map<string, SimMember>();
   readonly hub: MemoryHub;
+  /** Each is called with a node that has lost power. */
+  readonly onKill = new Set<(member: SimMember) => void>();
   readonly #sites: Sites;
   readonly #options: SiteOptions;
   readonly #images = new Map<string, DiskImage>();
@@ -133,6 +135,7 @@ export class Site {
     if (member === undefined) return;
     this.members.delete(name);
     this.#images.set(name, member.kill());
+    for (const notify of this.onKill) notify(member);
     if (member.fatal.length > 0) throw member.fatal[0];
   }
 
