@@ -6,16 +6,19 @@
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict } from "./errors.ts";
 import { fenceCheckOf } from "./lock_fence.ts";
+import type { KeyOp, QueueMutation, Write } from "./operation_types.ts";
+import { forEachKeyOp, operations, optionNamesOf } from "./operations.ts";
 import { ackOf, enqueueOf } from "./queue.ts";
 import { addedJobsOf, type Enqueued } from "./queue_calls.ts";
 import { Delivery } from "./queue_delivery.ts";
 import { conditionsOf } from "./range.ts";
 import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import { CommitEncoder } from "./schema_patches.ts";
+import type { Writes } from "./transaction_types.ts";
 import type { Atomic, Checked, Conditional, Key, Range, Requirement } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
-import { entryOf, nameOf, type Operation, refuseWhere, type Shown } from "./wire.ts";
-import { operationOf, writeOptions } from "./writes.ts";
+import { entryOf, nameOf, refuseWhere, type Shown } from "./wire.ts";
+import { writeOf } from "./writes.ts";
 
 /** A check as the HTTP API receives it. */
 export interface Check {
@@ -57,7 +60,7 @@ export class CommitRequest {
   }
 
   /** Adds a mutation, and returns its JSON. */
-  write(operation: Operation): Promise<string> {
+  write(operation: Write): Promise<string> {
     const mutation = (this.#encoder ??= new CommitEncoder(this.#connection)).encode(operation);
     // The commit reports a failure.
     mutation.catch(() => {});
@@ -164,30 +167,22 @@ export function atomicOver(connection: Connection): Atomic {
 /** Returns the mutating methods of a builder. @param owner Names the builder in warnings. */
 export function writesTo<Builder>(
   owner: string,
-  write: (operation: Operation) => Builder,
-): Record<keyof typeof writeOptions, (key: Key, given?: unknown, options?: object) => Builder> {
-  const method =
-    (op: keyof typeof writeOptions) => (key: Key, given?: unknown, options?: object) => {
+  write: (operation: Write<KeyOp>) => Builder,
+): { [Name in KeyOp]: (...given: Parameters<Writes[Name]>) => Builder } {
+  return forEachKeyOp((op) => {
+    const method = (key: Key, given?: unknown, options?: object): Builder => {
       // Ignoring a condition would write where the caller meant not to.
       if ((options as Conditional | undefined)?.where !== undefined) {
         throw new AnkyloError("invalid", `Cannot use where in ${owner}.${op}(): add a check()`);
       }
-      checkOnly(`${owner}.${op}`, options, writeOptions[op]);
-      return write(operationOf({ op, key, given }, options ?? {}));
+      checkOnly(`${owner}.${op}`, options, optionNamesOf(op));
+      return write(writeOf({ op, key, given }, options ?? {}));
     };
-  return {
-    set: method("set"),
+    if (operations[op].argument !== undefined) return method;
     // `keys.forEach(tx.delete)` passes an index.
-    delete: (key, options) =>
-      method("delete")(key, undefined, typeof options === "number" ? undefined : options as object),
-    add: method("add"),
-    min: method("min"),
-    max: method("max"),
-    append: method("append"),
-    touch: method("touch"),
-    merge: method("merge"),
-    patch: method("patch"),
-  };
+    return (key: Key, options?: unknown) =>
+      method(key, undefined, typeof options === "number" ? undefined : options as object);
+  });
 }
 
 /** Returns the check for a requirement. @throws {AnkyloError} `invalid`. */
@@ -221,5 +216,6 @@ export function rangeCheckOf(range: Range, unchangedSince: string): Check {
 
 function mutationJson(mutation: Promise<string> | Delivery): Promise<string> | string {
   if (!(mutation instanceof Delivery)) return mutation;
-  return JSON.stringify({ op: "ack", queue: mutation.calls.name, id: mutation.id });
+  const ack: QueueMutation<"ack"> = { op: "ack", queue: mutation.calls.name, id: mutation.id };
+  return JSON.stringify(ack);
 }

@@ -7,11 +7,13 @@ import { addAbortListener, removeAbortListener } from "./abort_listeners.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
+import type { Operation } from "./operation_types.ts";
 import type { Routes } from "./routing.ts";
 import { isTypedPatch, patchJsonOf } from "./schema_patches.ts";
 import { jsonOf } from "./schema_writes.ts";
 import { now } from "./time.ts";
-import { nameOf, type Operation, type Shown, uncheckedJsonOf } from "./wire.ts";
+import { nameOf, type Shown } from "./wire.ts";
+import { uncheckedJsonOf } from "./writes.ts";
 
 export const batchPath = "/v1/batch";
 /** Batches in flight to one node. */

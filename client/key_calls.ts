@@ -8,35 +8,27 @@ import { batchPath, type CallQueue } from "./call_queue.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError, asConflict, errorOf } from "./errors.ts";
 import { entryAt } from "./history.ts";
-import { exactJson, mutated } from "./mutations.ts";
+import { exactJson } from "./mutations.ts";
+import type { KeyOp, Write } from "./operation_types.ts";
+import { forEachKeyOp, mutated, operations, optionNamesOf } from "./operations.ts";
 import { checkStored, needsLaterCheck } from "./schema_checks.ts";
 import type { Call, Client, Conditional, Entry, Getting, Key } from "./types.ts";
 import { checkOptions } from "./warnings.ts";
-import { entryOf, nameOf, type Operation, pathOf, type Shown } from "./wire.ts";
-import { operationOf, type Write, writeOptions } from "./writes.ts";
+import { entryOf, nameOf, pathOf, type Shown } from "./wire.ts";
+import { writeOf } from "./writes.ts";
 
 type WriteOptions = Call & Conditional & {
   readonly ifVersion?: string | null;
   readonly returning?: boolean;
 };
 
-type KeyCalls = Pick<Client, "get" | "getEntry" | Write["op"]>;
+type KeyCalls = Pick<Client, "get" | "getEntry" | KeyOp>;
 
 type Outcome = Partial<Shown> & { readonly versionstamp: string; readonly entry?: Entry };
 
-const conditional = ["where", "orAbsent"];
-const patchOptions = [...conditional, "ifVersion", "returning"];
-const knownOptions: Readonly<Record<Write["op"], readonly string[]>> = {
-  set: [...writeOptions.set, ...conditional, "ifVersion"],
-  delete: [...conditional, "ifVersion"],
-  add: [...writeOptions.add, ...conditional],
-  min: [...writeOptions.min, ...conditional],
-  max: [...writeOptions.max, ...conditional],
-  append: [...writeOptions.append, ...conditional],
-  touch: conditional,
-  merge: [...writeOptions.merge, ...patchOptions],
-  patch: patchOptions,
-};
+const knownOptions: Readonly<Record<KeyOp, readonly string[]>> = forEachKeyOp(
+  (op) => [...optionNamesOf(op), "where", "orAbsent", ...operations[op].callOptions],
+);
 const getOptions = ["at", "maxStaleness"];
 
 /** Returns the methods. */
@@ -49,14 +41,17 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
     const found = await queue.add({ op: "get", key }, options, path);
     return found.status === 200 ? entryOf(key, found) : undefined;
   };
-  const write = (given: Write, options: WriteOptions = {}): Promise<Outcome> => {
+  const write = (
+    given: Pick<Write<KeyOp>, "op" | "key" | "given">,
+    options: WriteOptions = {},
+  ): Promise<Outcome> => {
     const { op } = given;
     const known = knownOptions[op];
     checkOptions(op, options, known);
-    const operation = operationOf(given, options);
+    const operation = writeOf(given, options);
     const ifVersion = known.includes("ifVersion") ? options.ifVersion : undefined;
     const returning = known.includes("returning") && options.returning;
-    if (options.where !== undefined || options.orAbsent || returning || op === "append") {
+    if (options.where !== undefined || options.orAbsent || returning || !operations[op].isBatched) {
       return connection.during(() =>
         commit(connection, operation, { ...options, ifVersion, returning })
       );
@@ -68,7 +63,7 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
         await checkStored(
           connection,
           operation.key,
-          operation.field === undefined ? done : undefined,
+          "field" in operation ? undefined : done,
         );
         return done;
       });
@@ -80,36 +75,23 @@ export function keyCallsOver(connection: Connection, queue: CallQueue): KeyCalls
       options,
     );
   };
-  const calculate =
-    (op: "add" | "min" | "max") => async (key: Key, given: unknown, options?: Call) =>
-      resultLike(given, (await write({ op, key, given }, options)).value);
-  const update = (op: "merge" | "patch") => async (key: Key, given: unknown, options?: Call) => {
-    const outcome = await write({ op, key, given }, options);
-    if (outcome.code === "key_not_found") throw asConflict(errorOf(outcome as Shown));
-    return outcome.entry ?? outcome.versionstamp;
+  const method = (op: KeyOp) => {
+    const call = async (key: Key, given: unknown, options?: Call) =>
+      resultOf({ op, given }, await write({ op, key, given }, options));
+    if (operations[op].argument !== undefined) return call;
+    return (key: Key, options?: Call) => call(key, undefined, options);
   };
-  const store = (op: "set" | "append") => async (key: Key, given: unknown, options?: Call) =>
-    (await write({ op, key, given }, options)).versionstamp;
   return {
     get: async (key: Key, options?: Getting) => (await read("get", key, options))?.value,
     getEntry: (key: Key, options?: Getting) => read("getEntry", key, options),
-    set: store("set"),
-    append: store("append"),
-    delete: async (key, options) => (await write({ op: "delete", key }, options)).deleted === true,
-    touch: async (key, given, options) =>
-      !!(await write({ op: "touch", key, given }, options)).touched,
-    add: calculate("add"),
-    min: calculate("min"),
-    max: calculate("max"),
-    merge: update("merge"),
-    patch: update("patch"),
+    ...forEachKeyOp(method),
   } as KeyCalls;
 }
 
 /** Runs one write as a transaction. */
 async function commit(
   connection: Connection,
-  operation: Operation,
+  operation: Write<KeyOp>,
   { where, orAbsent, ifVersion, returning, signal, timeout }: WriteOptions,
 ): Promise<Outcome> {
   const { key } = operation;
@@ -137,6 +119,24 @@ async function commit(
     const { message, problem } = cause as AnkyloError;
     const text = `The patch was applied, but its result cannot be returned: ${message}`;
     throw new AnkyloError("unknown", text, problem, cause);
+  }
+}
+
+/** Returns what a call resolves with. */
+function resultOf(
+  { op, given }: Pick<Write<KeyOp>, "op" | "given">,
+  outcome: Outcome,
+): string | number | bigint | boolean | Entry {
+  switch (operations[op].result) {
+    case "version":
+      if (outcome.code === "key_not_found") throw asConflict(errorOf(outcome as Shown));
+      return outcome.entry ?? outcome.versionstamp;
+    case "number":
+      return resultLike(given, outcome.value) as number | bigint;
+    case "deleted":
+      return outcome.deleted === true;
+    case "touched":
+      return outcome.touched === true;
   }
 }
 

@@ -90,14 +90,6 @@ export async function holdLease(
   };
 }
 
-/** Returns the `lease` field of a write. */
-export function leaseIdOf(lease: Lease | string | undefined): string | undefined {
-  const id = typeof lease === "object" ? lease?.id : lease;
-  if (lease === undefined || (id && typeof id === "string")) return id;
-  // Leaving the field out would write a key that stays forever.
-  throw new AnkyloError("invalid", "Invalid lease: expected the result of lease() or an ID");
-}
-
 async function grant(connection: Connection, ttl: Duration, options: Call): Promise<Granted> {
   try {
     const body = JSON.stringify({ ttl });

@@ -20,8 +20,10 @@ import {
 import { MemoryLeases } from "./memory_leases.ts";
 import { MemoryQueues } from "./memory_queues.ts";
 import { MemoryWarnings } from "./memory_warnings.ts";
-import { meetsCheck, mutated, numberAfter } from "./mutations.ts";
+import { meetsCheck, numberAfter } from "./mutations.ts";
 import { JsonCodec } from "./numbers.ts";
+import type { KeyMutation, Mutation, Preconditions } from "./operation_types.ts";
+import { mutated, operations } from "./operations.ts";
 import { sleep } from "./time.ts";
 import { inOrder, isIn } from "./wire.ts";
 
@@ -52,6 +54,15 @@ export function memory({ loseAnswers = 0 }: MemoryOptions = {}): typeof fetch {
 }
 
 type Fields = Readonly<Record<string, unknown>>;
+
+type BatchOperation = (KeyMutation | { readonly op: "get"; readonly key: string }) & Preconditions;
+
+interface TransactionRequest {
+  readonly checks?: readonly Fields[];
+  readonly reads?: readonly string[];
+  readonly mutations?: readonly Mutation[];
+  readonly label?: string;
+}
 
 /** Most answers and cursors that are remembered. */
 const rememberedCountMax = 10_000;
@@ -143,7 +154,7 @@ class MemoryStore {
         return { conflicts: [], cursor: null };
       case "POST /v1/batch":
         return {
-          results: this.#json.parse<{ operations: Fields[] }>(body).operations.map((one) =>
+          results: this.#json.parse<{ operations: BatchOperation[] }>(body).operations.map((one) =>
             this.#operate(one)
           ),
         };
@@ -222,7 +233,7 @@ class MemoryStore {
   }
 
   /** Runs an operation of a batch. Its failure is its own. */
-  #operate(operation: Fields): Fields {
+  #operate(operation: BatchOperation): Fields {
     const { op, ifMatch, ifNoneMatch } = operation;
     const key = String(operation.key);
     const before = this.#values.get(key);
@@ -242,20 +253,26 @@ class MemoryStore {
       const versionstamp = this.#commit((
         version,
       ) => [[key, this.#changed(operation, before, version)]]);
-      const value = hasNumber(operation)
-        ? numberAfter(this.#values.get(key), operation)
-        : undefined;
-      return op === "delete"
-        ? { status: 200, deleted: found !== null, versionstamp }
-        : op === "touch"
-        ? { status: 200, touched: found !== null, versionstamp }
-        : { status: 200, versionstamp, value };
+      const { result } = operations[op];
+      switch (result) {
+        case "version":
+          return { status: 200, versionstamp };
+        case "number":
+          return {
+            status: 200,
+            versionstamp,
+            value: numberAfter(this.#values.get(key), operation),
+          };
+        case "deleted":
+        case "touched":
+          return { status: 200, [result]: found !== null, versionstamp };
+      }
     } catch (error) {
       return problemOf(error);
     }
   }
 
-  #transact({ checks = [], reads = [], mutations = [], label }: Record<string, Fields[]>): Fields {
+  #transact({ checks = [], reads = [], mutations = [], label }: TransactionRequest): Fields {
     // A lost delivery is reported before failed checks.
     const { writes, enqueued } = this.queues.expand(mutations);
     const failedChecks = checks.flatMap((check, at) => this.#holds(check, writes) ? [] : [at]);
@@ -283,8 +300,9 @@ class MemoryStore {
           version,
         );
         after.set(key, now);
-        if (mutation.op === "touch") results.push(now !== "delete");
-        else if (hasNumber(mutation)) results.push(numberAfter(now as Stored, mutation));
+        const { result } = operations[mutation.op];
+        if (result === "touched") results.push(now !== "delete");
+        else if (result === "number") results.push(numberAfter(now as Stored, mutation));
       }
       return [...after];
     }, label);
@@ -292,13 +310,14 @@ class MemoryStore {
     return results.length === 0 ? answer : { ...answer, results };
   }
 
-  #changed(operation: Fields, before: Stored | undefined, version: string): Change[1] {
-    const after = changed(operation, before, version);
-    this.#warnings.ofWrite(operation, before, typeof after === "string" ? undefined : after);
-    return this.#leases.attach(operation, before, after);
+  #changed(mutation: KeyMutation, before: Stored | undefined, versionstamp: string): Change[1] {
+    const after = mutated(before, mutation);
+    if (after?.lease !== undefined) this.#leases.require(after.lease);
+    this.#warnings.ofWrite(mutation, before, after);
+    return after === undefined ? "delete" : { ...after, versionstamp };
   }
 
-  #holds(check: Fields, mutations: readonly Fields[]): boolean {
+  #holds(check: Fields, mutations: readonly KeyMutation[]): boolean {
     const { key, versionstamp, where, unchangedSince, token, lease } = check;
     if (lease !== undefined) return this.#leases.isLive(String(lease));
     if (unchangedSince !== undefined) {
@@ -412,16 +431,6 @@ class MemoryStore {
     const body = new ReadableStream<Uint8Array>({ start, cancel: () => stop() });
     return new Response(body, { headers: { "content-type": "text/event-stream" } });
   }
-}
-
-/** Returns what an operation makes of a value. @throws {AnkyloError} if it does not fit. */
-function changed(operation: Fields, before: Stored | undefined, versionstamp: string): Change[1] {
-  const after = mutated(before, operation);
-  return after === undefined ? "delete" : { ...after, versionstamp };
-}
-
-function hasNumber({ op }: Fields): boolean {
-  return op === "add" || op === "min" || op === "max";
 }
 
 function keysIn(values: ReadonlyMap<string, Stored>, query: Fields): string[] {

@@ -63,12 +63,9 @@ export class MemoryLeases {
     return method === "PUT" ? { id, ttlMs } : { id, revoked: true };
   }
 
-  /** Returns the result of an operation with the lease that it names, or the one that it keeps. */
-  attach<After>(operation: Fields, before: Attachable | undefined, after: After): After {
-    const { op, lease: id, keepTtl } = operation;
-    const kept = op !== "set" || keepTtl ? before?.lease : undefined;
-    const lease = id === undefined ? kept : this.#find(String(id)).id;
-    return lease && typeof after === "object" ? { ...after, lease } : after;
+  /** @throws {AnkyloError} if the lease does not exist. */
+  require(id: string): void {
+    this.#find(id);
   }
 
   isLive(id: string): boolean {

@@ -4,7 +4,7 @@
  * @module
  */
 import { refusal } from "./errors.ts";
-import type { Content } from "./mutations.ts";
+import type { Content } from "./operation_types.ts";
 import { parseDuration } from "./time.ts";
 
 /** A value with all that is stored with it, as a response shows it. */

@@ -5,6 +5,8 @@
  */
 import { refusal } from "./errors.ts";
 import type { Change, Stored } from "./memory_log.ts";
+import type { KeyMutation, Mutation, QueueMutation } from "./operation_types.ts";
+import { isOfQueue } from "./operations.ts";
 import { now as monotonicMs, parseDuration } from "./time.ts";
 import type { JobState } from "./types.ts";
 
@@ -51,9 +53,11 @@ export class MemoryQueues {
   }
 
   /** Turns a transaction's enqueues and acknowledgments into sets and deletes. @throws {AnkyloError} */
-  expand(mutations: readonly Fields[]): { readonly writes: Fields[]; readonly enqueued?: Fields } {
-    const keyOf = ({ queue, id }: Fields) => `${queue}/${id}`;
-    const acks = mutations.filter(({ op }) => op === "ack");
+  expand(
+    mutations: readonly Mutation[],
+  ): { readonly writes: KeyMutation[]; readonly enqueued?: Fields } {
+    const keyOf = ({ queue, id }: QueueMutation<"ack">) => `${queue}/${id}`;
+    const acks = mutations.filter((one) => one.op === "ack");
     if (acks.some((one) => !itemPattern.test(keyOf(one)))) throw invalid("the ID of an item");
     const failedAcks = mutations.flatMap((one, at) =>
       one.op === "ack" && !this.#store.values.has(keyOf(one)) ? [at] : []
@@ -65,9 +69,7 @@ export class MemoryQueues {
     /** The `id` of each live job, by queue and job ID. */
     const live = new Map<string, Map<unknown, string>>();
     const enqueued = { ids: [] as string[], jobIds: [] as string[], added: [] as boolean[] };
-    const writes = mutations.flatMap((mutation): Fields[] => {
-      if (mutation.op === "ack") return [{ op: "delete", key: keyOf(mutation) }];
-      if (mutation.op !== "enqueue") return [mutation];
+    const enqueue = (mutation: QueueMutation<"enqueue">): KeyMutation[] => {
       const prefix = `${mutation.queue}/`;
       const { id, jobId, write } = this.#newItem(prefix, mutation);
       if (mutation.jobId !== undefined && !live.has(prefix)) {
@@ -80,6 +82,15 @@ export class MemoryQueues {
       enqueued.jobIds.push(jobId);
       enqueued.added.push(!existing);
       return existing ? [] : [write];
+    };
+    const writes = mutations.flatMap((mutation): KeyMutation[] => {
+      if (!isOfQueue(mutation)) return [mutation];
+      switch (mutation.op) {
+        case "enqueue":
+          return enqueue(mutation);
+        case "ack":
+          return [{ op: "delete", key: keyOf(mutation) }];
+      }
     });
     return { writes, ...enqueued.ids.length > 0 && { enqueued } };
   }
@@ -120,7 +131,10 @@ export class MemoryQueues {
     return rest === "redrive" ? this.#redrive(prefix, query) : undefined;
   }
 
-  #newItem(prefix: string, enqueue: Fields): { id: string; jobId: string; write: Fields } {
+  #newItem(
+    prefix: string,
+    enqueue: QueueMutation<"enqueue">,
+  ): { id: string; jobId: string; write: KeyMutation } {
     const { queue: _, jobId: givenId, delay = "0s", attempts = 6, backoff, ...value } = enqueue;
     const given = backoff === undefined
       ? pausesMsDefault

@@ -4,7 +4,8 @@
  * @module
  */
 import { isNumber, isObject, namesOf } from "./documents.ts";
-import { type Content, documentOf, type Mutation } from "./mutations.ts";
+import { documentOf, fieldPathOf } from "./mutations.ts";
+import type { Content, KeyMutation } from "./operation_types.ts";
 import { find } from "./patches.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -27,11 +28,14 @@ export class MemoryWarnings {
   }
 
   /** Examines a mutation. Its warning waits for `endCommit`. */
-  ofWrite(mutation: Mutation, before: Content | undefined, after: Content | undefined): void {
-    const { op, value, upsert } = mutation;
+  ofWrite(mutation: KeyMutation, before: Content | undefined, after: Content | undefined): void {
+    const { op } = mutation;
     const subject = `the value of ${excerpt(String(mutation.key))}`;
-    if (op === "merge" && !upsert && !(isObject(value) && before && isObject(documentOf(before)))) {
-      const cause = isObject(value) ? "the value was" : "the merge patch is";
+    if (
+      op === "merge" && !mutation.upsert &&
+      !(isObject(mutation.value) && before && isObject(documentOf(before)))
+    ) {
+      const cause = isObject(mutation.value) ? "the value was" : "the merge patch is";
       this.#pending.push([
         "merge_replaces_document",
         `${cause} not an object, so the patch has replaced ${subject} entirely`,
@@ -76,7 +80,7 @@ export class MemoryWarnings {
     check: Fields,
     { stored, mutations }: {
       readonly stored: Content | undefined;
-      readonly mutations: readonly Mutation[];
+      readonly mutations: readonly KeyMutation[];
     },
   ): void {
     const conditions = (check.where as readonly string[]).filter((one) => !/^!?\//.test(one));
@@ -95,9 +99,8 @@ export class MemoryWarnings {
       this.#add("not_a_document", `the condition failed because the value of ${key} ${reason}`);
     }
     if (mutations.length === 0) return;
-    const changed = mutations.flatMap(({ key, field }) =>
-      key === check.key && field !== undefined ? [namesOf(String(field))] : []
-    );
+    const changed = mutations.filter(({ key }) => key === check.key).map(fieldPathOf)
+      .filter((path) => path !== undefined);
     const paths = fields.flatMap(({ path, isNegated }) => isNegated ? [] : [path]);
     for (const path of paths) {
       const parent = unpairedParent(path, { paths, changed, document });

@@ -1,28 +1,17 @@
 /**
- * Applies a mutation as the server does, for a transaction's own writes and for `memory()`.
+ * Evaluates mutations and checks as the server does, for a transaction's own writes and for `memory()`.
  *
  * @module
  */
 import { filterOf, isNumber, isObject, namesOf } from "./documents.ts";
 import { refusal } from "./errors.ts";
 import { decimalSum, JsonCodec } from "./numbers.ts";
+import type { Body, Content, KeyMutation } from "./operation_types.ts";
 import { find, merged, patcherOf, replaced } from "./patches.ts";
 import { parseDuration } from "./time.ts";
 import { base64Of, valueOf } from "./wire.ts";
 
-/** A value as the HTTP API shows it. */
-export interface Content {
-  readonly value?: unknown;
-  readonly valueBase64?: string;
-  readonly contentType?: string;
-  readonly expiresAt: string | null;
-  readonly lease?: string;
-}
-
-/** A mutation as the HTTP API receives it. */
-export type Mutation = Readonly<Record<string, unknown>>;
-
-type Body = Omit<Content, "expiresAt" | "lease">;
+type Arithmetic = KeyMutation<"add" | "min" | "max">;
 
 /** Keeps integers beyond 2^53. */
 export const exactJson: JsonCodec = new JsonCodec(true);
@@ -32,24 +21,75 @@ const ofValuePattern = /^!?(?:value|"value")(?:$|[=<>:!^])/;
 const jsonType = /^application\/json\s*(;|$)/i;
 const documentType = /^[^;]*[/+]json\s*(;|$)/i;
 
-/** Returns a key's content after a mutation; undefined without a value. @throws {AnkyloError} */
-export function mutated(before: Content | undefined, mutation: Mutation): Content | undefined {
-  const { op, ttl, window, keepTtl } = mutation;
-  if (op === "delete") return undefined;
-  if (ttl !== undefined && (keepTtl || window !== undefined)) {
-    throw refusal(400, "invalid_request", "Cannot combine ttl with keepTtl or window");
+export function afterSet(before: Content | undefined, mutation: KeyMutation<"set">): Content {
+  const { ttl, keepTtl, lease } = mutation;
+  if (ttl !== undefined && keepTtl) {
+    throw refusal(400, "invalid_request", "Cannot combine ttl with keepTtl");
   }
-  const life = ttl ?? (before === undefined ? window : undefined);
-  const kept = op === "set" && !keepTtl ? undefined : before;
-  const expiresAt = life === undefined ? kept?.expiresAt ?? null : endOf(String(life));
-  const lease = mutation.lease as string | undefined ?? kept?.lease;
-  if (op === "touch") return before && { ...before, expiresAt };
-  return { ...bodyAfter(before, mutation), expiresAt, ...lease && { lease } };
+  const lifetime = lifetimeAfter(keepTtl ? before : undefined, ttl);
+  return { ...givenBody(mutation), ...lifetime, ...lease && { lease } };
+}
+
+export function afterAppend(before: Content | undefined, mutation: KeyMutation<"append">): Content {
+  const lifetime = lifetimeAfter(before, mutation.ttl);
+  const given = givenBody(mutation);
+  if (before === undefined) return { ...given, ...lifetime };
+  const [head, tail] = [bytesOf(before), bytesOf(given)];
+  const bytes = new Uint8Array(head.length + tail.length);
+  bytes.set(head);
+  bytes.set(tail, head.length);
+  return { ...bodyOf(bytes, before.contentType ?? ""), ...lifetime };
+}
+
+export function afterTouch(
+  before: Content | undefined,
+  { ttl }: KeyMutation<"touch">,
+): Content | undefined {
+  const expiresAt = endOf(ttl);
+  return before && { ...before, expiresAt };
+}
+
+export function afterArithmetic(before: Content | undefined, mutation: Arithmetic): Content {
+  const { op, key, field, ttl, window } = mutation;
+  if (ttl !== undefined && window !== undefined) {
+    throw refusal(400, "invalid_request", "Cannot combine ttl with window");
+  }
+  const lifetime = lifetimeAfter(before, ttl ?? (before ? undefined : window));
+  const document = storedJsonOf(before);
+  if (before && document === undefined) {
+    if (field !== undefined) throw notJson(mutation);
+    const detail = `Cannot ${op} ${key}: the value is not a JSON number`;
+    throw refusal(400, "invalid_request", detail, { key });
+  }
+  return { ...editedBody(before, calculated(document, mutation)), ...lifetime };
+}
+
+export function afterMerge(before: Content | undefined, mutation: KeyMutation<"merge">): Content {
+  const { key, value, upsert } = mutation;
+  if (upsert && !isObject(value)) {
+    const detail = `Cannot read the patch of ${key}: with upsert, it must be a JSON object`;
+    throw refusal(400, "invalid_request", detail, { key, reason: "malformed" });
+  }
+  const document = upsert && !before ? {} : targetOf(before, mutation);
+  if (upsert && !isObject(document)) throw notJson(mutation);
+  return { ...editedBody(before, merged(document, value)), ...lifetimeAfter(before) };
+}
+
+export function afterPatch(before: Content | undefined, mutation: KeyMutation<"patch">): Content {
+  const patch = patcherOf(mutation.value);
+  return { ...editedBody(before, patch(targetOf(before, mutation))), ...lifetimeAfter(before) };
+}
+
+/** Returns the path of the field that a mutation computes; undefined if it has none. */
+export function fieldPathOf(mutation: KeyMutation): readonly string[] | undefined {
+  return "field" in mutation && mutation.field !== undefined
+    ? namesOf(String(mutation.field))
+    : undefined;
 }
 
 /** Returns the number that `add`, `min` or `max` has left. */
-export function numberAfter(after: Content | undefined, { field }: Mutation): unknown {
-  return find(after && documentOf(after), field === undefined ? [] : namesOf(String(field)));
+export function numberAfter(after: Content | undefined, mutation: KeyMutation): unknown {
+  return find(after && documentOf(after), fieldPathOf(mutation) ?? []);
 }
 
 /** Returns a value as queries and patches read it. The API shows a `+json` type as bytes. */
@@ -75,44 +115,39 @@ export function meetsCheck(
   return (ofFields.length === 0 || isObject(value)) && matches({ key: String(key), value });
 }
 
-function bodyAfter(before: Content | undefined, mutation: Mutation): Body {
-  const { op, key, value } = mutation;
-  if (op === "set" || op === "append") {
-    const given = givenBody(mutation);
-    if (op === "set" || before === undefined) return given;
-    const [head, tail] = [bytesOf(before), bytesOf(given)];
-    const bytes = new Uint8Array(head.length + tail.length);
-    bytes.set(head);
-    bytes.set(tail, head.length);
-    return bodyOf(bytes, before.contentType ?? "");
+function lifetimeAfter(kept: Content | undefined, ttl?: string): Omit<Content, keyof Body> {
+  const expiresAt = ttl === undefined ? kept?.expiresAt ?? null : endOf(ttl);
+  return { expiresAt, ...kept?.lease && { lease: kept.lease } };
+}
+
+function storedJsonOf(content: Content | undefined): unknown {
+  const isJson = content && documentType.test(content.contentType ?? "application/json");
+  return isJson ? documentOf(content) : undefined;
+}
+
+/** Returns the JSON value that a patch applies to. */
+function targetOf(before: Content | undefined, mutation: KeyMutation): unknown {
+  const { key } = mutation;
+  if (before === undefined) {
+    const detail = `Cannot update ${key}: it does not exist`;
+    throw refusal(404, "key_not_found", detail, { key, reason: "absent" });
   }
-  const contentType = before?.contentType ?? "application/json";
-  const isPatch = op === "merge" || op === "patch";
-  const change = op === "patch"
-    ? patcherOf(value)
-    : (document: unknown) => isPatch ? merged(document, value) : calculated(document, mutation);
-  if (mutation.upsert && !isObject(value)) {
-    const detail = `Cannot read the patch of ${key}: with upsert, it must be a JSON object`;
-    throw refusal(400, "invalid_request", detail, { key, reason: "malformed" });
-  }
-  if (isPatch && before === undefined && !mutation.upsert) {
-    throw refusal(404, "key_not_found", `Cannot update ${key}: it does not exist`, {
-      key,
-      reason: "absent",
-    });
-  }
-  const document = before && documentType.test(contentType) ? documentOf(before) : undefined;
-  if (before !== undefined && (mutation.upsert ? !isObject(document) : document === undefined)) {
-    const detail = `Cannot ${op} ${key}: the value is not a JSON`;
-    throw isPatch || mutation.field !== undefined
-      ? refusal(409, "patch_failed", `${detail} document`, { key, reason: "not_json" })
-      : refusal(400, "invalid_request", `${detail} number`, { key });
-  }
-  return givenBody({ value: change(document), contentType });
+  const document = storedJsonOf(before);
+  if (document === undefined) throw notJson(mutation);
+  return document;
+}
+
+function notJson({ op, key }: KeyMutation): Error {
+  const detail = `Cannot ${op} ${key}: the value is not a JSON document`;
+  return refusal(409, "patch_failed", detail, { key, reason: "not_json" });
+}
+
+function editedBody(before: Content | undefined, value: unknown): Body {
+  return givenBody({ value, contentType: before?.contentType ?? "application/json" });
 }
 
 /** Missing objects above the field are created. */
-function calculated(given: unknown, { op, field, value }: Mutation): unknown {
+function calculated(given: unknown, { op, field, value }: Arithmetic): unknown {
   const path = field === undefined ? [] : namesOf(String(field));
   const invalid = () =>
     refusal(400, "invalid_request", `Cannot ${op}: ${field ?? "the value"} is not a JSON number`);
@@ -136,7 +171,7 @@ function calculated(given: unknown, { op, field, value }: Mutation): unknown {
   return (number < value) === (op === "min") ? document : replaced(document, path, value);
 }
 
-function givenBody({ value, valueBase64, contentType }: Mutation): Body {
+function givenBody({ value, valueBase64, contentType }: Body): Body {
   if (typeof valueBase64 === "string") {
     return bodyOf(bytesOf({ valueBase64 }), String(contentType ?? "application/octet-stream"));
   }

@@ -3,12 +3,15 @@
  *
  * @module
  */
+import { checkedQueueName } from "./identifiers.ts";
+import type { Write } from "./operation_types.ts";
+import { optionNamesOf } from "./operations.ts";
 import { jsonOf } from "./schema_writes.ts";
 import { parse } from "./schemas.ts";
 import type { CallQueue } from "./call_queue.ts";
 import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
-import { checkedJobId, QueueCalls } from "./queue_calls.ts";
+import { QueueCalls } from "./queue_calls.ts";
 import { deliveries, Delivery } from "./queue_delivery.ts";
 import { reasonOf } from "./queue_job.ts";
 import { startWorker } from "./queue_worker.ts";
@@ -23,12 +26,12 @@ import type {
   Taking,
 } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
-import { nameOf, type Operation } from "./wire.ts";
+import { writeOf } from "./writes.ts";
 
 type Named = { readonly id: string } | string;
 
 const retryOptions = ["attempts", "backoff"];
-const enqueueOptions = ["jobId", "delay", ...retryOptions];
+const enqueueOptions = optionNamesOf("enqueue");
 
 /** What each queue object was made from, for `enqueue` and `ack`. */
 const origins = new WeakMap<
@@ -43,7 +46,7 @@ export function queueOf(
   defaults: Retrying = {},
 ): Queue {
   checkOnly("queue", defaults, retryOptions);
-  const name = checkedName(key);
+  const name = checkedQueueName(key);
   const requests = new QueueCalls(connection, calls, name);
   const during = <Result>(
     [method, ...known]: readonly string[],
@@ -128,7 +131,7 @@ export function enqueueOf(
   target: Key | Queue<unknown, never>,
   value: unknown,
   { owner, options = {} }: { readonly owner: string; readonly options?: Enqueuing },
-): Operation {
+): Write<"enqueue"> {
   checkOnly(`${owner}.enqueue`, options, enqueueOptions);
   const { key, defaults } = origins.get(target as object) ?? { key: target as Key, defaults: {} };
   return operationOf(key, value, { defaults, options });
@@ -169,17 +172,7 @@ function operationOf(
   key: Key,
   given: unknown,
   { defaults, options }: { readonly defaults: Retrying; readonly options: Enqueuing },
-): Operation {
-  const { delay, attempts = defaults.attempts, backoff = defaults.backoff } = options;
-  const jobId = options.jobId === undefined ? undefined : checkedJobId(options.jobId);
-  return { op: "enqueue", key, queue: checkedName(key), given, jobId, delay, attempts, backoff };
-}
-
-function checkedName(key: Key): string {
-  const name = key && nameOf(key);
-  // URLs cannot carry the segments `.` and `..`. The server drops one more final slash.
-  if (typeof name === "string" && !/^\.{0,2}\/?$|\/\/$|\p{Cs}/u.test(name)) {
-    return name.replace(/\/$/, "");
-  }
-  throw new AnkyloError("invalid", `Cannot use ${JSON.stringify(name)} as the name of a queue`);
+): Write<"enqueue"> {
+  const { attempts = defaults.attempts, backoff = defaults.backoff } = options;
+  return writeOf({ op: "enqueue", key, given }, { ...options, attempts, backoff });
 }

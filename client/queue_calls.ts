@@ -6,6 +6,7 @@
 import type { CallQueue } from "./call_queue.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { checkedJobId } from "./identifiers.ts";
 import { millisecondsOf, now } from "./time.ts";
 import type {
   AddedJob,
@@ -66,15 +67,6 @@ const additions = new WeakMap<Connection, Map<string, Addition[]>>();
 /** Returns the result of each enqueue of a commit. */
 export function addedJobsOf({ ids = [], jobIds = [], added = [] }: Enqueued): AddedJob[] {
   return ids.map((id, at) => ({ id, jobId: jobIds[at], added: added[at] ?? true }));
-}
-
-/** Returns a job ID that a URL can carry. The server checks its length. @throws {AnkyloError} `invalid`. */
-export function checkedJobId(jobId: string): string {
-  if (typeof jobId === "string" && !/^\.{0,2}$|\p{Cs}/u.test(jobId)) return jobId;
-  const shown = typeof jobId === "string"
-    ? JSON.stringify(jobId)
-    : `a value of type ${typeof jobId}`;
-  throw new AnkyloError("invalid", `Cannot use ${shown} as a job ID`);
 }
 
 /** Sends the requests of a queue. */

@@ -7,16 +7,17 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
+import type { Write } from "./operation_types.ts";
+import { schemaUseOf } from "./operations.ts";
 import { warnOfMismatch } from "./schema_writes.ts";
 import { isSameValue, schemaError, schemaOf } from "./schemas.ts";
 import type { Key } from "./types.ts";
-import { nameOf, type Operation, type Shown, valueOf } from "./wire.ts";
+import { nameOf, type Shown, valueOf } from "./wire.ts";
 
 /** The server's limit for one request. */
 const readCountMax = 1_000;
 /** The write has succeeded, so its caller should not wait long for a warning. */
 const readTimeout = "2s";
-const computedOps = ["add", "min", "max", "append"];
 
 /** For each client, the keys that it reads next, together. */
 const nextReads = new WeakMap<
@@ -25,8 +26,8 @@ const nextReads = new WeakMap<
 >();
 
 /** Returns true for arithmetic or an append on a key with a schema. */
-export function needsLaterCheck({ op, key }: Pick<Operation, "op" | "key">): boolean {
-  return typeof key !== "string" && computedOps.includes(op) && schemaOf(key) !== undefined;
+export function needsLaterCheck(write: Write): boolean {
+  return schemaUseOf(write) === "result" && schemaOf(write.key) !== undefined;
 }
 
 /**

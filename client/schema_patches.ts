@@ -10,12 +10,15 @@
 import type { Connection } from "./connection.ts";
 import { isObject } from "./documents.ts";
 import { AnkyloError } from "./errors.ts";
-import { type Content, documentOf, mutated, type Mutation } from "./mutations.ts";
+import { documentOf } from "./mutations.ts";
+import type { Content, KeyMutation, Operation, Write } from "./operation_types.ts";
+import { isOfQueue, mutated, schemaUseOf } from "./operations.ts";
 import { find } from "./patches.ts";
 import { jsonOf, jsonWith, warnOfMismatch } from "./schema_writes.ts";
 import { isSameValue, outputOf, schemaError, schemaOf } from "./schemas.ts";
 import type { StandardSchemaV1 } from "./types.ts";
-import { nameOf, type Operation, type Shown, uncheckedJsonOf } from "./wire.ts";
+import { nameOf, type Shown } from "./wire.ts";
+import { uncheckedJsonOf } from "./writes.ts";
 
 /** The document that a patch applies to. */
 interface PatchContext {
@@ -29,12 +32,15 @@ interface PatchContext {
 const readCountMax = 1_000;
 
 /** Returns true for a merge or patch of a key with a schema. */
-export function isTypedPatch({ op, key }: Operation): boolean {
-  return (op === "merge" || op === "patch") && schemaOf(key) !== undefined;
+export function isTypedPatch(operation: Operation): operation is Write<"merge" | "patch"> {
+  return schemaUseOf(operation) === "patch" && schemaOf(operation.key) !== undefined;
 }
 
 /** Returns a typed patch as JSON. @throws {AnkyloError} `invalid` if it would make a valid document invalid. */
-export async function patchJsonOf(operation: Operation, context: PatchContext): Promise<string> {
+export async function patchJsonOf(
+  operation: Write<"merge" | "patch">,
+  context: PatchContext,
+): Promise<string> {
   const { connection } = context;
   const schema = schemaOf(operation.key) as StandardSchemaV1;
   const json = uncheckedJsonOf(operation, connection.json);
@@ -68,7 +74,7 @@ export async function patchJsonOf(operation: Operation, context: PatchContext): 
     connection.warnings.report({ code: "schema_mismatch", message: error.message });
     return json;
   }
-  const { value: patch } = connection.json.parse<Mutation>(json);
+  const { value: patch } = connection.json.parse<KeyMutation<"merge" | "patch">>(json);
   const adapt = operation.op === "merge" ? adaptedMerge : adaptedPatch;
   const adapted = jsonWith(operation, adapt(patch, result.value), connection);
   const stored = adapted && resultOf(adapted);
@@ -96,9 +102,9 @@ export class CommitEncoder {
   }
 
   /** Returns the next write as JSON. */
-  encode(operation: Operation): Promise<string> {
+  encode(operation: Write): Promise<string> {
     const connection = this.#connection;
-    if (operation.op === "enqueue") return jsonOf(operation, connection);
+    if (isOfQueue(operation)) return jsonOf(operation, connection);
     const key = nameOf(operation.key);
     const writes = this.#writes.get(key) ?? [];
     const count = writes.length;
@@ -147,7 +153,7 @@ export class CommitEncoder {
   }
 }
 
-function predicted(before: Content | undefined, mutation: Mutation): Content | undefined {
+function predicted(before: Content | undefined, mutation: KeyMutation): Content | undefined {
   try {
     return mutated(before, mutation);
   } catch {

@@ -7,13 +7,17 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
+import type { Operation, Write } from "./operation_types.ts";
+import { schemaUseOf } from "./operations.ts";
 import { isSameValue, outputOf, schemaError, schemaOf } from "./schemas.ts";
 import type { StandardSchemaV1 } from "./types.ts";
-import { nameOf, type Operation, type Shown, uncheckedJsonOf, valueOf } from "./wire.ts";
+import { nameOf, type Shown, valueOf } from "./wire.ts";
+import { uncheckedJsonOf } from "./writes.ts";
 
 /** Returns an operation as JSON, with the schema's output as its value where that is safe. */
 export async function jsonOf(operation: Operation, connection: Connection): Promise<string> {
-  const isWhole = operation.op === "set" || operation.op === "enqueue";
+  if (operation.op === "get") return uncheckedJsonOf(operation, connection.json);
+  const isWhole = schemaUseOf(operation) === "value";
   const schema = isWhole ? schemaOf(operation.key) : undefined;
   if (schema) return await validatedJsonOf(operation, { schema, connection });
   const json = uncheckedJsonOf(operation, connection.json);
@@ -24,7 +28,7 @@ export async function jsonOf(operation: Operation, connection: Connection): Prom
 
 /** Returns an operation as JSON with another value, or undefined if JSON would change that value. */
 export function jsonWith(
-  operation: Operation,
+  operation: Write,
   given: unknown,
   { json }: Connection,
 ): string | undefined {
@@ -49,7 +53,7 @@ export function warnOfMismatch(
 }
 
 async function validatedJsonOf(
-  operation: Operation,
+  operation: Write,
   { schema, connection }: { readonly schema: StandardSchemaV1; readonly connection: Connection },
 ): Promise<string> {
   const { key, given } = operation;

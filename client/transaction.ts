@@ -7,7 +7,9 @@ import { checkOf, CommitRequest, writesTo } from "./atomic.ts";
 import type { Connection, Timed } from "./connection.ts";
 import { AnkyloError, asConflict, isConflict } from "./errors.ts";
 import { fenceCheckOf } from "./lock_fence.ts";
-import { exactJson, mutated, type Mutation } from "./mutations.ts";
+import { exactJson } from "./mutations.ts";
+import type { KeyMutation, KeyOp, Write } from "./operation_types.ts";
+import { isBlind, mutated } from "./operations.ts";
 import { entriesOf, listOptions, type Selecting } from "./range.ts";
 import { ReadSet } from "./read_set.ts";
 import { ackOf, enqueueOf } from "./queue.ts";
@@ -16,7 +18,7 @@ import { now, sleep } from "./time.ts";
 import { countWithin, listWithin, type Pending } from "./transaction_ranges.ts";
 import type { Committing, Fence, Key, Range, Transaction } from "./types.ts";
 import { checkOnly, checkOptions } from "./warnings.ts";
-import { entryOf, nameOf, type Operation, type Shown } from "./wire.ts";
+import { entryOf, nameOf, type Shown } from "./wire.ts";
 
 /** One run of the callback. */
 interface Attempt {
@@ -80,16 +82,15 @@ function attempt(connection: Connection, given: Committing & Timed, budget: Retr
   const written = new Map<string, Pending>();
   const lasting = new Set<unknown>();
 
-  const write = (operation: Operation) => {
+  const write = (operation: Write<KeyOp>) => {
     const key = nameOf(operation.key);
     const json = request.write(operation);
-    const isBlind = operation.op === "delete" || (operation.op === "set" && !operation.keepTtl);
     const isChained = written.has(key);
-    const before = isBlind ? undefined : written.get(key) ?? (() => reads.get(key));
+    const before = isBlind(operation) ? undefined : written.get(key) ?? (() => reads.get(key));
     const compute = async () => {
       const [stored, mutation] = await Promise.all([before?.(), json]);
       try {
-        const after = mutated(stored, connection.json.parse<Mutation>(mutation));
+        const after = mutated(stored, connection.json.parse<KeyMutation>(mutation));
         // Numbers are read as if the server had sent them.
         return after &&
           connection.json.parse<Shown>(exactJson.stringify({ ...after, key, versionstamp: null }));

@@ -16,6 +16,7 @@ import type {
   Selection,
 } from "./read_types.ts";
 import type {
+  Appending,
   ArithmeticOptions,
   Committing,
   MergePatch,
@@ -31,17 +32,21 @@ export type Requirement = string | null | ValueRequirement | {
   readonly unchangedSince: string;
 };
 
-/** Writes that happen together or not at all. They apply in order, after checks and reads. */
-export interface Atomic extends Enqueues, Acknowledges {
+/** Writes keys in a commit. */
+export interface Writes {
   set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
   delete(key: Key): this;
   add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
   min(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
   max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
-  append(key: Key, value: string | Uint8Array, options?: { readonly ttl?: Duration }): this;
+  append(key: Key, value: string | Uint8Array, options?: Appending): this;
   touch(key: Key, ttl: Duration): this;
   merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
   patch(key: Key, operations: readonly PatchOperation[]): this;
+}
+
+/** Writes that happen together or not at all. They apply in order, after checks and reads. */
+export interface Atomic extends Writes, Enqueues, Acknowledges {
   /** Requires a version of a key (null: no value), or a value that meets conditions. */
   check(key: Key, required: string | null | ValueRequirement): this;
   /** Requires that no key in a range was created, changed, deleted or has expired after a version. */
@@ -69,16 +74,7 @@ export type TransactionEntry<Stored = unknown> = Omit<Entry<Stored>, "version"> 
 };
 
 /** One run of a transaction. It reads one version, and what it has written itself. */
-export interface Transaction extends Enqueues, Acknowledges {
-  set<K extends Key>(key: K, value: Input<K>, options?: Storing): this;
-  delete(key: Key): this;
-  add(key: Key, n?: number | bigint, options?: ArithmeticOptions): this;
-  min(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
-  max(key: Key, n: number | bigint, options?: ArithmeticOptions): this;
-  append(key: Key, value: string | Uint8Array, options?: { readonly ttl?: Duration }): this;
-  touch(key: Key, ttl: Duration): this;
-  merge<K extends Key>(key: K, patch: MergePatch<Input<K>>, options?: Merging): this;
-  patch(key: Key, operations: readonly PatchOperation[]): this;
+export interface Transaction extends Writes, Enqueues, Acknowledges {
   get<T = unknown>(key: string): Promise<Named<T> | undefined>;
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
   getEntry<T = unknown>(key: string): Promise<TransactionEntry<Named<T>> | undefined>;

@@ -49,6 +49,7 @@ import type {
 import type { Atomic, Transaction } from "./transaction_types.ts";
 import type {
   AddOptions,
+  Appending,
   Committing,
   Conditional,
   MergePatch,
@@ -165,7 +166,7 @@ export interface Client extends AsyncDisposable {
   append(
     key: Key,
     value: string | Uint8Array,
-    options?: Call & Conditional & { readonly ttl?: Duration },
+    options?: Call & Conditional & Appending,
   ): Promise<string>;
   /** Gives a value another time to live. Tells whether there was one. */
   touch(key: Key, ttl: Duration, options?: Call & Conditional): Promise<boolean>;

@@ -5,7 +5,6 @@
  */
 import { AnkyloError, type ShownProblem } from "./errors.ts";
 import type { Entry, Key, KeyOf, Moment, Range, StandardSchemaV1, Value } from "./types.ts";
-import type { JsonCodec } from "./numbers.ts";
 import { parse } from "./schemas.ts";
 
 /** An entry, the result of an operation, an event or a problem, as the server writes it. */
@@ -21,29 +20,6 @@ export interface Shown extends ShownProblem {
   readonly touched?: boolean;
   /** Of a watch event, which has no headers. */
   readonly warning?: string;
-}
-
-/** A change of a key, as JSON writes it; `given` is the value or patch to send. */
-export interface Operation {
-  readonly op: string;
-  readonly key: Key;
-  readonly given?: unknown;
-  readonly [field: string]: unknown;
-}
-
-const valueOps = ["set", "merge", "patch", "append", "enqueue"];
-
-/** Returns an operation as JSON without consulting its schema. */
-export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string {
-  const { op, key, given } = operation;
-  const fields = {
-    ...operation,
-    key: op === "enqueue" ? undefined : nameOf(key),
-    given: undefined,
-  };
-  const json = "value" in operation ? codec.stringify(fields) : JSON.stringify(fields);
-  if (!valueOps.includes(op)) return json;
-  return `${json.slice(0, -1)},${valueJson(given, codec)}}`;
 }
 
 export async function entryOf<K extends Key | Range>(
@@ -141,23 +117,4 @@ export function valueOf({ value, valueBase64 }: Partial<Shown>): unknown {
 
 export function base64Of(bytes: Uint8Array): string {
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
-}
-
-/** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
-function valueJson(value: unknown, codec: JsonCodec): string {
-  if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
-  if (value instanceof Uint8Array) return `"valueBase64":"${base64Of(value)}"`;
-  const json = codec.stringify(value, (holder, name) => {
-    const given = holder[name];
-    const isKept = given === undefined
-      // Such a field can be left out.
-      ? name && !Array.isArray(holder)
-      : given === null || Number.isFinite(given) ||
-        /^(Object|Array|String|Boolean|undefined)$/.test(
-          `${Object.getPrototypeOf(given)?.constructor?.name}`,
-        );
-    if (isKept) return;
-    throw new AnkyloError("invalid", `Cannot store ${String(given)}: JSON would change it`);
-  });
-  return `"value":${json}`;
 }

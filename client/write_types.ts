@@ -40,6 +40,10 @@ export interface Storing extends Lifetime {
   readonly contentType?: string;
 }
 
+export interface Appending {
+  readonly ttl?: Duration;
+}
+
 export type Patching = Call & Conditional & { readonly ifVersion?: string };
 
 /** Options of a commit. */

@@ -1,45 +1,61 @@
 /**
- * Turns the arguments of a write into an operation of the HTTP API.
+ * Turns the arguments of a write into an operation of the HTTP API, as the table in `operations.ts` describes.
  *
  * @module
  */
-import { leaseIdOf } from "./lease.ts";
-import type { Operation } from "./wire.ts";
+import { AnkyloError } from "./errors.ts";
+import { checkedQueueName } from "./identifiers.ts";
+import type { JsonCodec } from "./numbers.ts";
+import type { Op, Operation, OptionsOf, Write } from "./operation_types.ts";
+import { isOfQueue, operations } from "./operations.ts";
+import type { Key } from "./types.ts";
+import { base64Of, nameOf } from "./wire.ts";
 
-const arithmetic = ["field", "ttl", "window"];
-
-/** The options of each write, which are also the names of its fields in a request. */
-export const writeOptions = {
-  set: ["ttl", "lease", "keepTtl", "contentType"],
-  delete: [],
-  add: arithmetic,
-  min: arithmetic,
-  max: arithmetic,
-  append: ["ttl"],
-  touch: [],
-  merge: ["upsert"],
-  patch: [],
-} satisfies Record<string, readonly string[]>;
-
-/** A write and its argument: the value, operand, patch or TTL. */
-export interface Write extends Pick<Operation, "key" | "given"> {
-  readonly op: keyof typeof writeOptions;
+/** Returns the write for a call's arguments. @throws {AnkyloError} `invalid`. */
+export function writeOf<Name extends Op>(
+  { op, key, given }: { readonly op: Name; readonly key: Key; readonly given?: unknown },
+  options: OptionsOf<Name>,
+): Write<Name> {
+  const row = operations[op];
+  const encoders: Readonly<Record<string, (given: never) => unknown>> = row.options;
+  const write = { op, key, given: given === undefined ? row.argumentDefault : given } as Write;
+  if (isOfQueue(write)) checkedQueueName(key);
+  for (const name in encoders) {
+    const option = (options as Readonly<Record<string, unknown>>)[name];
+    if (option !== undefined) Reflect.set(write, name, encoders[name](option as never));
+  }
+  return write as Write<Name>;
 }
 
-/** Returns the operation for a write. */
-export function operationOf({ op, key, given }: Write, options: object): Operation {
-  const names: readonly string[] = writeOptions[op];
-  const operation: Operation & Record<string, unknown> = names === arithmetic
-    ? { op, key, value: op === "add" && given === undefined ? 1 : given }
-    : op === "touch"
-    ? { op, key, ttl: given }
-    : { op, key, given };
-  for (const name of names) {
-    const value = (options as Record<string, unknown>)[name];
-    // Older servers reject fields that they do not know, even when false.
-    if (value !== undefined && !((name === "keepTtl" || name === "upsert") && !value)) {
-      operation[name] = name === "lease" ? leaseIdOf(value as string) : value;
-    }
-  }
-  return operation;
+/** Returns an operation as JSON without consulting its schema. */
+export function uncheckedJsonOf(operation: Operation, codec: JsonCodec): string {
+  const { key } = operation;
+  if (operation.op === "get") return JSON.stringify({ op: "get", key: nameOf(key) });
+  const { given } = operation;
+  const { argument } = operations[operation.op];
+  const fields = isOfQueue(operation)
+    ? { ...operation, key: undefined, queue: checkedQueueName(key), given: undefined }
+    : { ...operation, key: nameOf(key), given: undefined };
+  if (argument === undefined) return JSON.stringify(fields);
+  if (argument !== "body") return codec.stringify({ ...fields, [argument]: given });
+  return `${JSON.stringify(fields).slice(0, -1)},${valueJson(given, codec)}}`;
+}
+
+/** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
+function valueJson(value: unknown, codec: JsonCodec): string {
+  if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
+  if (value instanceof Uint8Array) return `"valueBase64":"${base64Of(value)}"`;
+  const json = codec.stringify(value, (holder, name) => {
+    const given = holder[name];
+    const isKept = given === undefined
+      // Such a field can be left out.
+      ? name && !Array.isArray(holder)
+      : given === null || Number.isFinite(given) ||
+        /^(Object|Array|String|Boolean|undefined)$/.test(
+          `${Object.getPrototypeOf(given)?.constructor?.name}`,
+        );
+    if (isKept) return;
+    throw new AnkyloError("invalid", `Cannot store ${String(given)}: JSON would change it`);
+  });
+  return `"value":${json}`;
 }
