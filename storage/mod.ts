@@ -40,6 +40,7 @@ export {
   putPast,
   putPoint,
   type RestorePoint,
+  type TimelineParent,
 } from "./archive/past.ts";
 export { getNote, getSoundNote, putNote } from "./archive/note.ts";
 export {

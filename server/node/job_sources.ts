@@ -5,7 +5,6 @@
  *
  * @module
  */
-import { isSuperseded } from "../../sharding/cluster/state/switchover_state.ts";
 import type { JobState } from "../../storage/env/mod.ts";
 import { metaGroupId } from "../../sharding/cluster/directory/data_folder.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
@@ -130,10 +129,10 @@ function moveState({ machine: { state: { shards } }, identity, host }: NodeParts
 }
 
 function* archiveJobs(
-  { archives, holdsData, standby, machine }: NodeParts,
+  { archives, holdsData, role }: NodeParts,
   targets: readonly ArchiveTarget[],
 ): Iterable<JobSample> {
-  if (!holdsData || standby?.isActive === true || isSuperseded(machine.state.switchover)) return;
+  if (!holdsData || !role().ownsTimeline) return;
   for (const { target } of targets) {
     const status = archives.status(target);
     if (status === undefined) {

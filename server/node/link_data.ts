@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { isFenced } from "../../sharding/cluster/state/switchover_state.ts";
 import { hasLinks } from "../../storage/mod.ts";
 import { fenceOf } from "../../sharding/cluster/state/reconciliation_state.ts";
 import { LinkHolds } from "../links/holds.ts";
@@ -95,11 +94,9 @@ export function openLinks(
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
     standbyReason: () => {
-      if (standby?.isActive) return standby.reason ?? "it is a standby";
-      const { switchover } = parts.machine.state;
-      return isFenced(switchover)
-        ? `the cluster is read-only after a switchover to ${switchover.successor}`
-        : undefined;
+      const { replays, runsJobs, successor } = parts.role();
+      if (replays) return standby?.reason ?? "it is a standby";
+      return runsJobs ? undefined : `the cluster is read-only after a switchover to ${successor}`;
     },
     tell(told) {
       const event = { ...told, node: identity.nodeName, reason: told.reason.slice(0, 1_024) };

@@ -96,10 +96,10 @@ export {
   SwitchoverProcedure,
 } from "../backup/switchover/switchover_procedure.ts";
 export {
-  isSwitchedOver,
   switchoverPhases,
   type SwitchoverState,
 } from "../../sharding/cluster/state/switchover_state.ts";
+export type { ClusterRole, Role } from "../../sharding/cluster/state/cluster_role.ts";
 export { endWarningsOf } from "../../sharding/cluster/state/standby_state.ts";
 export { plainLayout, type ShardLayout } from "../../sharding/cluster/state/shard_layout.ts";
 export * from "../../sharding/cluster/bootstrap/recover_quorum.ts";

@@ -28,7 +28,7 @@ import { damagedSetCount } from "./damaged_data.ts";
 import { lockDataFolder } from "../../sharding/cluster/directory/data_folder.ts";
 import { GroupCalls, type GroupView } from "../../sharding/shard/rpc/group_calls.ts";
 import { memberOfId } from "../../sharding/cluster/state/meta_state.ts";
-import { isSuperseded } from "../../sharding/cluster/state/switchover_state.ts";
+import { type ClusterRole, replayOf, roleOf } from "../../sharding/cluster/state/cluster_role.ts";
 import { proposeMeta } from "../../sharding/cluster/parts.ts";
 import { recordProtocol } from "../../sharding/cluster/protocol_record.ts";
 import { Standby } from "../backup/standby/standby.ts";
@@ -70,6 +70,8 @@ export interface NodeParts extends StatisticsSources {
   /** Undefined without data. */
   readonly standby: Standby | undefined;
   readonly leases: OpenShards["leases"];
+  /** Returns the role of the cluster, as this node knows it. */
+  role(): ClusterRole;
 }
 
 const pieceSizeBytesMax = 524_288;
@@ -112,6 +114,7 @@ export async function openParts(
     stopping,
     writes,
   });
+  const role = (): ClusterRole => standby?.role ?? roleOf(machine.state);
   const archiving: ArchivesConfig = {
     ...config,
     machine,
@@ -127,8 +130,7 @@ export async function openParts(
     replica: router.replica,
     shards: () => shards.serving,
     placed,
-    // After a switchover, the timeline of the successor continues this one.
-    isStandby: () => standby?.isActive === true || isSuperseded(machine.state.switchover),
+    ownsTimeline: () => role().ownsTimeline,
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
     jobsOf: (work, schedule) => new ArchiveJobs(work, schedule),
@@ -223,6 +225,7 @@ export async function openParts(
     get trees() {
       return shards.all.map(({ engine }) => engine);
     },
+    role,
     shardSet: shards,
     history,
     calls,
@@ -241,7 +244,7 @@ function warnOfIgnoredSettings(
   { logger, cluster, replicaCount, follow, isExplicit }: NodeConfig,
   { identity, machine: { state }, standby }: Pick<NodeParts, "identity" | "machine" | "standby">,
 ): void {
-  const followed = state.standby?.end === undefined ? state.standby : undefined;
+  const followed = replayOf(state);
   const settings = [
     ["role", cluster?.introduction().role, (memberOfId(state, identity.nodeId) ?? identity).role],
     ["replicas", replicaCount, state.shards?.replicaCount ?? state.replicaCount],

@@ -229,6 +229,11 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("and the cluster has taken part in a switchover"),
     message: (reason) => `A switchover needs peer protocol 16, and ${reason}`,
   },
+  timelines: {
+    policy: "reachable",
+    ...recorded("which cannot follow this cluster's changes of role and timeline"),
+    message: (reason) => `Following a new timeline needs peer protocol 17, and ${reason}`,
+  },
   standbyControl: {
     policy: "all",
     ...recorded(null),

@@ -25,6 +25,19 @@ export interface Past {
   readonly reason: string;
   /** The past that the cluster had before. */
   readonly origin?: string;
+  /** Set if it began with a promotion. Absent in archives of releases before 0.4.0. */
+  readonly parent?: TimelineParent;
+}
+
+/** The point at which a promotion branched a timeline off another. */
+export interface TimelineParent {
+  readonly timeline: string;
+  /** The branch version: the new timeline has the parent's writes up to it, and no later one. */
+  readonly version: number;
+  readonly cause: "switchover" | "failover" | "rehearsal";
+  /** The time of the promotion, as a version of the promoted cluster. */
+  readonly promotedAt: number;
+  readonly switchoverId?: number;
 }
 
 /** A name for a version. */

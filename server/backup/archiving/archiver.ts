@@ -68,8 +68,8 @@ export interface ArchivingNode extends HostedFolder {
   readonly offsets?: ArchiveWork["offsets"];
   /** Called with errors after which the process must end. */
   onFatal(error: unknown): void;
-  /** Returns true while the cluster takes its data from an archive: then it has no log of its own to ship. */
-  isStandby?(): boolean;
+  /** Returns false while the cluster has no log of its own to ship: see `cluster_role.ts`. */
+  ownsTimeline?(): boolean;
   /** Returns who runs the other jobs. Without it the log alone is archived. */
   jobsOf?(work: ArchiveWork, schedule: BackupSchedule): JobRunner;
 }
@@ -252,7 +252,7 @@ export class Archiver {
     const epoch = archiveOf(node.machine.state.archives, target)?.epoch ?? 0;
     // The own claim may not be applied here yet.
     const isLost = shift !== undefined && epoch > shift.epoch;
-    if (isLost || node.isStandby?.() === true) shift?.end.abort(placeLost());
+    if (isLost || node.ownsTimeline?.() === false) shift?.end.abort(placeLost());
     else if (epoch === shift?.epoch) shift.shipping.observe(node.machine.state);
   }
 
@@ -278,7 +278,7 @@ export class Archiver {
         logger.log(level, "archiver_ended", { target, reason: String(error) });
       }
       if (signal.aborted) return;
-      const isVacant = node.isStandby?.() !== true &&
+      const isVacant = node.ownsTimeline?.() !== false &&
         (this.#freeSinceMs < Infinity || node.machine.state.clusterId === "");
       const isHurried = clock.monotonicMs() < this.#hurriedUntilMs;
       this.#resting = new AbortController();
@@ -292,7 +292,7 @@ export class Archiver {
     const { node, target: { target } } = this.#config;
     const { machine: { state: { archives, clusterId } }, identity, random } = node;
     // Until the first leader has written the state, it may be that of another cluster.
-    if (clusterId !== identity.clusterId || node.isStandby?.() === true) return undefined;
+    if (clusterId !== identity.clusterId || node.ownsTimeline?.() === false) return undefined;
     const known = archiveOf(archives, target);
     const isWarm = this.#isWarm(known);
     if (!await this.#isFree(known, isWarm)) return undefined;

@@ -123,12 +123,12 @@ export class Archives implements ArchiveAdmin {
   }
 
   claimed({ deadlineMs }: { readonly deadlineMs: number }): Promise<void> {
-    const { identity: { nodeId }, isStandby } = this.#config;
+    const { identity: { nodeId }, ownsTimeline } = this.#config;
     const isClaimed = (target: string) =>
       this.#archivers.get(target)?.archiver.work !== undefined ||
       (archiveOf(this.states(), target)?.archiverId ?? nodeId) !== nodeId;
     const targets = [...this.#archivers.keys()];
-    return this.#until(() => isStandby?.() === true || targets.every(isClaimed), deadlineMs);
+    return this.#until(() => ownsTimeline?.() === false || targets.every(isClaimed), deadlineMs);
   }
 
   async run(

@@ -95,7 +95,7 @@ export class CleanStop {
     writes.beginStop();
     this.#add(machine.state.archives.map(({ target }) => target));
     this.#add(Object.keys(archives.standings()));
-    if (this.#tasks.size === 0 || node.isStandby?.() === true || isRemoved()) return;
+    if (this.#tasks.size === 0 || node.ownsTimeline?.() === false || isRemoved()) return;
     const deadlineMs = endMs - Math.min(reportMsMax, (endMs - clock.monotonicMs()) / 10);
     let round: Round;
     for (let hopefulAtMs = clock.monotonicMs();; await clock.sleep(retryMs)) {

@@ -42,11 +42,7 @@ import {
   versionMax,
   versionName,
 } from "../../../storage/mod.ts";
-import {
-  isStandby,
-  replayTermsOf,
-  type StandbyState,
-} from "../../../sharding/cluster/state/standby_state.ts";
+import { replayTermsOf, type StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { type Command, encodeCommand } from "../../../sharding/shard/commands/command.ts";
 import {
@@ -138,7 +134,7 @@ export interface FollowerConfig {
   readonly progress: FollowerProgress;
   readonly pace: ReplayPace;
   readonly promotion: PromotionMeans;
-  /** Returns the state as this node knows it now. */
+  /** Returns the state as this node knows it now; undefined once the replay has ended. */
   standby(): StandbyState | undefined;
   /** Names a reachable member that lacks a feature. */
   knownOlderMember?(feature: Feature): string | undefined;
@@ -201,7 +197,7 @@ export class ArchiveFollower {
       signal.throwIfAborted();
       const place = await this.#place();
       const standby = this.#config.standby();
-      if (!isStandby(standby) || standby.pendingLog !== pendingLog) return;
+      if (standby === undefined || standby.pendingLog !== pendingLog) return;
       const { until, isEnding, isPaused = false } = standby;
       const { position } = place;
       const isWhole = position === place.target;

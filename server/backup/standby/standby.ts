@@ -26,12 +26,17 @@ import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts"
 import type { MetaMachine } from "../../../sharding/cluster/directory/meta_machine.ts";
 import {
   type FollowRequest,
-  isStandby,
   type PromotionRefusal,
   replayTermsOf,
   type StandbyChange,
   type StandbyState,
 } from "../../../sharding/cluster/state/standby_state.ts";
+import {
+  type ClusterRole,
+  replayOf,
+  roleOf,
+  startingStandby,
+} from "../../../sharding/cluster/state/cluster_role.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import type { VersionGiver } from "../../../sharding/shard/replica/given_versions.ts";
 import {
@@ -242,15 +247,21 @@ export class Standby {
     await this.#running;
   }
 
+  /** The role of the cluster, including that of a standby which has not recorded its start yet. */
+  get role(): ClusterRole {
+    return this.#isToFollow ? startingStandby : roleOf(this.#config.machine.state);
+  }
+
   /** True from the decision to follow an archive until the cluster is on its own. */
   get isActive(): boolean {
-    return isStandby(this.#config.machine.state.standby) || this.#isToFollow;
+    return this.role.replays;
   }
 
   /** The reason why the cluster takes no writes of clients; undefined if it does. */
   get reason(): string | undefined {
-    const { machine: { state: { standby } }, follow } = this.#config;
-    if (isStandby(standby)) {
+    const { machine, follow } = this.#config;
+    const standby = replayOf(machine.state);
+    if (standby !== undefined) {
       return standby.until === undefined
         ? `the cluster is a standby of ${standby.from}; to promote it, run: ankylo promote-standby`
         : `the cluster is being restored from ${standby.from}`;
@@ -487,9 +498,9 @@ export class Standby {
 
   /** True while this node is to work. */
   get #isWanted(): boolean {
-    const { machine, shards } = this.#config;
+    const { shards } = this.#config;
     return !this.#isStopped && shards.at(0)?.group.isLeader === true &&
-      (isStandby(machine.state.standby) || this.#isToFollow);
+      this.role.replays;
   }
 
   #look(): void {
@@ -552,8 +563,8 @@ export class Standby {
     // The previous worker may have selected a pending log.
     await untilStopped(this.#config.control.refreshAccess({ deadlineMs }), signal);
     signal.throwIfAborted();
-    const { standby } = machine.state;
-    if (!isStandby(standby)) return;
+    const standby = replayOf(machine.state);
+    if (standby === undefined) return;
     const store = endingStore(this.#storeOf(standby.from), signal);
     const { past, pendingLog } = standby;
     const commit = (command: MetaCommand) =>
@@ -597,7 +608,7 @@ export class Standby {
           commit({ kind: "standby_control", change: { step: "forget_pending_log", number } }),
         report: (lines) => leftBehind = lines,
       },
-      standby: () => this.#state,
+      standby: () => this.role.replays ? this.#state : undefined,
       clusterId: this.#config.identity.clusterId,
       knownOlderMember: (feature) => knownOlderMember(this.#config, feature),
       onStep: () => this.#stalls.set("replay", undefined),
@@ -643,7 +654,8 @@ export class Standby {
     for (;;) {
       await pause(watchPeriodMs, { clock, signal });
       const standby = this.#state;
-      if (signal.aborted || !isStandby(standby) || standby.until !== undefined) return;
+      if (signal.aborted || !this.role.replays) return;
+      if (standby === undefined || standby.until !== undefined) return;
       const position = this.here?.position ?? 0;
       const replay = { ...this.#progress, standby, position, versionNow: replica.versionNow };
       try {

@@ -26,7 +26,6 @@ import {
   type StandbyControlChange,
 } from "../../../sharding/cluster/state/standby_control.ts";
 import {
-  isStandby,
   type PromotionRefusal,
   type ReplayTarget,
   type StandbyState,
@@ -216,7 +215,7 @@ export class StandbyCommands {
   async #check(request: PromotionOptions, options: Deadline): Promise<Checked | PromotionRefusal> {
     const { clock, disk, directory, open } = this.#config;
     const standby = this.#config.standby();
-    if (!isStandby(standby)) return this.#absence;
+    if (standby === undefined || standby.end !== undefined) return this.#absence;
     const place = standby.isEnding ? undefined : await this.#config.place(options);
     if (place === undefined) return beingPromoted;
     const store = open(standby.from);

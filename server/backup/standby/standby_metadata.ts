@@ -20,7 +20,8 @@ import {
   withImport,
 } from "../../../sharding/cluster/state/imported_configuration.ts";
 import type { MetaCommand } from "../../../sharding/cluster/state/meta_state.ts";
-import { isStandby, type StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
+import { replayOf } from "../../../sharding/cluster/state/cluster_role.ts";
+import type { StandbyState } from "../../../sharding/cluster/state/standby_state.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { pause } from "../../../sharding/shard/model/pause.ts";
 import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
@@ -187,8 +188,9 @@ export class StandbyMetadata {
 
   /** Commits the difference to the previous import, if there is one. */
   async #import(archived: ArchivedConfiguration): Promise<void> {
-    const { machine: { state: { standby } }, commit } = this.#config;
-    if (!isStandby(standby)) return;
+    const { machine: { state }, commit } = this.#config;
+    const standby = replayOf(state);
+    if (standby === undefined) return;
     const { imported = nothingImported } = standby;
     const { version, settings, quotas } = archived.version < imported.version ? imported : archived;
     const tokenVersion = archived.tokenVersion || imported.tokenVersion;
@@ -206,9 +208,9 @@ export class StandbyMetadata {
 
   /** Makes the first and only import with commands of peer protocol 13, which an absent older member can apply. */
   async #importCompatibly(archived: ArchivedConfiguration): Promise<void> {
-    const { machine: { state: { standby, settings, access = emptyAccess } }, commit } =
-      this.#config;
-    if (!isStandby(standby)) return;
+    const { machine: { state }, commit } = this.#config;
+    const { settings, access = emptyAccess } = state;
+    if (replayOf(state) === undefined) return;
     const merged = withImport({ settings, access, imported: nothingImported }, {
       ...archived,
       removedIds: [],

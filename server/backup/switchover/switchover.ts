@@ -11,11 +11,8 @@ import { featureRefusal, isInUse } from "../../../sharding/cluster/feature_gate.
 import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import type { MetaProposer } from "../../../sharding/cluster/parts.ts";
 import type { ArchiveState } from "../../../sharding/cluster/state/archive_state.ts";
-import {
-  type MetaCommand,
-  type MetaState,
-  switchoverObstacle,
-} from "../../../sharding/cluster/state/meta_state.ts";
+import type { MetaCommand, MetaState } from "../../../sharding/cluster/state/meta_state.ts";
+import { switchoverObstacle } from "../../../sharding/cluster/state/role_transitions.ts";
 import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts";
 import type { SwitchoverChange } from "../../../sharding/cluster/state/switchover_state.ts";
 import { offerOf } from "../../../sharding/router/transaction_steps.ts";

@@ -11,7 +11,7 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { isSwitchedOver } from "../../../sharding/cluster/state/switchover_state.ts";
+import { activeSwitchover } from "../../../sharding/cluster/state/switchover_state.ts";
 import {
   type PrimaryStep,
   type StandbyStep,
@@ -100,8 +100,8 @@ export class SwitchoverProcedure {
     if (to.clusterId === from.clusterId) {
       throw new SwitchoverError("no_standby", `${successor} is the primary itself`);
     }
-    const known = from.switchover ?? undefined;
-    if (isSwitchedOver(known)) {
+    const known = activeSwitchover(from.switchover);
+    if (known !== undefined) {
       if (known.phase === "aborting") {
         throw new SwitchoverError("aborted", "An abort was interrupted: repeat it with --abort");
       }
@@ -163,8 +163,8 @@ export class SwitchoverProcedure {
       throw new SwitchoverError("standby", "The cluster is a standby: abort on the primary");
     }
     const primary = { peer: this.#config.primary, clusterId };
-    const known = switchover ?? undefined;
-    const isKnown = isSwitchedOver(known);
+    const known = activeSwitchover(switchover);
+    const isKnown = known !== undefined;
     if (isKnown && known.phase !== "aborting") {
       const standby = { peer: standbyAt(known.successor), clusterId: known.standbyId };
       await this.#abort({ id: known.id, primary, standby }, force);

@@ -9,7 +9,7 @@ import { type ClusterParts, proposeMeta, shardsOf } from "../../../sharding/clus
 import { withoutEtcdUrl } from "../../../sharding/cluster/state/member.ts";
 import type { StaleShard } from "../../../sharding/cluster/state/reconciliation_state.ts";
 import { recoveredShards } from "../../../sharding/cluster/state/shards_state.ts";
-import { isStandby } from "../../../sharding/cluster/state/standby_state.ts";
+import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
 
 /** Writes the members table of a new cluster, with its founders. */
 export async function writeMembersTable(
@@ -27,7 +27,7 @@ export async function writeMembersTable(
       { groupId, lastVersion: parts.replicaData?.(groupId)?.lastVersion ?? 0 }
     ));
     // A standby takes its definitions from the archive.
-    const mayDiffer = copies.length > 1 && !isStandby(machine.state.standby);
+    const mayDiffer = copies.length > 1 && !roleOf(machine.state).replays;
     const isSupported = isConfirmed(parts, nodeId, "reconciliation");
     if (mayDiffer && !isSupported) {
       const reason = "the node runs with an older --peer-protocol; stop it, run recover-quorum " +
@@ -69,7 +69,7 @@ function firstVersion(
   copies: readonly StaleShard[],
 ): number {
   // A standby imports again what it has lost.
-  if (isStandby(state.standby)) return 0;
+  if (roleOf(state).replays) return 0;
   const drawn = Math.max(state.windowEnd, ...copies.map(({ lastVersion }) => lastVersion));
   return Math.max(time.wallMicros(), drawn + 1);
 }

@@ -5,7 +5,8 @@
  *
  * @module
  */
-import { isReadOnly, isSwitchedOver } from "../../../sharding/cluster/state/switchover_state.ts";
+import { roleOf } from "../../../sharding/cluster/state/cluster_role.ts";
+import { activeSwitchover } from "../../../sharding/cluster/state/switchover_state.ts";
 import {
   type ClockView,
   type NodeId,
@@ -203,14 +204,14 @@ export class ClusterControl extends ClusterStatus implements ClusterAdmin {
   }
 
   get switchover(): ClusterAdmin["switchover"] {
-    const { switchover } = this.#parts.machine.state;
-    if (!isSwitchedOver(switchover)) return undefined;
+    const switchover = activeSwitchover(this.#parts.machine.state.switchover);
+    if (switchover === undefined) return undefined;
     return { successor: switchover.successor, isDone: switchover.phase === "done" };
   }
 
   get successor(): string | undefined {
-    const { switchover } = this.#parts.machine.state;
-    return isReadOnly(switchover) ? switchover.successor : undefined;
+    const { isReadOnly, successor } = roleOf(this.#parts.machine.state);
+    return isReadOnly ? successor : undefined;
   }
 
   get keeperFailures(): ReadonlyMap<number, string> {

@@ -10,6 +10,7 @@
  * @module
  */
 import type { NodeId } from "../../../consensus/mod.ts";
+import type { TimelineParent } from "../../../storage/mod.ts";
 
 /** An archive of the log. Plain data, stored and sent as JSON. */
 export interface ArchiveState {
@@ -44,6 +45,8 @@ export interface PastBeginning {
   readonly reason: "new" | "commits_lost" | "cloned";
   /** The past before, if there was one. */
   readonly origin?: string;
+  /** Set if it began with a promotion. Known since version 17. */
+  readonly parent?: TimelineParent;
 }
 
 /** A change of one archive. */

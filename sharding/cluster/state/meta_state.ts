@@ -13,7 +13,7 @@
 import type { NodeId } from "../../../consensus/mod.ts";
 import { UnknownFormatError } from "../../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
-import { type ArchiveChange, type ArchiveState, withArchive } from "./archive_state.ts";
+import { type ArchiveChange, withArchive } from "./archive_state.ts";
 import {
   type Configuration,
   type ConfigurationImport,
@@ -53,17 +53,11 @@ import {
   stepOf,
   withShardsChange,
 } from "./shards_state.ts";
-import { type StandbyControlChange, withStandbyControl } from "./standby_control.ts";
-import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
-import {
-  isFenced,
-  type SwitchoverChange,
-  type SwitchoverState,
-  withSwitchover,
-} from "./switchover_state.ts";
+import { replayOf, roleOf, type RoleState } from "./cluster_role.ts";
+import { type RoleCommand, transition } from "./role_transitions.ts";
 
 /** The replicated state. Plain data, stored and sent as JSON. */
-export interface MetaState {
+export interface MetaState extends RoleState {
   /** Empty until the cluster is created. */
   readonly clusterId: string;
   readonly nextNodeId: NodeId;
@@ -76,17 +70,10 @@ export interface MetaState {
   readonly settings: ClusterSettings;
   /** The end of the last window of versions: see `oracle.ts`. 0 while there is one shard. */
   readonly windowEnd: number;
-  readonly archives: readonly ArchiveState[];
   /** Absent until the first token, quota or seal. */
   readonly access?: AccessState;
   /** Absent until a link has needed the log. */
   readonly links?: readonly LinkPosition[];
-  /** The archive that the cluster takes its data from, or has taken it from. */
-  readonly standby?: StandbyState;
-  /** The last switchover away from this cluster. */
-  readonly switchover?: SwitchoverState;
-  /** Switchovers up to this ID must not promote this cluster. */
-  readonly cancelledTakeoverId?: number;
   /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
   readonly replicaCount?: number;
   /** Absent while the cluster has the shards with which it was made. */
@@ -168,9 +155,7 @@ export type MetaCommand =
   | { readonly kind: "window"; readonly end: number }
   /** Known since version 5 of the peers' protocol: older programs stop before it. */
   | { readonly kind: "archive"; readonly change: ArchiveChange; readonly event?: EventText }
-  | { readonly kind: "standby"; readonly change: StandbyChange }
-  /** Known since version 16. */
-  | { readonly kind: "standby_control"; readonly change: StandbyControlChange }
+  | RoleCommand
   /** Known since version 7 of the peers' protocol. */
   | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Known since version 9. */
@@ -181,9 +166,6 @@ export type MetaCommand =
   | { readonly kind: "access"; readonly change: AccessChange }
   /** Known since version 15. */
   | { readonly kind: "feature"; readonly feature: string }
-  /** The primary's and the standby's side of a switchover. Known since version 16. */
-  | { readonly kind: "switchover"; readonly change: SwitchoverChange }
-  | { readonly kind: "takeover"; readonly step: "promote" | "cancel"; readonly id: number }
   /** Proposed by the worker of a standby. Known since version 14. */
   | {
     readonly kind: "import";
@@ -282,26 +264,24 @@ export function applyMeta(state: MetaState, command: MetaCommand, atMicros: numb
   }
 }
 
-/** Returns the reason why a cluster cannot begin a switchover, if there is one. */
-export function switchoverObstacle(
-  { standby, shards, reconciliation }: MetaState,
-): { readonly code: string; readonly reason: string } | undefined {
-  if (isStandby(standby)) return { code: "standby", reason: "The cluster is a standby itself" };
-  const isChanging = shards?.job !== undefined || reconciliation?.phase === "reconciling";
-  if (!isChanging) return undefined;
-  return { code: "changing", reason: "Shards are being split, merged or reconciled: try again" };
-}
-
 function applied(state: MetaState, command: MetaCommand, atMicros: number): MetaApplied {
-  if (isFenced(state.switchover) && isRefusedAfterSwitchover(command, state.switchover)) {
-    const { successor } = state.switchover;
+  const { runsJobs, replays, successor } = roleOf(state);
+  if (!runsJobs && !replays && isRefusedAfterSwitchover(command, state)) {
     refused("read_only", `The cluster is read-only after a switchover to ${successor}`);
   }
+  // The former archiver and links of a demoted primary would pin its history for good.
+  const isPin = command.kind === "archive" || command.kind === "links";
+  if (isPin && replays && state.demotionId !== undefined) {
+    refused("standby", "The cluster is a standby");
+  }
   switch (command.kind) {
+    case "standby":
+    case "standby_control":
     case "switchover":
-      return switchOver(state, command.change, atMicros);
     case "takeover":
-      return takeOver(state, command, atMicros);
+    case "rejoin":
+    case "follow_timeline":
+      return changeRole(state, command, atMicros);
     case "create":
       return create(state, command, atMicros);
     case "join":
@@ -335,7 +315,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done({ ...state, access });
     }
     case "shards": {
-      if (isStandby(state.standby)) refused("standby", "The cluster is a standby");
+      if (replays) refused("standby", "The cluster is a standby");
       if (state.reconciliation?.phase === "reconciling") {
         refused("changing", "The shards are being reconciled after a forced recovery: try again");
       }
@@ -346,42 +326,17 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
     }
     case "place": {
-      if (isStandby(state.standby)) refused("standby", "The cluster is a standby");
+      if (replays) refused("standby", "The cluster is a standby");
       const changed = withPlacementChange(state, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
       const { shards, groupId, reason } = changed;
       const event = { ...text("move", "", reason), groupId };
       return done(withEvent({ ...state, shards }, event, atMicros));
     }
-    case "standby": {
-      if (command.change.step === "follow" && state.shards !== undefined) {
-        refused(
-          "not_empty",
-          "Shards were split, merged or moved: only a new cluster can follow an archive",
-        );
-      }
-      const changed = withStandby(state.standby, command.change);
-      if ("code" in changed) refused(changed.code, changed.reason);
-      const { standby, event } = changed;
-      // What comes from an archive is in no log here. So another past begins once the cluster is on its own.
-      const archives = isStandby(standby) ? [] : state.archives;
-      const next = { ...state, standby, archives };
-      return done(
-        event === undefined ? next : withEvent(next, text("standby", "", event), atMicros),
-      );
-    }
-    case "standby_control": {
-      const changed = withStandbyControl(state.standby, command.change);
-      if ("code" in changed) refused(changed.code, changed.reason);
-      const { standby, event } = changed;
-      const next = { ...state, standby };
-      return done(
-        event === undefined ? next : withEvent(next, text("standby", "", event), atMicros),
-      );
-    }
     case "import": {
-      const { standby, access = emptyAccess, settings } = state;
-      if (!isStandby(standby)) return done(state);
+      const { access = emptyAccess, settings } = state;
+      const standby = replayOf(state);
+      if (standby === undefined) return done(state);
       const { imported: before = nothingImported, pendingLog = command.pendingLog } = standby;
       const known = { settings, access, imported: before };
       const { imported, ...merged } = command.configuration === undefined
@@ -429,37 +384,19 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
 }
 
 /** New shards would have no fence, and the successor would miss a change of the configuration. */
-function isRefusedAfterSwitchover(command: MetaCommand, { phase }: SwitchoverState): boolean {
+function isRefusedAfterSwitchover(command: MetaCommand, { switchover }: MetaState): boolean {
   if (command.kind === "access") return ["create", "rotate", "quota"].includes(command.change.step);
-  if (command.kind === "archive") return phase === "done";
+  if (command.kind === "archive") return switchover?.phase === "done";
   return command.kind === "shards" || command.kind === "set" ||
     (command.kind === "standby" && command.change.step === "follow");
 }
 
-function switchOver(state: MetaState, change: SwitchoverChange, atMicros: number): MetaApplied {
-  const isNew = change.phase === "fencing" && state.switchover?.id !== change.id;
-  const changed = (isNew ? switchoverObstacle(state) : undefined) ??
-    withSwitchover(state.switchover, change);
+function changeRole(state: MetaState, command: RoleCommand, atMicros: number): MetaApplied {
+  const changed = transition(state, command, atMicros);
   if ("code" in changed) refused(changed.code, changed.reason);
-  const { switchover, event } = changed;
-  // Its timelines have ended, so they pin no versions.
-  const next = { ...state, switchover, ...switchover.phase === "done" && { archives: [] } };
+  const { set, event } = changed;
+  const next = { ...state, ...set };
   return done(event === undefined ? next : withEvent(next, text("standby", "", event), atMicros));
-}
-
-function takeOver(
-  state: MetaState,
-  { step, id }: Extract<MetaCommand, { kind: "takeover" }>,
-  atMicros: number,
-): MetaApplied {
-  const { standby, cancelledTakeoverId = 0 } = state;
-  if (step === "promote") {
-    if (id <= cancelledTakeoverId) refused("aborted", "The switchover was aborted");
-    const change = { step, isSwitchover: true } as const;
-    return applied(state, { kind: "standby", change }, atMicros);
-  }
-  if (!isStandby(standby) || standby.isEnding) refused("promoted", "The standby has been promoted");
-  return done({ ...state, cancelledTakeoverId: Math.max(cancelledTakeoverId, id) });
 }
 
 /** Returns whether an event tells that an operator moves all leaders to one node. */

@@ -6,7 +6,11 @@
  *
  * @module
  */
+import type { NodeId } from "../../../consensus/mod.ts";
+import type { TimelineParent } from "../../../storage/mod.ts";
+import type { ArchiveState } from "./archive_state.ts";
 import type { ImportedConfiguration } from "./imported_configuration.ts";
+import type { SwitchoverState } from "./switchover_state.ts";
 
 /** An archive to follow. */
 export interface FollowRequest {
@@ -41,6 +45,36 @@ export interface StandbyState extends FollowRequest {
   readonly imported?: ImportedConfiguration;
   /** Set at the end, unless a member ran an older version. */
   readonly notRestored?: readonly string[];
+  /** The switchover that promotes it. Known since version 17, as are the following. */
+  readonly takeover?: Takeover;
+  /** Set on a former primary. */
+  readonly demotion?: Demotion;
+  /** The version at which the timeline branches off, and the position at which the standby left the parent. */
+  readonly branch?: { readonly version: number; readonly position: number };
+  /** Set at the end of a promotion. */
+  readonly parent?: TimelineParent;
+}
+
+/** A switchover, as its standby records it. */
+export interface Takeover {
+  readonly id: number;
+  /** The primary has issued no higher version, not even for a read. 0 if it is unknown. */
+  readonly versionCeiling: number;
+}
+
+/** The switchover that has made a primary a standby. */
+export interface Demotion extends SwitchoverState {
+  readonly successorTimeline: string;
+  /** The branch version, from which the shards replay. */
+  readonly version: number;
+}
+
+/** The timeline that a promotion begins in each archive of the cluster. */
+export interface NewTimeline {
+  readonly parent: TimelineParent;
+  readonly archives: readonly Pick<ArchiveState, "target" | "past">[];
+  /** The node that claims the archives first. */
+  readonly archiverId: NodeId;
 }
 
 /** How far a promotion replays: up to a version, to the end of the archive, or no further. */
@@ -78,18 +112,18 @@ export interface Promotion extends PromotionRequest {
 /** A change of the state. */
 export type StandbyChange =
   | { readonly step: "follow"; readonly request: FollowRequest }
-  | { readonly step: "promote"; readonly isSwitchover?: true }
-  | { readonly step: "end"; readonly reason: string; readonly notRestored?: readonly string[] };
+  | { readonly step: "promote"; readonly isSwitchover?: true; readonly takeover?: Takeover }
+  | {
+    readonly step: "end";
+    readonly reason: string;
+    readonly notRestored?: readonly string[];
+    readonly timeline?: NewTimeline;
+  };
 
 /** The outcome of a change: the new state and what the events tell of it, or the reason why there is none. */
 export type StandbyOutcome =
   | { readonly standby: StandbyState; readonly event?: string }
   | { readonly code: string; readonly reason: string };
-
-/** Tells whether a cluster takes its data from an archive. */
-export function isStandby(standby: StandbyState | undefined): standby is StandbyState {
-  return standby !== undefined && standby.end === undefined;
-}
 
 /** Returns a text that changes whenever the standby has to reconsider how far it may replay. */
 export function replayTermsOf(standby: StandbyState | undefined): string {
@@ -112,7 +146,7 @@ export function withStandby(
 ): StandbyOutcome {
   if (change.step === "follow") {
     const { request } = change;
-    if (!isStandby(standby)) {
+    if (standby === undefined || standby.end !== undefined) {
       const what = request.until === undefined ? "follows" : "is restored from";
       const event = `the cluster ${what} ${request.from}, ${request.past}`;
       return { standby: { ...request, isEnding: false }, event };
@@ -132,12 +166,16 @@ export function withStandby(
     if (standby.isEnding) return { standby };
     // An earlier promotion may have been refused.
     const { promotion: _, ...following } = standby;
+    const { takeover } = change;
     const cause = change.isSwitchover && { isSwitchover: true as const };
     return {
-      standby: { ...following, ...cause, isEnding: true },
+      standby: { ...following, ...cause, ...takeover && { takeover }, isEnding: true },
       event: "promotion was requested",
     };
   }
-  const { reason, notRestored } = change;
-  return { standby: { ...standby, end: reason, ...notRestored && { notRestored } }, event: reason };
+  // A former primary may receive the end of its earlier promotion once more.
+  if (standby.demotion !== undefined && !standby.isEnding) return { standby };
+  const { reason, notRestored, timeline } = change;
+  const results = { ...notRestored && { notRestored }, ...timeline && { parent: timeline.parent } };
+  return { standby: { ...standby, end: reason, ...results }, event: reason };
 }

@@ -60,24 +60,11 @@ export type SwitchoverOutcome =
 
 const noTarget: SwitchoverTarget = { successor: "", standbyId: "", timeline: "" };
 
-/** Tells whether some shard may refuse writes. */
-export function isSwitchedOver(state: SwitchoverState | undefined): state is SwitchoverState {
-  return state !== undefined && state.phase !== "aborted";
-}
-
-/** Tells whether shards are being fenced, or are fenced. */
-export function isFenced(state: SwitchoverState | undefined): state is SwitchoverState {
-  return isSwitchedOver(state) && state.phase !== "aborting";
-}
-
-/** Tells whether all shards refuse writes, and all earlier writes are settled. */
-export function isReadOnly(state: SwitchoverState | undefined): state is SwitchoverState {
-  return state !== undefined && (state.phase === "archived" || isSuperseded(state));
-}
-
-/** Tells whether the standby may have been promoted. */
-export function isSuperseded(state: SwitchoverState | undefined): boolean {
-  return state?.phase === "promoting" || state?.phase === "done";
+/** Returns a switchover, unless it was aborted. */
+export function activeSwitchover(
+  state: SwitchoverState | null | undefined,
+): SwitchoverState | undefined {
+  return state?.phase === "aborted" ? undefined : state ?? undefined;
 }
 
 /** Returns the state after a change. A repeated change has no effect. */
@@ -87,7 +74,7 @@ export function withSwitchover(
 ): SwitchoverOutcome {
   const { id, phase } = change;
   if (known?.id !== id) {
-    if (id < (known?.id ?? 0) || isSwitchedOver(known)) return otherSwitchover(known);
+    if (id < (known?.id ?? 0) || activeSwitchover(known)) return otherSwitchover(known);
     const begun = { id, phase, lastVersion: 0 };
     // Its first request may still be in flight.
     if (phase === "aborting") return { switchover: { ...begun, ...noTarget } };
@@ -95,7 +82,8 @@ export function withSwitchover(
     const event = `writes are refused for a switchover to ${change.target.successor}`;
     return { switchover: { ...begun, ...change.target }, event };
   }
-  if (change.phase === "aborting" && isSuperseded(known) && !change.force) {
+  const isCommitted = known.phase === "promoting" || known.phase === "done";
+  if (change.phase === "aborting" && isCommitted && !change.force) {
     return { code: "promoting", reason: `${known.successor} may have been promoted` };
   }
   const [from, to] = [known.phase, phase].map((one) => switchoverPhases.indexOf(one));
@@ -123,7 +111,7 @@ function eventOf({ phase, successor }: SwitchoverState): string | undefined {
 }
 
 function otherSwitchover(known: SwitchoverState | undefined): SwitchoverOutcome {
-  const reason = isSwitchedOver(known)
+  const reason = known !== undefined && known.phase !== "aborted"
     ? `Another switchover to ${known.successor} is ${known.phase}`
     : "The switchover is not in progress";
   return { code: "other_switchover", reason };

@@ -23,7 +23,7 @@ export function isWriteFenced({ writeFence }: { readonly writeFence?: WriteFence
 }
 
 /** Returns the error for a request that a cluster no longer serves because of a switchover. */
-export function readOnlyError(fence: Pick<WriteFence, "successor"> | undefined): ShardError {
+export function readOnlyError(fence: { readonly successor?: string } | undefined): ShardError {
   const message =
     `The cluster is read-only after a switchover; its successor is ${fence?.successor}`;
   return new ShardError("read_only", message);

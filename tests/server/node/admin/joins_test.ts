@@ -41,6 +41,7 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["upserts", /upserts/, (parts) => withState(parts, { features: ["upserts"] })],
   ["etcd", /etcd clients/, (parts) => withState(parts, { features: ["etcd"] })],
   ["compareChecks", /contended etcd/, (parts) => withState(parts, { features: ["compareChecks"] })],
+  ["timelines", /role and timeline/, (parts) => withState(parts, { features: ["timelines"] })],
   ["bulkDeletions", /bulk deletions/, (parts) => withState(parts, { features: ["bulkDeletions"] })],
   ["leaderLayout", /layout/, (parts) => withState(parts, { leaderChoice: { cause: "default" } })],
   ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],

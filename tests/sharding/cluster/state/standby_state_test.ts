@@ -1,10 +1,10 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
-  isStandby,
   type StandbyChange,
   type StandbyState,
   withStandby,
 } from "../../../../sharding/cluster/state/standby_state.ts";
+import { roleOf } from "../../../../sharding/cluster/state/cluster_role.ts";
 
 const request = { from: "file:///backup", past: "shop-3f2a91c4", delayMs: 0 };
 
@@ -27,7 +27,7 @@ Deno.test("withStandby() takes the same change twice as one", () => {
   deepEqual(after(follow, follow), { ...request, isEnding: false });
   deepEqual(after(follow, promote, promote), { ...request, isEnding: true });
   const over = after(follow, promote, end);
-  equal(isStandby(over), false);
+  equal(roleOf({ archives: [], standby: over }).role, "primary");
   deepEqual(after(follow, promote, end, promote, end), over);
 });
 
