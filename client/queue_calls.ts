@@ -108,7 +108,7 @@ export class QueueCalls {
 
   async take(
     limit: number,
-    options: Taking & { readonly failed?: () => void },
+    options: Taking & { readonly failed?: (error: AnkyloError) => void },
   ): Promise<LeasedItem[]> {
     const { lease, wait } = options;
     const waitMs = wait ? millisecondsOf(wait) : 0;

@@ -10,6 +10,7 @@
 import type { Timed } from "./connection.ts";
 import { AnkyloError, isFinal, refusal } from "./errors.ts";
 import { host } from "./host.ts";
+import { isRefusal } from "./queue_backoff.ts";
 import type { Extension, QueueCalls } from "./queue_calls.ts";
 import { alarm, now } from "./time.ts";
 import type { Duration, Releasing } from "./types.ts";
@@ -32,6 +33,8 @@ export class Delivery {
   isInterrupted = false;
   /** Set while a commit that acknowledges it is being built. */
   isCommitUnsent = false;
+  /** Set if the database was full or unavailable at its last commit. */
+  isCommitRefused = false;
   readonly #observer: DeliveryObserver | undefined;
   /** Holds the current ID. Extensions update it in place, since programs read it. */
   #item: { readonly id: string };
@@ -57,6 +60,7 @@ export class Delivery {
     const all = [...acks.keys()];
     for (const one of all) {
       one.isCommitUnsent = false;
+      one.isCommitRefused = false;
       one.#commitCount++;
     }
     return Delivery.#exclusively(all, options, async () => {
@@ -83,9 +87,10 @@ export class Delivery {
     return this.#item.id;
   }
 
-  /** True if a commit is unsent, is in progress, or has ended with an unknown outcome. */
+  /** True if a commit is unsent, is in progress, was refused, or has ended with an unknown outcome. */
   get hasUnresolvedCommit(): boolean {
-    return this.isCommitUnsent || this.#commitCount > 0 || this.#isCommitInDoubt;
+    return this.isCommitUnsent || this.#commitCount > 0 || this.#isCommitInDoubt ||
+      this.isCommitRefused;
   }
 
   /** Returns the new ID. @throws {AnkyloError} `gone`. */
@@ -167,6 +172,7 @@ export class Delivery {
   }
 
   #noteFailedCommit(error: unknown, { at, options }: { at: number; options: Timed }): void {
+    this.isCommitRefused = isRefusal(error);
     if (!(error instanceof AnkyloError) || error.code === "unknown" || options.signal?.aborted) {
       this.#isCommitInDoubt = true;
     } else if (error.problem?.code === "delivery_lost" && !this.isAcknowledged) {

@@ -5,13 +5,15 @@
  *
  * 1. A commit of the handler has acknowledged the job: nothing is left to do.
  * 2. The worker has aborted the job: it is released without counting the attempt.
- * 3. The handler threw, called `release`, or may have returned with its work undone: the job is released.
- * 4. The job is acknowledged.
+ * 3. The handler failed because the database refused a request: likewise, and the worker backs off.
+ * 4. The handler threw, called `release`, or may have returned with its work undone: the job is released.
+ * 5. The job is acknowledged.
  *
  * @module
  */
 import type { Timed } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
+import { type Backoff, isRefusal } from "./queue_backoff.ts";
 import type { QueueCalls } from "./queue_calls.ts";
 import { deliveries, Delivery, type DeliveryObserver } from "./queue_delivery.ts";
 import { elapsedMs, type Instant, instant, Renewal } from "./renewal.ts";
@@ -27,14 +29,19 @@ export interface JobContext {
   readonly handler: (job: Job) => unknown;
   readonly lease: Duration;
   readonly leaseMs: number;
+  readonly backoff: Backoff;
+  /** Runs whose acknowledgment or release is failing. A take could redeliver their jobs, at the cost of an attempt. */
+  readonly unsettled: Set<JobRun>;
+  readonly stopping: AbortSignal;
   report(error: unknown, job?: Job): void;
   /** Called once for each job, when the worker has no further request to send for it. */
   onSettled(): void;
 }
 
-/** An acknowledgment is retried for the length of the lease, within these bounds. */
+/** A stopping worker retries an acknowledgment for the length of the lease, within these bounds. */
 const settleMsMin = 10_000;
 const settleMsMax = 60_000;
+const settlePauseMs = 500;
 /** Time for an aborted handler to end before other workers can get its job. */
 const cleanupMs = 250;
 /** Time for the release of an aborted job. Closing the client waits for it. */
@@ -64,6 +71,8 @@ export class JobRun implements DeliveryObserver {
   /** A handler that never obtained its signal cannot have been cut short by it. */
   #hasReadSignal = false;
   #hasEnded = false;
+  /** Set from when an extension is sent until the database has granted it, or has found the job gone. */
+  #isExtensionRefused = false;
 
   constructor(context: JobContext, item: LeasedItem) {
     this.#context = context;
@@ -89,8 +98,9 @@ export class JobRun implements DeliveryObserver {
       signal.throwIfAborted();
       await handler(this.#job = this.#jobOf(value, signal));
       if (!delivery.isInterrupted && !delivery.isAcknowledged) this.#checkFinished(signal);
+      if (!this.#release && !delivery.isCommitRefused) this.#context.backoff.reset();
     } catch (error) {
-      this.#release = { reason: reasonOf(error), ...this.#release };
+      this.#release = this.#releaseAfter(error);
       if (!this.#isInterruption(error)) this.#context.report(error, this.#job);
     } finally {
       this.#hasEnded = true;
@@ -101,22 +111,24 @@ export class JobRun implements DeliveryObserver {
 
   /** Acknowledges or releases the delivery, unless `interrupt` does. Never rejects. */
   async settle(): Promise<void> {
-    const delivery = this.#delivery;
-    if (delivery.isInterrupted) return;
-    const endsAt = now() + Math.max(settleMsMin, Math.min(this.#context.leaseMs, settleMsMax));
-    try {
-      if (delivery.isAcknowledged) return;
-      if (this.#release) await delivery.release({ ...this.#release, endsAt });
-      else if (delivery.hasUnresolvedCommit) await this.#releaseUncommitted(endsAt);
-      else if (!await delivery.ack({ endsAt })) {
-        const message = "Cannot acknowledge the item: it was redelivered or cancelled";
-        throw new AnkyloError("gone", message, { code: "not_found" });
+    const { report, unsettled, stopping, onSettled } = this.#context;
+    if (this.#delivery.isInterrupted) return;
+    // An expired delivery stays valid until the job is taken again, so this outlasts an outage.
+    for (let isRepeated = false;; isRepeated = true) {
+      try {
+        const problem = await this.#end(isRepeated);
+        if (problem) report(problem, this.#job);
+        break;
+      } catch (error) {
+        if (!isRepeated || !isRefusal(error)) report(error, this.#job);
+        if (!isRefusal(error)) break;
+        unsettled.add(this);
+        await sleep(settlePauseMs, stopping).catch(() => {});
+        if (stopping.aborted) break;
       }
-    } catch (error) {
-      this.#context.report(error, this.#job);
-    } finally {
-      this.#context.onSettled();
     }
+    unsettled.delete(this);
+    onSettled();
   }
 
   /** Aborts the handler's signal, stops extending, and releases the job even if the handler continues. */
@@ -156,9 +168,38 @@ export class JobRun implements DeliveryObserver {
     return job;
   }
 
-  #extend(options: Timed): Promise<string> {
+  async #extend(options: Timed): Promise<void> {
     const { signal } = this.#extending = new AbortController();
-    return this.#delivery.extend(this.#context.lease, { ...options, signal });
+    this.#isExtensionRefused = true;
+    try {
+      await this.#delivery.extend(this.#context.lease, { ...options, signal });
+      this.#isExtensionRefused = false;
+    } catch (error) {
+      this.#isExtensionRefused = isRefusal(error);
+      throw error;
+    }
+  }
+
+  /** Returns how the job is released after a failure. The handler's own options take precedence. */
+  #releaseAfter(error: unknown): Releasing {
+    const release = { reason: reasonOf(error), ...this.#release };
+    const isRefused = isRefusal(error) || this.#delivery.isCommitRefused ||
+      (this.#isExtensionRefused && this.#renewal?.signal.reason !== undefined);
+    if (!isRefused || release.dead) return release;
+    this.#context.unsettled.add(this);
+    return { interrupted: true, delay: `${this.#context.backoff.refuse()}ms`, ...release };
+  }
+
+  /** Returns the error to report, if any. @param isRepeated An earlier request may have ended the delivery. */
+  async #end(isRepeated: boolean): Promise<AnkyloError | undefined> {
+    const delivery = this.#delivery;
+    const endsAt = now() + Math.max(settleMsMin, Math.min(this.#context.leaseMs, settleMsMax));
+    if (delivery.isAcknowledged) return undefined;
+    if (this.#release) return void await delivery.release({ ...this.#release, endsAt });
+    if (delivery.hasUnresolvedCommit) return await this.#releaseUncommitted(endsAt);
+    if (await delivery.ack({ endsAt }) || isRepeated) return undefined;
+    const message = "Cannot acknowledge the item: it was redelivered or cancelled";
+    return new AnkyloError("gone", message, { code: "not_found" });
   }
 
   /** Throws if the handler may have returned early because its lease was not renewed. */
@@ -175,11 +216,10 @@ export class JobRun implements DeliveryObserver {
   }
 
   /** A plain acknowledgment could end the job without the effects of its commit. */
-  async #releaseUncommitted(endsAt: number): Promise<void> {
+  async #releaseUncommitted(endsAt: number): Promise<AnkyloError | undefined> {
     const reason = "The handler returned before its commit had succeeded";
-    if (await this.#delivery.release({ reason, endsAt })) {
-      throw new AnkyloError("unavailable", reason, { code: "not_committed" });
-    }
+    if (!await this.#delivery.release({ ...this.#releaseAfter(reason), endsAt })) return undefined;
+    return new AnkyloError("unavailable", reason, { code: "not_committed" });
   }
 
   /** A commit in flight ends first, and leaves nothing to release if it succeeds. */

@@ -8,8 +8,9 @@
  */
 import { onAbort } from "./abort_listeners.ts";
 import type { Connection } from "./connection.ts";
-import { AnkyloError } from "./errors.ts";
+import { AnkyloError, isFinal } from "./errors.ts";
 import { host, type Timer } from "./host.ts";
+import { Backoff } from "./queue_backoff.ts";
 import { itemCountMax, type QueueCalls } from "./queue_calls.ts";
 import { type JobContext, JobRun, reasonOf } from "./queue_job.ts";
 import { type Instant, instant } from "./renewal.ts";
@@ -93,6 +94,9 @@ class WorkLoop {
       handler: work.handler,
       lease,
       leaseMs,
+      backoff: new Backoff(),
+      unsettled: new Set(),
+      stopping: this.#stopping.signal,
       report: (error, job) => this.#report(error, job),
       onSettled: () => {
         this.#openCount--;
@@ -152,7 +156,7 @@ class WorkLoop {
   async #takeUntilStopped(): Promise<void> {
     const { signal: stopping } = this.#stopping;
     const { signal } = this.#closing;
-    const { lease, leaseMs } = this.#context;
+    const { lease, leaseMs, backoff, unsettled } = this.#context;
     const wait = `${Math.ceil(Math.min(waitMsMax, leaseMs / 4))}ms` as const;
     for (let failureCount = 0; !stopping.aborted;) {
       // A slot is free while its item is acknowledged, unless acknowledgments fall behind.
@@ -161,14 +165,23 @@ class WorkLoop {
         3 * this.#concurrency - this.#openCount,
         itemCountMax,
       );
-      if (freeCount <= 0) {
+      if (freeCount <= 0 || unsettled.size > 0) {
         await this.#change();
+        continue;
+      }
+      if (backoff.remainingMs > 0) {
+        const timer = host.setTimeout(() => this.#wake(), Math.ceil(backoff.remainingMs));
+        await this.#change();
+        host.clearTimeout(timer);
         continue;
       }
       const since = instant();
       try {
-        // Once it is stopping, a failed attempt is the last.
-        const failed = () => stopping.throwIfAborted();
+        // Once it is stopping or has a job to give back, a failed attempt is the last.
+        const failed = (error: AnkyloError): void => {
+          stopping.throwIfAborted();
+          if (unsettled.size > 0 && !isFinal(error)) throw error;
+        };
         const items = await this.#calls.take(freeCount, { lease, wait, signal, failed });
         for (const item of items) this.#process(item, since).catch((error) => this.#report(error));
         failureCount = 0;

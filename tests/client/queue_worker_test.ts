@@ -58,7 +58,7 @@ Deno.test("a partitioned worker's signal aborts before the redelivery, and it re
     member.network = store;
     await other.add("b");
     await until(() => seen.length > 1);
-    deepEqual([seen, errors.sort()], [["a", "b"], ["unavailable", "unavailable", "unavailable"]]);
+    deepEqual([seen, errors.sort()], [["a", "b"], ["unavailable", "unavailable"]]);
   }));
 
 Deno.test("a stop finishes the running jobs and takes no others, and its grace aborts them", () =>
