@@ -137,6 +137,8 @@ export const protocolSince = {
   compareChecks: 17,
   /** A cross-shard deletion may lock more keys than other transactions (`sharding/shard/model/lock_limit.ts`). */
   bulkDeletions: 17,
+  /** A standby keeps change records and maintains its indexes (`sharding/shard/commands/import.ts`). */
+  standbyHistory: 17,
   /** A promotion continues its parent timeline, and clusters change roles (`sharding/cluster/state/cluster_role.ts`). */
   timelines: 17,
 } as const;

@@ -234,6 +234,10 @@ export const featureTable: Readonly<Record<Feature, FeatureRule>> = {
     ...recorded("which cannot follow this cluster's changes of role and timeline"),
     message: (reason) => `Following a new timeline needs peer protocol 17, and ${reason}`,
   },
+  standbyHistory: {
+    policy: "all_then_none",
+    ...recorded("which cannot maintain the history and indexes of a standby"),
+  },
   standbyControl: {
     policy: "all",
     ...recorded(null),

@@ -30,6 +30,11 @@ export interface Following {
   readonly worker: number;
   /** Imports of this worker that were applied. */
   readonly importCount: number;
+  /**
+   * Set once imports keep history and maintain indexes. Above this version, the shard has every write and its change
+   * record. Known since peer protocol 17.
+   */
+  readonly historyFrom?: number;
 }
 
 /** The place of a shard in which no key was ever written: it may begin to follow. */

@@ -41,7 +41,9 @@ const fieldFollowing = 2;
 const fieldTenure = 4;
 const fieldPlace = 8;
 const fieldWriteFence = 16;
-const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace | fieldWriteFence;
+const fieldHistory = 32;
+const fieldsKnown = fieldHistory | fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace |
+  fieldWriteFence;
 /** Had the place up to which expired keys had been removed, after the window. */
 const stateFormatWithPlace = 2;
 
@@ -56,7 +58,8 @@ export function encodeMachineState(
   const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
     (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
     (tenure?.place === undefined ? 0 : fieldPlace) |
-    (tenure?.writeFence === undefined ? 0 : fieldWriteFence);
+    (tenure?.writeFence === undefined ? 0 : fieldWriteFence) |
+    (following?.historyFrom === undefined ? 0 : fieldHistory);
   out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
   out.u64(windowEnd);
   if (fields !== 0) out.u8(fields);
@@ -68,6 +71,7 @@ export function encodeMachineState(
   if (tenure !== undefined) encodeTenure(out, tenure);
   if (tenure?.place !== undefined) encodePlace(out, tenure.place);
   if (tenure?.writeFence !== undefined) encodeWriteFence(out, tenure.writeFence);
+  if (following?.historyFrom !== undefined) out.u64(following.historyFrom);
   return out.copy();
 }
 
@@ -102,11 +106,12 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
   const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
   const filled = (fields & fieldPlace) === 0 ? {} : { place: decodePlace(reader) };
   const fenced = (fields & fieldWriteFence) === 0 ? {} : { writeFence: decodeWriteFence(reader) };
+  const history = (fields & fieldHistory) === 0 ? {} : { historyFrom: reader.u64() };
   reader.expectEnd();
   return {
     windowEnd,
     abandoned,
-    following,
+    following: following && { ...following, ...history },
     ...(tenure && { tenure: { ...tenure, ...filled, ...fenced } }),
   };
 }

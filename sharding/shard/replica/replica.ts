@@ -82,6 +82,7 @@ import { requestHorizon } from "../model/request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "../model/retention_rules.ts";
 import { type Sample, Samples } from "../statistics/sample.ts";
 import { emptyTenure, firstTenure, type Tenure, versionLimitOf } from "../commands/tenure.ts";
+import { isWriteFenced } from "../model/write_fence.ts";
 import type { LeaseWrite } from "../model/lease.ts";
 
 /** The part of the tree that a replica uses. */
@@ -651,6 +652,8 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
    * Readers of other shards may look just below.
    */
   get #oldestImported(): number {
+    // A fenced primary will replay its successor's writes, which begin just above the fence.
+    if (isWriteFenced(this.#tenure)) return 1;
     return (this.#following?.whole ?? Infinity) + 1;
   }
 

@@ -42,6 +42,11 @@ const uses: readonly [Feature, RegExp, (parts: ClusterParts) => object][] = [
   ["etcd", /etcd clients/, (parts) => withState(parts, { features: ["etcd"] })],
   ["compareChecks", /contended etcd/, (parts) => withState(parts, { features: ["compareChecks"] })],
   ["timelines", /role and timeline/, (parts) => withState(parts, { features: ["timelines"] })],
+  [
+    "standbyHistory",
+    /history and indexes/,
+    (parts) => withState(parts, { features: ["standbyHistory"] }),
+  ],
   ["bulkDeletions", /bulk deletions/, (parts) => withState(parts, { features: ["bulkDeletions"] })],
   ["leaderLayout", /layout/, (parts) => withState(parts, { leaderChoice: { cause: "default" } })],
   ["arrayPaths", /array positions/, (parts) => withState(parts, { features: ["arrayPaths"] })],
