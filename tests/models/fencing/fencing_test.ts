@@ -1,0 +1,28 @@
+import { equal, ok } from "node:assert/strict";
+import { explore, type Model } from "../shards/explore.ts";
+import { expiry, type Mistake as ExpiryMistake, mistakes as expiryMistakes } from "./expiry.ts";
+import { fencing, type Mistake, mistakes } from "./fencing.ts";
+
+function assertFinds<State>(model: Model<State>, expected: string | undefined): void {
+  const { violation, trace, stateCount } = explore(model);
+  equal(violation, expected, [...trace, violation].join("\n"));
+  ok(expected !== undefined || stateCount > 100, `Only ${stateCount} states`);
+}
+
+Deno.test("the fencing model holds", () => assertFinds(fencing(), undefined));
+
+for (const [mistake, expected] of Object.entries(mistakes)) {
+  Deno.test(`the fencing model detects ${mistake}`, () => {
+    assertFinds(fencing(mistake as Mistake), expected);
+  });
+}
+
+Deno.test("the model of timeline expiry holds", () => {
+  for (const window of [0, 3]) assertFinds(expiry(window), undefined);
+});
+
+for (const [mistake, expected] of Object.entries(expiryMistakes)) {
+  Deno.test(`the model of timeline expiry detects ${mistake}`, () => {
+    assertFinds(expiry(mistake === "ignores_window" ? 3 : 0, mistake as ExpiryMistake), expected);
+  });
+}
