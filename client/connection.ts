@@ -19,6 +19,7 @@ import {
 } from "./time.ts";
 import type { Call, ConnectOptions } from "./types.ts";
 import { JsonCodec } from "./numbers.ts";
+import { needsPrimary, PrimarySearch } from "./primary_search.ts";
 import { Routing } from "./routing.ts";
 import { defaultFetch } from "./default_fetch.ts";
 import { WarningReporter } from "./warning_reporter.ts";
@@ -101,6 +102,10 @@ export class Connection {
   readonly #senders = new WeakMap<Response, string>();
   /** Undefined with a single URL: there is no other node to turn to. */
   readonly #liveness: Liveness | undefined;
+  /** Undefined with a single URL, too. */
+  readonly #primary: PrimarySearch | undefined;
+  /** Set from a refusal by a cluster that is not the primary until the primary responds. */
+  #hasLostPrimary = false;
 
   /** Without `reportsEveryWarning`, only the first response with each warning code is reported. */
   constructor(given: readonly string[], options: ConnectOptions, reportsEveryWarning = false) {
@@ -119,6 +124,9 @@ export class Connection {
     this.warnings = new WarningReporter(options.onWarning, !reportsEveryWarning);
     this.session = options.session ?? noSession;
     this.routing = new Routing(this.#urls, options, this.closing.signal);
+    this.#primary = urls.length > 1
+      ? new PrimarySearch(this.#urls, options, this.closing.signal)
+      : undefined;
     this.#liveness = urls.length > 1
       ? new Liveness((url, init) => (options.fetch ?? defaultFetch)(url, init))
       : undefined;
@@ -126,7 +134,7 @@ export class Connection {
 
   /** The refresh of the shard map in progress. Only closing the client waits for it. */
   get search(): Promise<void> | undefined {
-    return this.routing.refreshing;
+    return this.routing.refreshing ?? this.#primary?.running;
   }
 
   get #nextUrl(): string {
@@ -183,6 +191,11 @@ export class Connection {
     let retryAfterMs: number | undefined;
     let shedRoundCount = 0;
     let silentCount = 0;
+    const primary = request.url || !this.#primary || !needsPrimary(path)
+      ? undefined
+      : this.#primary;
+    /** Attempts that a cluster has refused for its role. They do not lengthen the backoff. */
+    let skippedCount = 0;
     let reported: string | undefined;
     for (let tryCount = 0;; tryCount++) {
       this.closing.signal.throwIfAborted();
@@ -190,7 +203,7 @@ export class Connection {
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(
         1,
-        Math.min(endsAt - now(), 1_000 * 2 ** tryCount + waitMs, attemptMsMax),
+        Math.min(endsAt - now(), 1_000 * 2 ** (tryCount - skippedCount) + waitMs, attemptMsMax),
       );
       const triedAt = now();
       const late = alarm(isLast ? Infinity : tryMs, signal);
@@ -207,13 +220,25 @@ export class Connection {
         // The node gives up first, and can tell that nothing was applied.
         headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
       }
+      // A standby would otherwise wait for the session, or apply an admin request to itself.
+      const insists = primary?.isAbsent === false && !isWrite &&
+        (isLast !== undefined || tryCount > 0 || primary.secondaries.has(url));
       try {
         const answer = await fetch(url + path, {
           method,
-          headers,
+          headers: insists ? preferringPrimary(headers) : headers,
           body,
           signal: late.signal,
         });
+        const role = this.#primary && answer.headers.get("ankylo-role");
+        if (primary && role) {
+          await this.#checkSecondary(answer, { url, request, signal: late.signal });
+        } else if (primary && answer.ok) {
+          this.#foundPrimary(url);
+        } else if (role === "former-primary" && /consistency=/.test(path)) {
+          // Its data no longer changes.
+          if (url === this.#nextUrl) this.#failureCount++;
+        }
         this.saw(answer.headers.get("ankylo-session"));
         if (isStale) this.#senders.set(answer, url);
         // An error in it is the program's, and no reason for another try.
@@ -263,8 +288,11 @@ export class Connection {
         if (isRouted && error.problem?.status !== 429) this.routing.suspend(url);
         // What it sends goes to the next node.
         request.failed?.(error);
+        const isSkipped = /^(standby|read_only)$/.test(error.problem?.code ?? "");
+        this.#hasLostPrimary ||= isSkipped;
         // The holder of a lock must hear of the failure when its lease ends, not later.
-        await pauseBefore(tryCount, endsAt - now());
+        if (isSkipped && (tryCount + 1) % this.#urls.length !== 0) skippedCount++;
+        else await pauseBefore(tryCount - skippedCount, endsAt - now());
         // The 429 may be that of one operation in a batch.
         if (error.problem?.status === 429 && !isLast) {
           retryAfterMs = Math.max(retryAfterMs ?? 0, 1_000 * Number(error.problem.retryAfter) || 0);
@@ -277,13 +305,61 @@ export class Connection {
           if (delayMs > leftMs) throw doubt ?? error;
           retryAfterMs = undefined;
         }
-        if (now() + nextTryMs >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
+        // No primary is listed after all, so the standby is asked again without the preference.
+        const isWithdrawn = insists && isSkipped && this.#primary?.isAbsent;
+        if (now() + nextTryMs >= endsAt || (!isWithdrawn && isLast?.(error, tryCount + 1))) {
+          throw doubt ?? error;
+        }
       } finally {
         silence?.clear();
         late.clear();
       }
     }
   }
+
+  #foundPrimary(url: string): void {
+    this.#primary?.foundAt(url);
+    if (!this.#hasLostPrimary || url !== this.#nextUrl) return;
+    this.#hasLostPrimary = false;
+    this.routing.moveTo(url);
+  }
+
+  /** Discards the response of a standby or a former primary, if another URL may be the primary. @throws {AnkyloError} */
+  async #checkSecondary(
+    response: Response,
+    { url, request, signal }: {
+      readonly url: string;
+      readonly request: RouteRequest<unknown>;
+      readonly signal: AbortSignal;
+    },
+  ): Promise<void> {
+    const primary = this.#primary;
+    if (!primary) return;
+    primary.secondaries.add(url);
+    const { ok, status } = response;
+    // The outcome of a write holds whatever the role: it may have been applied just before the change.
+    if (request.isWrite && (ok || status >= 500)) return;
+    const refreshing = primary.refresh(signal);
+    if (!primary.isAbsent && (request.isLast || !primary.hasSeenPrimary)) await refreshing;
+    if (primary.isAbsent || status >= 500) return;
+    // So does that of an admin request, which would have been refused unless it had begun on a primary.
+    if (ok && request.path.startsWith("/v1/admin/") && (request.method ?? "GET") !== "GET") return;
+    response.body?.cancel().catch(() => {});
+    const isStandby = response.headers.get("ankylo-role") === "standby";
+    throw errorOf({
+      status: 503,
+      code: isStandby ? "standby" : "read_only",
+      detail: `Cannot reach the primary: ${url} is a ${isStandby ? "standby" : "former primary"}`,
+      retryable: true,
+    });
+  }
+}
+
+function preferringPrimary(headers: Record<string, string>): Record<string, string> {
+  return {
+    ...headers,
+    prefer: headers.prefer ? `${headers.prefer}, role=primary` : "role=primary",
+  };
 }
 
 /** Returns true if a refusal may be specific to one address, such as one that expects a proxy's headers. */

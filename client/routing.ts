@@ -122,6 +122,13 @@ export class Routing {
     this.#refreshSoon();
   }
 
+  /** Drops the routes, which may lead to another cluster, and reads the next map from a seed of the primary. */
+  moveTo(seed: string): void {
+    this.#seedIndex = Math.max(0, this.#seeds.indexOf(seed));
+    this.#expiresAt = 0;
+    this.#refreshSoon();
+  }
+
   #refreshSoon(): void {
     this.#refreshAt = Math.min(this.#refreshAt, now() + refreshMsMin);
   }

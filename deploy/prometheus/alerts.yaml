@@ -156,8 +156,8 @@ groups:
       - alert: AnkyloRequestsFail
         # Probes are excluded: followers normally return 503 for /leader, and successful probes dilute the ratio.
         expr: |
-          sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLive|getReady|getReplicasReady|getLeader|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
-            > 0.01 * sum by (instance) (rate(ankylo_http_requests_total{operation!~"getLive|getReady|getReplicasReady|getLeader|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
+          sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLive|getReady|getReplicasReady|getLeader|getPrimary|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
+            > 0.01 * sum by (instance) (rate(ankylo_http_requests_total{operation!~"getLive|getReady|getReplicasReady|getLeader|getPrimary|getReplica|getMetrics|etcdHealth|etcdVersion|etcdHealthCheck|etcdHealthWatch"}[5m]))
         for: 5m
         labels: { severity: page }
         annotations:

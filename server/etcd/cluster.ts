@@ -8,6 +8,7 @@ import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../pipeline/serve.ts";
 import { diskFigures } from "../routes/monitoring/overview_figures.ts";
 import { problemOf, RequestError } from "../wire/errors.ts";
+import { isSecondary, notPrimaryError } from "../wire/roles.ts";
 import { type Method, unimplemented } from "./call.ts";
 import { etcdError, Grpc, statusError, statusOf } from "./errors.ts";
 import { currentRevision } from "./snapshot.ts";
@@ -115,13 +116,17 @@ async function awaitAnnouncements(
   }
 }
 
-/** Returns the current revision, or why this node cannot read it. */
+/** Returns the current revision, and why this node cannot serve linearizable reads, if so. */
 export async function probe(
   { context, startedAtMs }: Exchange,
 ): Promise<{ revision?: number; failure?: string }> {
   try {
     const { database } = context;
-    return { revision: await currentRevision({ database, deadlineMs: startedAtMs + probeMs }) };
+    const deadlineMs = startedAtMs + probeMs;
+    const revision = await currentRevision({ database, deadlineMs });
+    let { role } = database;
+    if (role.name === "unconfirmed") role = await database.confirmRole({ deadlineMs });
+    return { revision, failure: isSecondary(role) ? notPrimaryError(role).message : undefined };
   } catch (error) {
     const { problem, isOurs } = problemOf(error);
     if (isOurs) throw error;

@@ -5,7 +5,7 @@
  * Go's client (`retry.go`, `watch.go` and `lease.go` in `client/v3`) decides as follows:
  *
  * - It repeats a read or a lease call only after UNAVAILABLE. A text that it knows overrides the code.
- * - It repeats no write of the KV service that has reached a server.
+ * - It repeats no write of the KV service that has reached a server, except as in `roles.ts`.
  * - It resumes watches only after UNAVAILABLE or INTERNAL, and never after "etcdserver: no leader". That text also ends
  *   the keep-alives that require a leader.
  * - It logs in again before each stream. There, any text that it knows ends its watches.

@@ -4,6 +4,7 @@
  * @module
  */
 import { traits } from "../middleware/route_traits.ts";
+import { isSecondary } from "../wire/roles.ts";
 import type { Call, Method } from "./call.ts";
 import { probe } from "./cluster.ts";
 import { Grpc, statusError } from "./errors.ts";
@@ -49,8 +50,11 @@ export function healthMethods(monitor: LeaderMonitor, limits: StreamLimits): rea
       const report = (status: number): void => {
         if (status !== sent) stream.send("HealthCheckResponse", { status: sent = status });
       };
-      const update = (): void =>
-        report(monitor.lacks("all") ? ServingStatus.notServing : ServingStatus.serving);
+      const update = (): void => {
+        const isServing = !monitor.lacks("all") &&
+          !isSecondary(call.exchange.context.database.role);
+        report(isServing ? ServingStatus.serving : ServingStatus.notServing);
+      };
       return stream.open<HealthCheckRequest>("HealthCheckRequest", ({ service }) => {
         if (sent !== undefined) return Promise.resolve();
         if (service === "") {

@@ -17,6 +17,7 @@ import type {
   TxnRequest,
 } from "./requests.ts";
 import { RequestStore } from "./request_store.ts";
+import { checkPrimary } from "./roles.ts";
 import { isSerializable } from "./serializable.ts";
 import { putOneKey, readOneKey } from "./single_key.ts";
 import {
@@ -70,6 +71,7 @@ export const kvMethods: readonly Method[] = [{
     validateTxn(txnOf({ requestDeleteRange }), call.exchange.caller.rights);
     return await store.answer(call, "DeleteRangeResponse", async () => {
       const { revision, ...result } = await deleteRange(requestDeleteRange, store);
+      call.exchange.hasOnlyRead = store.committedAt === undefined;
       return { header: call.headers.of(revision), ...result };
     });
   },
@@ -144,7 +146,13 @@ async function run(
     if (store.committedAt === undefined) exchange.sawVersion(revision, reads.at(0) ?? {});
     return headers.of(revision);
   };
-  if (!isSerializable(txn)) return await runTxn(txn, store, headerOf);
+  if (!isSerializable(txn)) {
+    checkPrimary(exchange);
+    const response = await runTxn(txn, store, headerOf);
+    exchange.hasOnlyRead = store.committedAt === undefined;
+    return response;
+  }
+  exchange.stalenessMsMax = Infinity;
   using snapshot = await store.shared.serializable.snapshot(txn, store);
   return await readTxn(txn, snapshot, headerOf);
 }

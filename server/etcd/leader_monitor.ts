@@ -11,6 +11,7 @@ import { InvariantError, PeriodicTask } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { ShardError } from "../node/mod.ts";
 import { RequestError } from "../wire/errors.ts";
+import { isSecondary } from "../wire/roles.ts";
 import { type Call, callMsDefault, type LeaderNeed } from "./call.ts";
 import { noLeaderError } from "./errors.ts";
 
@@ -26,6 +27,7 @@ export class LeaderMonitor {
   readonly #observers = new Set<() => void>();
   #failingSinceMs: number | undefined;
   #isLeaderless = false;
+  #wasSecondary = false;
 
   constructor(context: AppContext) {
     const { clock, closing: signal, onFatal } = this.#context = context;
@@ -42,7 +44,7 @@ export class LeaderMonitor {
       cluster.shardLeaders().every((id) => id === undefined);
   }
 
-  /** Calls `observer` whenever the result of `lacks` may have changed, until a signal aborts. */
+  /** Calls `observer` whenever the cluster's role or the result of `lacks` may have changed, until a signal aborts. */
   observe(observer: () => void, until: AbortSignal): void {
     if (until.aborted) return;
     this.#observers.add(observer);
@@ -105,7 +107,11 @@ export class LeaderMonitor {
     const isFailing = cluster.leaderless !== undefined && !await this.#canRead();
     this.#failingSinceMs = isFailing ? this.#failingSinceMs ?? startMs : undefined;
     this.#isLeaderless = clock.monotonicMs() - (this.#failingSinceMs ?? Infinity) >= electionMs;
-    if (wasLeaderless || this.#isLeaderless) this.#observers.forEach((observer) => observer());
+    const hasNewRole = this.#wasSecondary !== isSecondary(this.#context.database.role);
+    if (hasNewRole) this.#wasSecondary = !this.#wasSecondary;
+    if (hasNewRole || wasLeaderless || this.#isLeaderless) {
+      this.#observers.forEach((observer) => observer());
+    }
   }
 
   async #canRead(): Promise<boolean> {

@@ -31,6 +31,7 @@ import { kvMethods } from "./kv.ts";
 import { LeaderMonitor } from "./leader_monitor.ts";
 import { keepAliveMethod, leaseMethods } from "./leases.ts";
 import { electionMethods, lockMethods } from "./locks.ts";
+import { asRedirect, checkPrimary } from "./roles.ts";
 import { StreamLimits } from "./stream_limits.ts";
 import { watchMethod } from "./watch.ts";
 
@@ -118,6 +119,7 @@ function routeOf(
   const { name, workload, isNeverShed, lifetime, needs = "some" } = method;
   const isLocal = method.traits.servedBy === "receiver";
   const opensStream = lifetime === "stream" || name === "Auth/Authenticate";
+  const mayBeSerializable = name === "KV/Range" || name === "KV/Txn";
   // Clients repeat none of these, and etcd's own error tells them that nothing was applied.
   const isKvWrite = name.startsWith("KV/") && method.traits.retry !== "always";
   return {
@@ -128,8 +130,10 @@ function routeOf(
     workload,
     isNeverShed,
     body: "bytes",
+    hidesRole: true,
     handle(exchange) {
       const call = new Call(exchange, headers);
+      if (!isLocal && !mayBeSerializable) checkPrimary(exchange);
       monitor.admit(call, needs);
       const response = method.handle(call);
       return response instanceof Promise && lifetime === undefined && !isLocal
@@ -139,7 +143,7 @@ function routeOf(
     answerProblem(exchange, problem) {
       // HTTP clients know 429 as transient.
       if (isKvWrite || (problem.code === "overloaded" && isGatewayPath(exchange.path))) {
-        return answerProblem(exchange, problem);
+        return answerProblem(exchange, asRedirect(exchange, problem));
       }
       const isResumed = opensStream && !requiresLeader(exchange.headers);
       return answerProblem(exchange, asRetryable(problem, isResumed));

@@ -52,6 +52,7 @@ export function readOneKey(
   if (key === undefined) return undefined;
   const { context: { database, cluster }, deadlineMs } = exchange;
   exchange.touched = [key];
+  if (request.serializable) exchange.stalenessMsMax = Infinity;
   exchange.caller.rights.checkKey("read", key);
   const { reads } = sharedStateOf(exchange.context);
   const answer = ({ value, version }: GetResult): Response | Promise<Response> => {

@@ -31,6 +31,7 @@ import { operationCountOf, type RouteTraits } from "../middleware/route_traits.t
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";
+import { roleHeader } from "../wire/roles.ts";
 import { percentDecode } from "../wire/url.ts";
 import { DataNodes } from "./data_nodes.ts";
 import { forwardedHeader, type PassedRequests } from "./passed_requests.ts";
@@ -255,7 +256,7 @@ export class Proxy {
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
       const isFinal = isInDoubt
         ? answer.status < 500 && answer.status !== 429 && answer.status !== 401
-        : answer.status !== 503 || isLate;
+        : answer.status !== 503 || isLate || await isRoleRefusal(answer);
       if (isFinal) return answer;
       if (traits.isLongPoll) {
         passed.isLeaderless = (await answer.json().catch(() => undefined))?.code === "no_leader";
@@ -271,6 +272,14 @@ export class Proxy {
       throw error;
     }
   }
+}
+
+/** Tells whether the other nodes would refuse too. The client then needs its time to find the primary. */
+async function isRoleRefusal(response: Response): Promise<boolean> {
+  const code = (await response.clone().json().catch(() => undefined))?.code;
+  return code === undefined
+    ? response.headers.has(roleHeader)
+    : code === "standby" || code === "read_only";
 }
 
 /** Waits for an answer, but no longer than the secret of its caller counts on this node. */

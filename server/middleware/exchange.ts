@@ -11,6 +11,8 @@ import {
   type Freshness,
   isAbandoned,
   type KeyRange,
+  primaryRole,
+  type ServingRole,
 } from "../node/mod.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
@@ -98,6 +100,14 @@ export class Exchange implements RequestView {
   hasDefaultTimeout = true;
   /** Set if the request has no effects, so that it can still be refused after it has run. */
   isRead = false;
+  /** Set by a route that can write, if this request has not. */
+  hasOnlyRead = false;
+  /** The age of the data that the client accepts: 0 for a linearizable read, `Infinity` for an eventual one. */
+  stalenessMsMax = 0;
+  /** The role of the cluster when this node began to serve the request. */
+  role: ServingRole = primaryRole;
+  /** Set if the response is that of another node. */
+  isAnsweredElsewhere = false;
   /** Set once the request is let in. */
   caller: Caller = stranger;
   /** Form of the answer. */
@@ -163,6 +173,11 @@ export class Exchange implements RequestView {
     return this.#requestId;
   }
 
+  /** The session that the client has sent; 0 for none. */
+  get givenSession(): number {
+    return this.#session;
+  }
+
   /** True if a successful response carries `X-Request-Id` too. */
   get sendsRequestId(): boolean {
     return this.context.config.hasDiagnosticHeaders || this.header("x-request-id") !== null;
@@ -207,6 +222,7 @@ export class Exchange implements RequestView {
       throw unreadable({ parameter: "max_staleness" }, "it needs consistency=bounded");
     }
     if (kind === "linearizable") return undefined;
+    this.stalenessMsMax = kind === "eventual" ? Infinity : stalenessMs ?? stalenessMsDefault;
     const { cluster } = this.context;
     if (cluster.isDataLeader && cluster.members().length <= 1) return undefined;
     const { sessionVersion, explanation } = this.response;

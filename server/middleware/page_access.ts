@@ -38,6 +38,7 @@ const shown = [
   "ankylo-expires-at",
   "ankylo-lease",
   "ankylo-node",
+  "ankylo-role",
   "ankylo-session",
   "ankylo-shard",
   "ankylo-stored-type",

@@ -64,6 +64,11 @@ export class ResponseBuilder {
     this.#sessionVersion = Math.max(this.sessionVersion, version);
   }
 
+  /** Takes back the versions of a response that is not sent. */
+  resetSession(version: number): void {
+    this.#sessionVersion = version;
+  }
+
   /** Returns an answer with the headers that the client has asked for. */
   build(status: number, contentType: string, body: AnswerBody): Response {
     const { method, connection, headers } = this.#to;

@@ -38,6 +38,8 @@ export interface Route<Query extends Fields = Fields> {
   readonly isNeverShed?: boolean;
   /** Set if a node answers even after it was removed from its cluster. */
   readonly isAboutNode?: boolean;
+  /** Set if its clients cannot see `Ankylo-Role`. A standby then refuses their linearizable reads. */
+  readonly hidesRole?: boolean;
   /** Parameters allowed in the query. Left out, there are none; `any` ignores them. */
   readonly query?: Query | "any";
   /** Headers with a meaning for this route only. */
@@ -78,6 +80,7 @@ export const readProblems: readonly ProblemCode[] = [
   "contended",
   "repairing",
   "standby",
+  "read_only",
   "version_abandoned",
   "stopping",
   "storage_failed",
@@ -87,7 +90,6 @@ export const readProblems: readonly ProblemCode[] = [
 /** Errors of routes that write data. */
 export const writeProblems: readonly ProblemCode[] = [
   ...readProblems,
-  "read_only",
   "outcome_unknown",
   "upgrading",
   "disk_full",

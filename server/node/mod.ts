@@ -173,6 +173,7 @@ export {
 } from "../../sharding/shard/commands/value_check.ts";
 export { commandOfOperation } from "../../sharding/shard/writes/batch.ts";
 export type * from "../../sharding/shard/api/database.ts";
+export { primaryRole, type ServingRole } from "../../sharding/shard/api/serving_role.ts";
 export type * from "../../sharding/shard/api/leases.ts";
 export { leaseKeyOf } from "../../storage/mod.ts";
 export {

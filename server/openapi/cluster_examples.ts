@@ -244,6 +244,7 @@ export const clusterExamples: Examples = {
   getLive: { url: "/livez", response: { live: true } },
   getReplicasReady: { url: "/readyz/replicas", response: { ready: true } },
   getReady: { url: "/readyz", response: { ready: true } },
+  getPrimary: { url: "/primary", response: { primary: true } },
   getLeader: { url: "/leader", response: { leader: true } },
   getReplica: { url: "/replica?max_lag=2s", response: { replica: true, lagMs: 0 } },
 };

@@ -97,7 +97,10 @@ export function responseHeadersOf(route: Route, status: number): readonly Respon
   if (status === 202) return ["Location", ...commonResponseHeaders];
   const mayWarn = typeof route.query === "object" || route.workload !== undefined;
   const warning = mayWarn ? ["Ankylo-Warning"] as const : [];
-  if (status < 400) return [...route.responseHeaders ?? [], ...warning, ...commonResponseHeaders];
+  if (status < 400) {
+    return [...route.responseHeaders ?? [], ...warning, "Ankylo-Role", ...commonResponseHeaders];
+  }
   if (status === 401) return ["X-Request-Id", "WWW-Authenticate"];
-  return [429, 503, 507].includes(status) ? ["X-Request-Id", "Retry-After"] : ["X-Request-Id"];
+  if (status === 503) return ["X-Request-Id", "Retry-After", "Ankylo-Role"];
+  return [429, 507].includes(status) ? ["X-Request-Id", "Retry-After"] : ["X-Request-Id"];
 }

@@ -24,6 +24,8 @@ import type { AppContext } from "../http/context.ts";
 import { type ProblemBody, problemOf, RequestError } from "../wire/errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
+import { admitOnSecondary, roleRefusalOf, stateRole } from "./role_guard.ts";
+import { isSecondary } from "../wire/roles.ts";
 import { loggedQuery } from "./logged_query.ts";
 import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
 import { isFailure, type LoggedRequests, RequestLog } from "../telemetry/request_log.ts";
@@ -217,23 +219,34 @@ export class RequestServer implements ExchangeHost {
     exchange.resources.arrivalMs = undefined;
     return answer instanceof Promise
       ? answer.then(
-        (response) => this.#ended(route, exchange, response),
-        (error) => this.#ended(route, exchange, this.#refuse(route, exchange, error)),
+        (response) => this.#checked(route, exchange, response),
+        (error) => this.#checked(route, exchange, this.#refuse(route, exchange, error)),
       )
-      : this.#ended(route, exchange, answer);
+      : this.#checked(route, exchange, answer);
   }
 
   #run(route: Route, exchange: Exchange): Response | Promise<Response> {
     if (this.#forwarder?.takes(route.traits, exchange) === true) {
       return forwardOrAnswer(this.#forwarder, route, exchange);
     }
-    const { successor } = this.context.cluster;
-    if (successor !== undefined && route.access !== "open") {
-      const text = "This cluster is read-only after a switchover. Its data may be stale, and a " +
-        `token revoked here stays valid on its successor ${successor}`;
-      exchange.warn("former_primary", text);
-    }
     return answerHere(route, exchange);
+  }
+
+  /** Ends a request, with an error in place of a response that the cluster's role does not permit. */
+  #checked(route: Route, exchange: Exchange, response: Response): Response | Promise<Response> {
+    const isPrimary = exchange.role.name === "primary" &&
+      this.context.database.role.name === "primary";
+    if (isPrimary || exchange.isAnsweredElsewhere) return this.#ended(route, exchange, response);
+    const end = (refusal: unknown): Response => {
+      if (refusal !== undefined) {
+        response.body?.cancel().catch(() => {});
+        exchange.response.resetSession(exchange.givenSession);
+        response = this.#refuse(route, exchange, refusal);
+      }
+      stateRole(exchange, response);
+      return this.#ended(route, exchange, response);
+    };
+    return roleRefusalOf(route, exchange, response).then(end, end);
   }
 
   /** Gives back what a request has taken, and counts and logs it. */
@@ -504,10 +517,18 @@ async function forwardOrAnswer(
   route: Route,
   exchange: Exchange,
 ): Promise<Response> {
-  return await forwarder.forward(route.traits, exchange) ?? await answerHere(route, exchange);
+  const response = await forwarder.forward(route.traits, exchange);
+  exchange.isAnsweredElsewhere = response !== undefined;
+  return response ?? await answerHere(route, exchange);
 }
 
 function answerHere(route: Route, exchange: Exchange): Response | Promise<Response> {
+  const role = exchange.role = exchange.context.database.role;
+  const waiting = isSecondary(role) ? admitOnSecondary(route, exchange, role) : undefined;
+  return waiting?.then(() => handleWhenKnown(route, exchange)) ?? handleWhenKnown(route, exchange);
+}
+
+function handleWhenKnown(route: Route, exchange: Exchange): Response | Promise<Response> {
   return route.traits.servedBy !== "receiver" && exchange.context.database.isRestoreUnknown === true
     ? whenRestoreKnown(exchange).then(() => handle(route, exchange))
     : handle(route, exchange);

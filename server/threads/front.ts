@@ -70,7 +70,6 @@ export class Front {
     access: { isClosed: true, tokens: [], quotas: [], seals: [] } as ClusterAdmin["access"],
     isAccessBehind: true,
     removal: undefined as string | undefined,
-    successor: undefined as string | undefined,
     shardMap: new ShardMap(1, { kind: "tag" }),
     isDataLeader: false,
     resharding: undefined as ClusterAdmin["resharding"],
@@ -197,7 +196,6 @@ export class Front {
     if (map !== undefined) cluster.shardMap = new ShardMap(map.shards, map.rule);
     cluster.isAccessBehind = state.isAccessBehind === true;
     cluster.removal = state.removal;
-    cluster.successor = state.successor;
     cluster.resharding = state.resharding;
     cluster.isDataLeader = state.isSole === true;
     if (uses !== undefined) this.server.quotas.take(uses);

@@ -28,6 +28,7 @@ import {
   type KeyRange,
   leaseKeyOf,
   type LeaseRequest,
+  primaryRole,
   type QueryOptions,
   type QueryResult,
   type RangeReadName,
@@ -35,6 +36,7 @@ import {
   type RangeResult,
   type RetentionView,
   type ScanResult,
+  type ServingRole,
   ShardError,
   ShardMap,
   type SnapshotHold,
@@ -84,6 +86,8 @@ export class FrontDatabase implements AppDatabase {
   #time: DatabaseTime = { versionNow: 0, isStill: true, abandoned: undefined };
   /** From any data thread: each may be the first to apply a promotion. */
   #abandoned: AbandonedSpan | undefined;
+  /** The roles of the data threads that do not report `primary`. */
+  readonly #roles = new Map<Port, ServingRole>();
   #toldAtMs = 0;
   #versionNow = 0;
   #retention: RetentionView | undefined;
@@ -111,6 +115,11 @@ export class FrontDatabase implements AppDatabase {
       port.handle("query_step", ([number, sizeBytes]: number[]) => {
         this.#steps.get(number)?.(sizeBytes);
       });
+      port.handle("database_role", (role: ServingRole) => {
+        if (role.name === "primary") this.#roles.delete(port);
+        else this.#roles.set(port, role);
+      });
+      port.onClose(() => this.#roles.delete(port));
       port.handle("database_state", (state: DatabaseTime & Partial<DatabaseState>) => {
         if (state.standings !== undefined && ports.length > 1) this.#route(port, state.standings);
         this.#abandoned = state.abandoned ?? this.#abandoned;
@@ -126,6 +135,18 @@ export class FrontDatabase implements AppDatabase {
 
   get abandoned(): AbandonedSpan | undefined {
     return this.#abandoned;
+  }
+
+  /** Any thread may have served a read, so the most restrictive role applies. */
+  get role(): ServingRole {
+    if (this.#roles.size === 0) return primaryRole;
+    const roles = [...this.#roles.values()];
+    return roles.find(({ name }) => name !== "unconfirmed") ?? roles[0];
+  }
+
+  async confirmRole(options: Options<"confirmRole">): Promise<ServingRole> {
+    const [port = this.#first] = this.#roles.keys();
+    return await this.#call(port, "confirmRole", [], options);
   }
 
   get isRestoreUnknown(): boolean {

@@ -21,6 +21,7 @@ import {
   type Database,
   footprint,
   type GetResult,
+  primaryRole,
   type RequestIdentity,
   type RetentionView,
   rewriteKindOf,
@@ -57,6 +58,7 @@ export type PlainMethod = keyof Pick<
   | "fresh"
   | "reach"
   | "history"
+  | "confirmRole"
 >;
 
 /** Options on their way. */
@@ -111,6 +113,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   const holdOf = serveHolds(port, database);
   serveWatches(port, database);
   const queries = new Set<number>();
+  let toldRole = primaryRole;
   let awaitsPromotion = false;
   let wasRestoreUnknown: boolean | undefined;
   const time = (): DatabaseTime => {
@@ -123,6 +126,9 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     database.abandoned !== undefined || database.isRestoreUnknown !== wasRestoreUnknown;
   // A front must know the discarded versions before it sees a later one, or it would advance sessions past them.
   port.beforeSend = () => {
+    // Likewise, it must know of a change of role before it sees the data.
+    const { role } = database;
+    if (role !== toldRole) port.note("database_role", toldRole = role);
     if (awaitsPromotion && hasNews()) port.note("database_state", time());
   };
   const tell = () => {

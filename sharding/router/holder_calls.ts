@@ -41,6 +41,8 @@ export interface HolderAnswer<Answer> {
   readonly closedVersion: number;
   /** Set only in a restored cluster. Known since peer protocol 15. */
   readonly abandoned?: AbandonedSpan;
+  /** The ID of the last write fence, if there was one. Known since peer protocol 17. */
+  readonly fenceId?: number;
   readonly answer: Answer;
 }
 
@@ -83,6 +85,8 @@ const cancelPollMs = 100;
 
 /** The calls to holders that a node makes, and those that it answers. */
 export class HolderCalls {
+  /** The ID of the newest write fence that another node has reported. */
+  fenceId = 0;
   readonly #config: HolderCallsConfig;
   readonly #large = new Map<number, { readonly bytes: Uint8Array; timer?: Timer }>();
   /** Ids of the cancellable calls that run on this node. Removing one cancels it. */
@@ -109,7 +113,13 @@ export class HolderCalls {
       const [groupId, given, question, id] = asked;
       oracle.heard(given);
       const call = { kind, groupId, question: question as Question };
-      const told = await this.#answer(call, options, id);
+      let told = await this.#answer(call, options, id);
+      const fenceId = this.#config.shardOf(groupId)?.replica.tenure.writeFence?.id;
+      if (
+        fenceId !== undefined && source !== undefined && peerSupports(channel, source, "timelines")
+      ) {
+        told = { ...told, fenceId };
+      }
       const isOlder = told.abandoned !== undefined && source !== undefined &&
         !peerSupports(channel, source, "abandonedInAnswers");
       const bytes = packed().encode(
@@ -164,14 +174,20 @@ export class HolderCalls {
     const question: Asked = id === undefined ? plain : [...plain, id];
     const kind = kindOf<Asked, Told>(call.kind.name);
     const told = await calls.atNode(nodeId, { kind, group, question }, options);
-    if (told instanceof Uint8Array) return packr.unpack(told);
+    if (told instanceof Uint8Array) return this.#decode(told);
     const [number, sizeBytes] = told;
     const bytes = new Uint8Array(sizeBytes);
     for (let start = 0; start < sizeBytes; start += pieceSizeBytes) {
       const rest = { kind: restKind, group, question: [number, start] as const };
       bytes.set(await calls.atNode(nodeId, rest, options), start);
     }
-    return packr.unpack(bytes);
+    return this.#decode(bytes);
+  }
+
+  #decode<Answer>(bytes: Uint8Array): HolderAnswer<Answer> {
+    const response: HolderAnswer<Answer> = packr.unpack(bytes);
+    this.fenceId = Math.max(this.fenceId, response.fenceId ?? 0);
+    return response;
   }
 
   /** Forgets all large answers. */

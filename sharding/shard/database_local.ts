@@ -81,6 +81,7 @@ import {
 } from "./writes/array_path_commands.ts";
 import { sortedDocument } from "./query/step.ts";
 import type { LeaseRequest, LeaseResult } from "./api/leases.ts";
+import { primaryRole, type RoleSource, type ServingRole } from "./api/serving_role.ts";
 import { RangeTransactions } from "./writes/range_transactions.ts";
 import { CommandWriter, type CommandWriterConfig } from "./writes/writer.ts";
 
@@ -98,6 +99,8 @@ export interface LocalDatabaseConfig extends CommandWriterConfig {
   readonly placed?: PlacedExecutor;
   /** Throws if the replica has stopped serving while a read waited for the disk. */
   checkServing?(): void;
+  /** Absent in the database of a single shard. */
+  readonly roles?: RoleSource;
   /** See `Database.isRestoreUnknown`. */
   isRestoreUnknown?(): boolean;
   /** Returns the version of the last forced recovery, or 0. @throws {ShardError} */
@@ -137,6 +140,14 @@ export class LocalDatabase implements Database, ShardReader {
 
   get abandoned(): AbandonedSpan | undefined {
     return this.#replica.abandoned;
+  }
+
+  get role(): ServingRole {
+    return this.#config.roles?.role ?? primaryRole;
+  }
+
+  confirmRole(options: { readonly deadlineMs: number }): Promise<ServingRole> {
+    return this.#config.roles?.confirmRole(options) ?? Promise.resolve(primaryRole);
   }
 
   get isRestoreUnknown(): boolean {

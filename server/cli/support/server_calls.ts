@@ -67,6 +67,8 @@ const unavailableStatus = 503;
 const orderPrefix = "/v1/admin/";
 /** Tries at each URL for a write whose answers get lost: only an answer tells what became of it. */
 const lostWriteTryCount = 5;
+/** Rounds over the URLs while a switchover pauses writes: about 3 s. */
+const switchoverRoundCount = 25;
 const overloadNoticeMs = 30_000;
 
 /** The servers that were silent when last used. Later commands of a shell try them last. */
@@ -235,16 +237,24 @@ export class ServerCalls {
     if (this.#silence !== undefined) throw this.#silence;
     let answered: Problem | undefined;
     let isLost = false;
+    let roundCountMax = 1;
     let silentCount = 0;
     const isLast = (failure: AnkyloError, tryCount: number) => {
       const { problem } = failure;
       answered = problem ?? answered;
       const roundCount = tryCount / this.urls.length;
-      if (problem !== undefined) return problem.status !== unavailableStatus || roundCount >= 1;
+      // The primary may have moved to a URL that was tried before.
+      if (problem?.code === "read_only" && this.urls.length > 1) {
+        roundCountMax = switchoverRoundCount;
+      }
+      if (problem !== undefined) {
+        return problem.status !== unavailableStatus || roundCount >= roundCountMax;
+      }
       isLost ||= !(failure instanceof NotSentError);
       // Unlike a refusal, silence takes seconds each time.
       if (failure.cause instanceof SilenceError && ++silentCount >= this.urls.length) return true;
-      return (isLost && isOrder) || roundCount >= (isLost && isWrite ? lostWriteTryCount : 1);
+      return (isLost && isOrder) ||
+        roundCount >= (isLost && isWrite ? lostWriteTryCount : roundCountMax);
     };
     try {
       const options = { signal };

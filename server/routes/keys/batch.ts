@@ -10,6 +10,7 @@ import {
   type BatchOperation,
   type BatchOperationResult,
   commandOfOperation,
+  ShardError,
   traitsOf,
 } from "../../node/mod.ts";
 import {
@@ -145,6 +146,7 @@ export const batchRoutes: readonly Route[] = [route({
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.resources.admitAnswer();
     const freshness = exchange.freshness(query);
+    exchange.hasOnlyRead = count > 0 && count === operations.length;
     // A lone call of the client: one get needs no snapshot.
     const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
       request === undefined && freshness === undefined;
@@ -163,6 +165,7 @@ export const batchRoutes: readonly Route[] = [route({
           freshness,
           refusalOf: editRefusalOf ?? exchange.quotas.refusalOf,
         });
+        exchange.hasOnlyRead ||= count > 0 && results.every(hasNoEffect);
         const replacing = warnOfReplacingMerges(
           exchange,
           operations,
@@ -209,6 +212,12 @@ function* readBatch(exchange: Exchange, body: unknown): Steps<(Asked[number] | E
   );
   yield* warnOfInvalidBytes(exchange, operations, parsed);
   return parsed;
+}
+
+/** Tells whether an operation has only read, or was refused because the cluster is not the primary. */
+function hasNoEffect(one: BatchOperationResult): boolean {
+  if (one.kind !== "failed") return one.kind === "read";
+  return one.error instanceof ShardError && /^(read_only|standby)$/.test(one.error.code);
 }
 
 /** Returns the version of a write that has committed. */

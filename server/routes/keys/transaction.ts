@@ -150,6 +150,7 @@ export const transactionRoutes: readonly Route[] = [route({
     if (unpaired !== undefined) await unpaired;
     const edits = checkJobEdits(exchange, command.mutations);
     if (edits !== undefined) await edits;
+    exchange.hasOnlyRead = command.mutations.length === 0;
     if (command.reads.length > 0) exchange.resources.admitAnswer();
     const request = await runSteps(
       identityInSteps(exchange, () => ({

@@ -11,6 +11,7 @@ import { type Route, route, tagged } from "../../middleware/route.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { machineState, machineVotes } from "../../http/machine.ts";
 import { duration } from "../../wire/fields.ts";
+import { isSecondary, notPrimaryError } from "../../wire/roles.ts";
 import { objectSchema } from "../../wire/schemas.ts";
 
 // Most nodes have no such key: all that counts is that the read is answered.
@@ -77,6 +78,16 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
   }),
   route({
     ...open,
+    path: "/primary",
+    operation: "getPrimary",
+    traits: traits.localUnaudited,
+    summary: "Check that the node is ready, and that its cluster is the primary",
+    answer: objectSchema("Primary", { primary: yes }),
+    problems: [...problems, "standby", "read_only"],
+    handle: answerPrimary,
+  }),
+  route({
+    ...open,
     path: "/replica",
     operation: "getReplica",
     traits: traits.localUnaudited,
@@ -113,6 +124,25 @@ export const healthRoutes: readonly Route[] = tagged("Monitoring", [
     },
   }),
 ]);
+
+/** The read of `/readyz` comes first, because it makes a lagging node notice a switchover. */
+async function answerPrimary(exchange: Exchange): Promise<Response> {
+  const { cluster, database } = exchange.context;
+  let { role } = exchange;
+  if (!isSecondary(role)) {
+    const ready = await answerReady(exchange);
+    if (!ready.ok) return ready;
+    const deadlineMs = exchange.startedAtMs + probeTimeoutMs;
+    role = database.role.name === "unconfirmed" || !cluster.holdsData
+      ? await database.confirmRole({ deadlineMs })
+      : database.role;
+  }
+  if (role.name === "primary") return exchange.answerJson('{"primary":true}');
+  const { code, message } = isSecondary(role)
+    ? notPrimaryError(role)
+    : { code: "read_only", message: "A switchover has paused writes" } as const;
+  return exchange.problem(code, message, { primary: false });
+}
 
 /** Answers whether another node may be stopped as far as this one is concerned, and then as `/readyz` does. */
 async function answerReplicasReady(exchange: Exchange): Promise<Response> {

@@ -8,6 +8,7 @@
 import { hash } from "node:crypto";
 import type { AppContext } from "../../http/context.ts";
 import { type Route, route, tagged } from "../../middleware/route.ts";
+import { isSecondary } from "../../wire/roles.ts";
 import { traits } from "../../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../../wire/schemas.ts";
 import { ProcessIds } from "./process_ids.ts";
@@ -35,6 +36,10 @@ export function shardMapRoutes(
           "count?": described("integer", "Number of segments"),
         }),
         tokenRequired: "boolean",
+        "cluster?": described(
+          objectSchema("MappedCluster", { id: "string", urls: listSchema({ type: "string" }) }),
+          "Sent by a standby or a former primary: its ID, and the advertised URL of each node",
+        ),
         perProcessIds: described(
           "boolean",
           "A node with a URL has an ID that no copy of its data shares",
@@ -65,8 +70,13 @@ export function shardMapRoutes(
         }));
         // The client already reaches a sole node. A snapshot of its memory would even copy its ID.
         const isSole = new Set(hosts.values()).size === 1;
+        const urls = members.filter(({ machine }) => machine === undefined)
+          .map(({ apiUrl }) => apiUrl.replace(/\/$/, ""));
         return exchange.answerObject({
           partitionKey: shardMap.rule,
+          cluster: isSecondary(exchange.role)
+            ? { id: publicId({ clusterId, nodeId: 0 }), urls }
+            : undefined,
           tokenRequired: !authenticator.isOpen,
           perProcessIds: true,
           nodes: await Promise.all(nodes.map(async ({ nodeId, apiUrl }) => {

@@ -10,6 +10,7 @@
  * @module
  */
 import type { Catalog } from "../../../storage/mod.ts";
+import type { RoleSource } from "./serving_role.ts";
 import type { AbandonedSpan } from "../model/abandoned_span.ts";
 import type { Command } from "../commands/command.ts";
 import type { CommandResult } from "../model/command_result.ts";
@@ -41,7 +42,7 @@ export type { Mutation };
 export type { Check } from "../commands/check.ts";
 
 /** Client operations on keys. Every call may reject with a `ShardError`. */
-export interface Database {
+export interface Database extends RoleSource {
   /** The versions that a restore has given up, if there was one. All calls refuse them. */
   readonly abandoned: AbandonedSpan | undefined;
   /** True while this node has heard of no shard, so that `abandoned` may be missing. */

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { primaryRole, type ServingRole } from "../../../sharding/shard/api/serving_role.ts";
 import { type Catalog, emptyCatalog } from "../../../storage/mod.ts";
 import {
   type AbandonedSpan,
@@ -60,6 +61,8 @@ const retentionMicros = 600_000_000;
 
 /** A {@linkcode Database} in memory. */
 export class MemoryDatabase implements Database {
+  role: ServingRole = primaryRole;
+  confirmRole = (): Promise<ServingRole> => Promise.resolve(this.role);
   abandoned: AbandonedSpan | undefined;
   /** Thrown by all calls while it is set. */
   failure: Error | undefined;

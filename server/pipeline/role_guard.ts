@@ -1,0 +1,122 @@
+/**
+ * Keeps a cluster that is not the primary from passing its data off as current.
+ *
+ * | Read                     | Standby               | Former primary                 |
+ * | ------------------------ | --------------------- | ------------------------------ |
+ * | linearizable             | served, with its role | refused                        |
+ * | linearizable, etcd port  | refused               | refused                        |
+ * | bounded                  | served                | served while within the bound  |
+ * | with a newer session     | waits for the replay  | refused                        |
+ *
+ * The role is checked again after the read, because a lagging node may learn of a switchover only by reading.
+ *
+ * @module
+ */
+import type { Exchange } from "../middleware/exchange.ts";
+import type { Route } from "../middleware/route.ts";
+import { type ServingRole, ShardError } from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
+import { isSecondary, notPrimaryError, roleHeader, type SecondaryRole } from "../wire/roles.ts";
+import { versionstampText } from "../wire/times.ts";
+
+type FormerPrimary = Extract<ServingRole, { name: "former-primary" }>;
+
+const prefersPrimary = /(?:^|,)\s*role\s*=\s*"?primary"?\s*(?:[,;]|$)/i;
+/** These report that a write was not applied because of the data, which may be stale. */
+const dataDependentStatuses: readonly number[] = [404, 409, 410, 412];
+
+/** Prepares a request on a cluster that is not the primary. Returns a promise if it must wait. @throws {RequestError} */
+export function admitOnSecondary(
+  route: Route,
+  exchange: Exchange,
+  role: SecondaryRole,
+): Promise<void> | undefined {
+  if (route.access === "open") return undefined;
+  if (role.name === "former-primary") {
+    const text = "This cluster is no longer the primary. Its data may be stale, and a " +
+      `token revoked here stays valid on its successor ${role.successor}`;
+    exchange.warn("former_primary", text);
+  }
+  if (prefersPrimary.test(exchange.header("prefer") ?? "")) throw notPrimaryError(role);
+  if (role.name !== "standby" || exchange.givenSession === 0 || !servesData(route)) {
+    return undefined;
+  }
+  const mayRead = exchange.isRead ||
+    (route.method === "POST" && exchange.header("idempotency-key") === null);
+  return mayRead ? awaitSession(exchange) : undefined;
+}
+
+/** Returns the error that must replace a response, if any. Never rejects for an operational failure. */
+export async function roleRefusalOf(
+  route: Route,
+  exchange: Exchange,
+  response: Response,
+): Promise<Error | undefined> {
+  const { context: { database }, role: before, deadlineMs } = exchange;
+  const { status } = response;
+  const showsData = dataDependentStatuses.includes(status) ||
+    (status < 400 && (exchange.isRead || exchange.hasOnlyRead));
+  if (!showsData || !servesData(route)) return undefined;
+  const isEventual = exchange.stalenessMsMax === Infinity;
+  let { role } = database;
+  if (role.name === "unconfirmed" && !(isEventual && exchange.givenSession === 0)) {
+    try {
+      role = await database.confirmRole({ deadlineMs });
+    } catch (error) {
+      if (error instanceof ShardError) return error;
+      throw error;
+    }
+  }
+  if (isSecondary(before)) role = before;
+  if (!isSecondary(role)) return undefined;
+  exchange.role = role;
+  if (role.name === "former-primary") {
+    if (!isValidOn(role, exchange)) return notPrimaryError(role);
+    // Its later versions say nothing about the successor's data, and would have the next read here refused.
+    if (exchange.response.sessionVersion > sessionMaxOn(role)) {
+      response.headers.set("ankylo-session", versionstampText(sessionMaxOn(role)));
+    }
+    return undefined;
+  }
+  const hasSkippedSession = before.name !== "standby" && exchange.givenSession !== 0;
+  return hasSkippedSession || (route.hidesRole === true && !isEventual)
+    ? notPrimaryError(role)
+    : undefined;
+}
+
+/** Adds the role to a response of a standby or a former primary. */
+export function stateRole(exchange: Exchange, response: Response): void {
+  const role = isSecondary(exchange.role) ? exchange.role : exchange.context.database.role;
+  if (isSecondary(role)) response.headers.set(roleHeader, role.name);
+}
+
+/** Admin routes describe the cluster that they are sent to, whatever its role. */
+function servesData({ traits, path }: Route): boolean {
+  return traits.servedBy !== "receiver" && !path.startsWith("/v1/admin/");
+}
+
+async function awaitSession({ context, givenSession, deadlineMs }: Exchange): Promise<void> {
+  try {
+    await context.database.reach(givenSession, { deadlineMs });
+  } catch (error) {
+    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
+    const message = "Cannot read yet: the cluster is a standby, and has not replayed all that " +
+      "this session has seen; retry later, or use the primary";
+    throw new RequestError("standby", message);
+  }
+}
+
+function isValidOn(role: FormerPrimary, exchange: Exchange): boolean {
+  const { context, givenSession, stalenessMsMax, query, response } = exchange;
+  if (givenSession > sessionMaxOn(role)) return false;
+  // A cursor continues a snapshot whose first page has passed this check.
+  if (/(?:^|&)cursor=/.test(query)) return true;
+  if (/(?:^|&)at=/.test(query)) return response.sessionVersion <= role.lastVersion;
+  return stalenessMsMax > 0 &&
+    context.database.versionNow - role.lastVersion <= stalenessMsMax * 1_000;
+}
+
+/** A session that may have seen lost writes stays above the branch, so that the successor reports their loss. */
+function sessionMaxOn({ lastVersion, hasDiverged }: FormerPrimary): number {
+  return hasDiverged ? lastVersion + 1 : lastVersion;
+}
