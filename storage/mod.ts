@@ -51,6 +51,7 @@ export {
   piecesIn,
   versionName,
 } from "./archive/piece.ts";
+export { EntrySorter, type SortedEntry } from "./archive/entry_sorter.ts";
 export { PieceMerge } from "./archive/piece_merge.ts";
 export { type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
 export * from "./archive/configuration_objects.ts";

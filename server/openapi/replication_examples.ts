@@ -13,6 +13,7 @@ const switchoverStatus = {
   requiresToken: true,
   hasArchive: true,
   indexCount: 0,
+  keepsHistory: true,
   hasLinks: false,
   archivedVersion: null,
 };

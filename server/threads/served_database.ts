@@ -115,15 +115,18 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   const queries = new Set<number>();
   let toldRole = primaryRole;
   let awaitsPromotion = false;
+  let toldAbandoned: DatabaseTime["abandoned"];
   let wasRestoreUnknown: boolean | undefined;
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned, isRestoreUnknown } = database;
-    awaitsPromotion = abandoned === undefined && database.mayFollow === true;
+    awaitsPromotion = database.mayFollow === true;
+    toldAbandoned = abandoned;
     wasRestoreUnknown = isRestoreUnknown;
     return { versionNow, isStill, abandoned, isRestoreUnknown };
   };
   const hasNews = () =>
-    database.abandoned !== undefined || database.isRestoreUnknown !== wasRestoreUnknown;
+    database.abandoned?.before !== toldAbandoned?.before ||
+    database.isRestoreUnknown !== wasRestoreUnknown;
   // A front must know the discarded versions before it sees a later one, or it would advance sessions past them.
   port.beforeSend = () => {
     // Likewise, it must know of a change of role before it sees the data.

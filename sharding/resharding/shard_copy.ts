@@ -38,7 +38,11 @@ import {
 } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
 import { ShardError } from "../shard/model/errors.ts";
-import { ChangeRecordBuilder, decodeChangeRecord } from "../shard/model/change_record.ts";
+import {
+  ChangeRecordBuilder,
+  changeTreeKey,
+  decodeChangeRecord,
+} from "../shard/model/change_record.ts";
 import { encodeCommand, footprint } from "../shard/commands/command.ts";
 import { type Reshard, sizeOf } from "../shard/commands/reshard.ts";
 import { joinedCatalog } from "../shard/model/declarations.ts";
@@ -493,8 +497,9 @@ function cut(
 ): (readonly [number, ContentEntry])[] {
   const parts: (readonly [number, ContentEntry])[] = [];
   let last = 0;
+  const partNumber = entry.key.slice(changeTreeKey(0).length);
   const record = new ChangeRecordBuilder((key, version, bytes) =>
-    parts.push([last, { ...entry, key, version, value: bytes.slice() }])
+    parts.push([last, { ...entry, key: key + partNumber, version, value: bytes.slice() }])
   );
   for (const { version, writer, changes } of decodeChangeRecord(entry.value)) {
     // An older program may have left the changes of other shards here.

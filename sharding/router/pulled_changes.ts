@@ -15,6 +15,7 @@
 import { type Clock, InvariantError, type Logger, Slices } from "../../storage/env/mod.ts";
 import { dropsOf, ReadTask } from "../../storage/mod.ts";
 import { pause } from "../shard/model/pause.ts";
+import { watchRefusal } from "../shard/model/write_fence.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { ChangeKind } from "../shard/model/change_record.ts";
 import type { KeyRange } from "../shard/api/database.ts";
@@ -93,6 +94,8 @@ export const changesKind: HolderKind<ChangesQuestion, Changes> = {
     const { shard, deadlineMs } = context;
     const { after, through, ranges } = question;
     await reachHere(shard, through, { deadlineMs });
+    const refusal = watchRefusal(shard.replica.tenure);
+    if (refusal !== undefined) throw refusal;
     const range = ranges.length === 1 ? ranges[0] : undefined;
     const options = { version: after, range, readsChanges: true };
     const hold = shard.replica.hold({ kind: "watch", owner: "another node" }, options);
@@ -239,7 +242,7 @@ export class PulledChanges implements PulledWatches {
     } catch (error) {
       const failure = toShardError(error);
       const isLasting = failure instanceof ShardError &&
-        (failure.code === "version_vacuumed" || failure.code === "storage_failed");
+        ["version_vacuumed", "storage_failed", "read_only"].includes(failure.code);
       if (!isLasting) throw error;
       if (members.length === 1) {
         if (members[0].request.isWanted()) members[0].request.fail(failure);

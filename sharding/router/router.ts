@@ -27,6 +27,7 @@ import type { Replica } from "../shard/replica/replica.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
 import type { WatchOptions } from "../shard/watch/queue.ts";
 import type { ProbedShard, WatchScope } from "../shard/watch/staleness_monitor.ts";
+import { watchRefusal } from "../shard/model/write_fence.ts";
 import { ChangeFeed } from "./change_feed.ts";
 import { MergedGate } from "./merged_gate.ts";
 import { MergedLeader } from "./merged_leader.ts";
@@ -122,6 +123,8 @@ export class Router {
       clock,
       options: watchOptions,
       probes: { shardsOf: (scope) => this.#watchedShards(scope), onFatal: config.onFatal },
+      refusal: () =>
+        this.#replicas.values().map(({ tenure }) => watchRefusal(tenure)).find(Boolean),
       onLive: () => {
         if (isShared()) feed.wake();
       },
@@ -148,12 +151,17 @@ export class Router {
       if (this.#replicas[shard] !== replica) shard = this.#replicas.indexOf(replica);
       this.replica.changed(shard);
     };
+    const endIfFenced = (): void => {
+      const refusal = watchRefusal(replica.tenure);
+      if (refusal !== undefined) watches.failAll(refusal);
+    };
     return {
       get isWatched() {
         return replica.isServing && watches.isWatched;
       },
       applied: (entry: HubEntry) => {
         if (!replica.isServing) return;
+        endIfFenced();
         this.placed.applied(replica);
         if (this.#isPlaced) return;
         if (!replica.isShared) return watches.applied(entry);
@@ -162,6 +170,7 @@ export class Router {
       },
       restored: () => {
         if (!replica.isServing) return;
+        endIfFenced();
         if (this.#isPlaced) return this.placed.applied(replica);
         changed();
         if (replica.isShared) feed.restored(replica.lastVersion);

@@ -41,6 +41,8 @@ export interface RouteRequest {
   readonly to: number;
   /** Leaves out tables without tree keys that begin so. */
   readonly prefix?: string;
+  /** Avoids backups, which lack history, if log segments of at most this size continue from `from`. */
+  readonly logBytesMax?: number;
 }
 
 /** A way as listing and manifests show it. */
@@ -132,7 +134,7 @@ export async function planRoute(
   const leftOut: string[] = [];
   for (;;) {
     const usable = pieces.filter((piece) => !lost.has(pieceName(piece)));
-    const { steps, reached } = findRoute(usable, request);
+    const { steps, reached } = preferredRoute(usable, { ...request, sizes });
     let totalBytes = 0;
     let newest: Backup | undefined;
     const lostCount = lost.size;
@@ -223,6 +225,18 @@ export async function followRoute(
   }
   const note = steps.at(-1)?.fetched.note;
   return { steps, reached, leftOut, note, changes: changesOfSteps(steps), readBytes, remove };
+}
+
+function preferredRoute(
+  pieces: readonly Piece[],
+  { logBytesMax, sizes, ...span }: RouteRequest & Pick<ListedPast, "sizes">,
+): ReturnType<typeof findRoute> {
+  const shortest = findRoute(pieces, span);
+  if (logBytesMax === undefined || span.from === 0) return shortest;
+  const log = findRoute(pieces.filter(({ job }) => job === undefined), span);
+  const sizeBytes = log.steps.reduce((sum, piece) => sum + (sizes.get(pieceName(piece)) ?? 0), 0);
+  // A backup may be archived just before the segment that covers its end.
+  return log.steps.length > 0 && sizeBytes <= logBytesMax ? log : shortest;
 }
 
 /** Returns the message of an error that says that an object is damaged or missing. Throws any other one. */

@@ -20,7 +20,7 @@
 import type { AppliedState } from "../mvcc/applied_state.ts";
 import type { Drop } from "../model/catalog.ts";
 import { levelFor } from "../merge/picker.ts";
-import { EntryKind, versionMax } from "../model/cursor.ts";
+import { EntryKind } from "../model/cursor.ts";
 import { type Clock, DiskError, noKeyId, Slices } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../model/errors.ts";
 import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../model/key_space.ts";
@@ -34,7 +34,8 @@ import { levelCount, type TreeOptions } from "../model/options.ts";
 import { folderLayouts, removeFolderSync } from "../model/own_files.ts";
 import { type FollowOptions, followRoute, type RouteRequest } from "./archive_route.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
-import { type FetchedPiece, type FetchedTable, removeTables } from "./fetched_piece.ts";
+import { EntrySorter } from "./entry_sorter.ts";
+import type { FetchedPiece, FetchedTable } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { ArchivedCluster } from "./manifest.ts";
 import { ArchiveError } from "./object_store.ts";
@@ -110,10 +111,6 @@ export interface BuildOutcome {
 
 const noBytes = new Uint8Array(0);
 
-/** Index entries, and bytes of their keys, that are sorted at once. */
-const sortedCount = 65_536;
-const sortedSizeBytes = 16_777_216;
-
 /** Tables that are synced at once. */
 const syncCountMax = 8;
 
@@ -153,11 +150,15 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     }
     await inParallel(deep, syncCountMax, (table) => trees[table.tree].install(table, steps[0].to));
     const upper = without(steps, deep);
-    const index = new IndexSorter(request);
+    const index = new EntrySorter(request.scratch, request.options);
     try {
       await mergeInto(trees, { steps: upper, index, request });
       // An entry may stand above its value.
-      await index.finish(trees, deep.length === 0 ? [] : [upper[0]]);
+      await addSorted(trees, {
+        sorter: index,
+        others: deep.length === 0 ? [] : [upper[0]],
+        request,
+      });
     } finally {
       index.remove();
     }
@@ -220,7 +221,7 @@ async function mergeInto(
   trees: readonly NewTree[],
   { steps, index, request }: {
     readonly steps: readonly MergeStep[];
-    readonly index: IndexSorter;
+    readonly index: EntrySorter;
     readonly request: Building;
   },
 ): Promise<void> {
@@ -373,76 +374,28 @@ class NewTree {
   }
 }
 
-/** An entry of the index of expiries, or a derived one. */
-interface IndexEntry extends DerivedEntry {
-  readonly version: number;
-}
-
-/** Sorts the index of expiries and the derived entries of all trees, by way of the scratch folder. */
-class IndexSorter {
-  readonly #request: BuildRequest;
-  readonly #runs: (readonly TableMeta[])[] = [];
-  #entries: IndexEntry[] = [];
-  #sizeBytes = 0;
-
-  constructor(request: BuildRequest) {
-    this.#request = request;
-  }
-
-  /** True if `writeRun` is due. */
-  get isFull(): boolean {
-    return this.#entries.length >= sortedCount || this.#sizeBytes >= sortedSizeBytes;
-  }
-
-  add({ key, value }: DerivedEntry, version: number): void {
-    this.#entries.push({ key, value, version });
-    this.#sizeBytes += key.length + value.length;
-  }
-
-  /** Gives each tree its entries, and those of some pieces. */
-  async finish(trees: readonly NewTree[], others: readonly MergeStep[]): Promise<void> {
-    const { clock, treeOf, storedKeyOf = (key: string) => key } = this.#request;
-    const slices = new Slices(clock, this.#request);
-    await this.writeRun();
-    const own = { fetched: { runs: this.#runs }, after: -1, to: versionMax };
-    using merge = await PieceMerge.open([...others, own], {
-      ...this.#request,
-      keeps: "all",
-      // Other pieces have entries of declared indexes too, which do not count.
-      range: others.length > 0 ? indexKeys : madeKeys,
-    });
-    for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
-      if (count % entriesPerStep === 0) await slices.next();
-      const { version, kind, source, valueStart, valueEnd } = merge.cursor;
-      const key = storedKeyOf(merge.cursor.key);
-      if (key === undefined) continue;
-      const { index } = trees[treeOf(key[0] === expirySpace ? expiringKeyOf(key) : key)];
-      if (index.isFullBefore(key)) await index.endTable();
-      index.add(key, version, kind, source, valueStart, valueEnd);
-    }
-  }
-
-  /** Removes its files. */
-  remove(): void {
-    removeTables(this.#request.scratch, this.#runs.flat());
-  }
-
-  /** Sorts what was added into the scratch folder. */
-  async writeRun(): Promise<void> {
-    const { scratch, options } = this.#request;
-    const entries = this.#entries.sort((left, right) => left.key < right.key ? -1 : 1);
-    this.#entries = [];
-    this.#sizeBytes = 0;
-    const writer = new RunWriter(scratch, { nextNumber: () => scratch.reserve(1), options });
-    try {
-      for (const { key, version, value } of entries) {
-        writer.add(key, version, EntryKind.value, value, 0, value.length);
-      }
-      const tables = await writer.finish();
-      if (tables.length > 0) this.#runs.push(tables);
-    } catch (error) {
-      await writer.abandon();
-      throw error;
-    }
+/** Gives each tree its entries in the index of expiries and its derived entries, including those of some pieces. */
+async function addSorted(trees: readonly NewTree[], { sorter, others, request }: {
+  readonly sorter: EntrySorter;
+  readonly others: readonly MergeStep[];
+  readonly request: BuildRequest;
+}): Promise<void> {
+  const { clock, treeOf, storedKeyOf = (key: string) => key } = request;
+  const slices = new Slices(clock, request);
+  const own = await sorter.finish();
+  using merge = await PieceMerge.open([...others, own], {
+    ...request,
+    keeps: "all",
+    // Other pieces have entries of declared indexes too, which do not count.
+    range: others.length > 0 ? indexKeys : madeKeys,
+  });
+  for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
+    if (count % entriesPerStep === 0) await slices.next();
+    const { version, kind, source, valueStart, valueEnd } = merge.cursor;
+    const key = storedKeyOf(merge.cursor.key);
+    if (key === undefined) continue;
+    const { index } = trees[treeOf(key[0] === expirySpace ? expiringKeyOf(key) : key)];
+    if (index.isFullBefore(key)) await index.endTable();
+    index.add(key, version, kind, source, valueStart, valueEnd);
   }
 }

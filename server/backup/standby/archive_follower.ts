@@ -7,8 +7,10 @@
  * 3. Once all shards have the whole step, they are told so. Then readers see it.
  * 4. Where the way ends, it looks again a second later. Behind a gap it begins anew with a full backup: keys that this
  *    one lacks were deleted in the gap.
- * 5. When a restore has reached its end, or a promotion is confirmed (`promotion_run.ts`), the shards are released. They build their
- *    indexes. From then on clients write.
+ * 5. When a restore has reached its end, or a promotion is confirmed (`promotion_run.ts`), the shards are released. They build the
+ *    indexes that they still lack. From then on clients write.
+ *
+ * From peer protocol 17 on, a standby also keeps change records (`replayed_changes.ts`) and indexes (`standby_indexes.ts`).
  *
  * A worker may end at any point. The next one has a larger number, ends the step that the last one has begun, and goes on.
  *
@@ -24,6 +26,7 @@ import {
   type Catalog,
   type Declared,
   type Drop,
+  emptyCatalog,
   EntryKind,
   type FollowedRoute,
   followRoute,
@@ -61,7 +64,7 @@ import {
   restoredJournal,
   shortened,
 } from "../../../sharding/shard/model/catalog_journal.ts";
-import { userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
+import { treeKeyOf, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
 import type { Leader } from "../../../sharding/shard/replica/leader.ts";
 import {
   type Links,
@@ -91,13 +94,17 @@ import type { ReplayPace } from "./replay_pace.ts";
 import { indexWarnings, pausedText } from "../restore/restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "../restore/restored_folder.ts";
 import { runScratchJob } from "../scratch_job.ts";
+import { enforcedIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
+import { historyBytesMax, historyStartOf, stepsWithin } from "./kept_history.ts";
+import { ReplayedChanges } from "./replayed_changes.ts";
+import { claimWrites, StandbyIndexes } from "./standby_indexes.ts";
 import { impatientStore } from "./timeline_end.ts";
 
 /** A shard, as the worker uses it. */
 export interface FollowingShard {
   readonly replica: Pick<
     Replica,
-    "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove"
+    "following" | "abandoned" | "versionNow" | "horizons" | "drawAbove" | "store"
   >;
   readonly leader: Pick<Leader, "run" | "runStep"> & {
     readonly reads: Pick<Leader["reads"], "readIndex">;
@@ -138,6 +145,8 @@ export interface FollowerConfig {
   standby(): StandbyState | undefined;
   /** Names a reachable member that lacks a feature. */
   knownOlderMember?(feature: Feature): string | undefined;
+  /** Records the feature `standbyHistory`. Returns false if a member may lack it. */
+  enableHistory?(): Promise<boolean>;
   /** Called after each step. */
   onStep(): void;
   /** As in `ImportFeedConfig`. */
@@ -156,13 +165,15 @@ const askMsMax = 5_000;
 /** Behind a gap, the next full backup takes its time. */
 const gapLookMs = 30_000;
 /**
- * A longer step brings only the newest write of each key: its history begins at the step's end. An idle cluster
+ * Without change records, a longer step brings only the newest write of each key: its history begins at the step's end. An idle cluster
  * archives a piece a minute.
  */
 const historyMicrosMax = 150_000_000;
 /** A cluster that stays behind on purpose goes on in steps of a part of its delay, a minute at most. */
 const delayedLookCount = 60;
 const lookCountMax = 60;
+/** The time for index work between two looks at the archive. */
+const indexingMs = 500;
 const keysPerTurn = 1_024;
 const nothing: StepSpan = { from: 0, to: 0 };
 const buried = encodeTombstone(TombstoneCause.deleted, "");
@@ -171,6 +182,9 @@ const buried = encodeTombstone(TombstoneCause.deleted, "");
 export class ArchiveFollower {
   readonly #config: FollowerConfig;
   readonly #feeds: readonly ImportFeed[];
+  readonly #indexes: StandbyIndexes;
+  /** What each import declares as `historyFrom`; undefined until this worker keeps history. */
+  #historyFrom: number | undefined;
   /** The retention rules that the shards have, as text. */
   #rules = "";
   /** Set while the way ends before the archive does. */
@@ -181,6 +195,14 @@ export class ArchiveFollower {
   constructor(config: FollowerConfig) {
     this.#config = config;
     this.#feeds = config.shards.map(({ leader }) => new ImportFeed({ ...config, leader }));
+    this.#indexes = new StandbyIndexes({
+      ...config,
+      store: config.replica.store,
+      storeOf: (key) => config.shards[config.map.shardOf(key)].replica.store,
+      catalogs: () => config.shards.map(({ replica }) => replica.horizons.catalog ?? emptyCatalog),
+      add: (write) => this.#add(write),
+      flush: (catalog) => this.#end("none", { catalog }),
+    });
   }
 
   /**
@@ -195,6 +217,7 @@ export class ArchiveFollower {
     let promotion: { readonly number: number | undefined; readonly run: PromotionRun } | undefined;
     for (;;) {
       signal.throwIfAborted();
+      if (this.#historyFrom === undefined) await this.#beginHistory();
       const place = await this.#place();
       const standby = this.#config.standby();
       if (standby === undefined || standby.pendingLog !== pendingLog) return;
@@ -213,7 +236,7 @@ export class ArchiveFollower {
       } else if (until === undefined) {
         await this.#advance(standby, place, this.#limitOf(standby));
         onPoll?.(this.#gap?.reason);
-        await this.#rest(standby);
+        if (!await this.#maintainIndexes()) await this.#rest(standby);
       } else if (isWhole && position >= until) {
         return await this.#release(position);
       } else if (!await this.#advance(standby, place, until)) {
@@ -221,6 +244,55 @@ export class ArchiveFollower {
         throw new ArchiveError("not_covered", reason);
       }
     }
+  }
+
+  /** Has all shards keep history and indexes from now on, if the members can. A restore needs neither. */
+  async #beginHistory(): Promise<void> {
+    const { shards, standby, enableHistory } = this.#config;
+    if (standby()?.until !== undefined) return;
+    if (!this.#keepsHistory && await enableHistory?.() !== true) return;
+    await this.#place();
+    this.#historyFrom = Math.max(
+      ...shards.map(({ replica: { following } }) =>
+        following?.historyFrom ?? following?.target ?? 0
+      ),
+    );
+    await this.#end("none", { span: nothing });
+  }
+
+  get #keepsHistory(): boolean {
+    return this.#config.shards.some(({ replica }) => replica.following?.historyFrom !== undefined);
+  }
+
+  /** Backfills indexes, or sweeps claims, for a short time. Returns false if there is no such work. */
+  async #maintainIndexes(): Promise<boolean> {
+    const { clock, pace } = this.#config;
+    const indexes = this.#indexes;
+    const endMs = clock.monotonicMs() + indexingMs;
+    while (this.#historyFrom !== undefined && (indexes.unbuilt.length > 0 || indexes.isSweepDue)) {
+      const { position, target } = await this.#place();
+      if (position === 0 || position < target) break;
+      this.#beginStep({ from: position, to: position });
+      if (indexes.unbuilt.length > 0) await indexes.backfill(indexes.unbuilt[0], position);
+      else if (indexes.isSweepDue) await indexes.sweep(position);
+      if (pace.isHurried || clock.monotonicMs() >= endMs) return true;
+    }
+    return false;
+  }
+
+  /** Completes the backfills of unique indexes, which must be enforced from the first write on. */
+  async #completeUniqueIndexes(position: number): Promise<void> {
+    this.#beginStep({ from: position, to: position });
+    for (;;) {
+      const index = this.#indexes.unbuilt.find(({ isUnique }) => isUnique);
+      if (index === undefined) return;
+      await this.#indexes.backfill(index, position);
+      await this.#place();
+    }
+  }
+
+  #beginStep(span: StepSpan): void {
+    for (const feed of this.#feeds) feed.begin({ ...span, historyFrom: this.#historyFrom });
   }
 
   #beginPromotion(standby: StandbyState): PromotionRun {
@@ -261,7 +333,11 @@ export class ArchiveFollower {
     ).find((abandoned) => abandoned !== undefined);
     const span = released && { from: released.after, to: released.before - 1 };
     const catalog = span && this.#releasedCatalog(span.from);
-    await this.#end("release", { span: span ?? nothing, feeds: this.#followers(), catalog });
+    await this.#end(this.#isLossless ? "takeover" : "release", {
+      span: span ?? nothing,
+      feeds: this.#followers(),
+      catalog,
+    });
     if (span === undefined) await end("it already contains keys and is not a standby");
     else await this.#finish(span.from);
     return false;
@@ -349,7 +425,11 @@ export class ArchiveFollower {
 
   #fetch(folder: string, span: { from: number; to: number }): Promise<FollowedRoute> {
     const { store, scratch, clock, signal, progress } = this.#config;
-    return followRoute({ store, folder, ...span }, {
+    // An interrupted step must reach its target again, perhaps through a backup.
+    const prefersLog = this.#historyFrom !== undefined &&
+      this.#config.shards.every(({ replica }) => (replica.following?.target ?? 0) <= span.from);
+    const logBytesMax = prefersLog ? historyBytesMax : undefined;
+    return followRoute({ store, folder, ...span, logBytesMax }, {
       scratch,
       clock,
       signal,
@@ -370,25 +450,79 @@ export class ArchiveFollower {
     const catalog = this.#catalogAfter(route, from);
     // What is imported lies below the versions of its commands.
     if (reached >= this.#versionNow) await this.#drawAbove(reached);
-    const pieces = steps.map(({ fetched }) => fetched.piece);
-    // The worker before may have brought only the newest write of a key. Older ones cannot follow it.
-    const isWhole = !isBegun && pieces.every(({ job }) => job === undefined) &&
-      reached - from <= historyMicrosMax;
-    for (const feed of this.#feeds) feed.begin({ from, to: reached });
-    // History shows what was dropped.
-    const drops = isWhole ? undefined : changes?.drops;
-    await this.#importWrites(steps, {
+    const cut = this.#cutOf(route, { from, isBegun });
+    const isWhole = cut === from;
+    const keepsHistory = this.#historyFrom !== undefined;
+    if (keepsHistory && !isWhole) this.#historyFrom = cut;
+    this.#beginStep({ from, to: reached });
+    // The first load leaves the indexes to a backfill. Later writes must see the drops that precede them.
+    const isIndexing = keepsHistory && (from > 0 || isBegun);
+    if (isIndexing && catalog !== undefined) await this.#end("none", { catalog });
+    const current = catalog ?? this.#config.shards[0].replica.horizons.catalog ?? emptyCatalog;
+    const add = this.#adderFor(isIndexing ? current : emptyCatalog);
+    const links = linksOf(current);
+    if (!isWhole) {
+      const { piece } = steps[0].fetched;
+      await this.#importWrites(stepsWithin(steps, { after: 0, to: cut }), {
+        from,
+        first: isFull(piece) ? piece : undefined,
+        keeps: "newest",
+        // History shows what was dropped later.
+        drops: changes?.drops.filter(({ version }) => version <= cut),
+        links,
+        add,
+      });
+    }
+    using replayed = keepsHistory ? new ReplayedChanges(this.#config) : undefined;
+    await this.#importWrites(stepsWithin(steps, { after: cut, to: reached }), {
       from,
-      first: pieces[0],
-      keeps: isWhole ? "all" : "newest",
-      drops,
-      links: linksOf(catalog ?? { declarations: this.#journal }),
+      keeps: "all",
+      drops: undefined,
+      links,
+      add: async (write) => {
+        await add(write);
+        await replayed?.add(write);
+      },
     });
-    if (catalog !== undefined) await this.#end("none", { catalog });
-    if (!isWhole) await this.#end("cut");
+    for await (const record of replayed?.records() ?? []) await this.#add(record);
+    if (!isIndexing && catalog !== undefined) await this.#end("none", { catalog });
+    if (!isWhole) {
+      if (cut < reached) await this.#end("none");
+      await this.#end("cut", cut < reached ? { span: { from, to: cut } } : {});
+      this.#beginStep({ from, to: reached });
+    }
     if (note !== undefined) await this.#setRules(note.rules, isWhole);
     await this.#end("step");
     this.#config.onStep();
+  }
+
+  /**
+   * Returns the version up to which a step brings only the newest write of each key; `from` if it brings all. Where the
+   * worker before has brought only the newest write, older ones cannot follow it.
+   */
+  #cutOf(
+    { steps, reached }: FollowedRoute,
+    { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
+  ): number {
+    if (this.#historyFrom !== undefined) {
+      return Math.min(reached, Math.max(from, this.#historyFrom, historyStartOf(steps)));
+    }
+    const isWhole = !isBegun && steps.every(({ fetched }) => fetched.piece.job === undefined) &&
+      reached - from <= historyMicrosMax;
+    return isWhole ? from : reached;
+  }
+
+  /** Returns a function that adds an archived write, with its claims in the unique indexes of a catalog. */
+  #adderFor(catalog: Catalog): (write: ImportedWrite) => Promise<void> {
+    const enforced = enforcedIndexes(catalog);
+    return async (write) => {
+      const treeKey = write.entry ?? treeKeyOf(write.key);
+      await this.#add(
+        write,
+        catalog.indexes.filter(({ prefix }) => treeKey.startsWith(prefix)).length,
+      );
+      for (const claim of claimWrites(enforced, write)) await this.#add(claim);
+    };
   }
 
   /** Returns the catalog at the end of a route, with its new drops; undefined if the shards have that. */
@@ -438,12 +572,14 @@ export class ArchiveFollower {
 
   async #importWrites(
     steps: FollowedRoute["steps"],
-    { from, first, keeps, drops, links }: {
+    { from, first, keeps, drops, links, add }: {
       readonly from: number;
-      readonly first: Piece;
+      /** Set if the steps begin with a full backup, which replaces what is here. */
+      readonly first?: Piece;
       readonly keeps: "newest" | "all";
       readonly drops: readonly Drop[] | undefined;
       readonly links: Links | undefined;
+      add(write: ImportedWrite): Promise<void>;
     },
   ): Promise<void> {
     const { scratch, clock, signal } = this.#config;
@@ -451,7 +587,8 @@ export class ArchiveFollower {
     const merge = await runScratchJob(() =>
       PieceMerge.open(steps, { scratch, clock, keeps, drops })
     );
-    const own = isFull(first) ? new OwnKeys((reads) => this.#openOwn(reads)) : undefined;
+    const own = first && new OwnKeys((reads) => this.#openOwn(reads));
+    const bury = (treeKey: string): Promise<void> => add(tombstoneOf(treeKey, first?.to ?? 0));
     try {
       for (let keyCount = 1; merge.cursor !== undefined; keyCount++) {
         if (keyCount % keysPerTurn === 0) {
@@ -471,16 +608,16 @@ export class ArchiveFollower {
           if (version > from) writes.push({ ...name, version, kind, value });
           merge.next();
         }
-        for await (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);
+        for await (const key of own?.before(treeKey) ?? []) await bury(key);
         const isHere = own?.take(treeKey) ?? true;
         // The newest comes first, and a tombstone of what is not here says nothing.
         if (!isHere && writes.at(0)?.kind === EntryKind.tombstone) continue;
         const renewing = name.entry === undefined && mayRenew(links, name.key)
           ? standby
           : undefined;
-        for (const write of writes.reverse()) await this.#add(renewed(write, renewing));
+        for (const write of writes.reverse()) await add(renewed(write, renewing));
       }
-      for await (const key of own?.before(carriedKeys.end) ?? []) await this.#bury(key, first.to);
+      for await (const key of own?.before(carriedKeys.end) ?? []) await bury(key);
     } finally {
       own?.close();
       merge.close();
@@ -491,21 +628,11 @@ export class ArchiveFollower {
   #openOwn(task: ReadTask): StoreCursor {
     const { replica, shards } = this.#config;
     const targets = shards.map(({ replica: { following } }) => following?.target ?? 0);
-    const version = Math.max(replica.watermark, ...targets);
+    const version = Math.max(replica.watermark, this.#historyFrom ?? Math.max(...targets));
     return replica.store.cursor({ ...carriedKeys, version, task });
   }
 
-  /** Deletes a key that a full backup lacks: it was deleted before. */
-  async #bury(treeKey: string, version: number): Promise<void> {
-    await this.#add({
-      ...importedName(treeKey),
-      version,
-      kind: EntryKind.tombstone,
-      value: buried,
-    });
-  }
-
-  async #add(write: ImportedWrite): Promise<void> {
+  async #add(write: ImportedWrite, indexCount?: number): Promise<void> {
     const { map, progress } = this.#config;
     const { entry, kind, value } = write;
     // In the log, a value that only a later version knows would stop all nodes.
@@ -514,7 +641,7 @@ export class ArchiveFollower {
       progress.doneBytes + write.key.length + write.value.length,
       progress.totalBytes,
     );
-    await this.#feeds[map.shardOf(write.key)].add(write);
+    await this.#feeds[map.shardOf(write.key)].add(write, indexCount);
   }
 
   /** Has shards take an end: all of them by default. @param options.span Begins another step first. */
@@ -526,7 +653,7 @@ export class ArchiveFollower {
       catalog?: Catalog;
     } = {},
   ): Promise<void> {
-    if (span !== undefined) { for (const feed of feeds) feed.begin(span); }
+    if (span !== undefined) this.#beginStep(span);
     // All have answered before anything else is done.
     const ended = await Promise.allSettled(feeds.map((feed) => feed.end(end, catalog)));
     for (const result of ended) if (result.status === "rejected") throw result.reason;
@@ -570,10 +697,24 @@ export class ArchiveFollower {
 
   /** Lets the cluster go on by itself. All shards have everything up to `position`. */
   async #release(position: number): Promise<void> {
+    if (this.#historyFrom !== undefined) await this.#completeUniqueIndexes(position);
     const to = await this.#lastAbandoned(position);
     const catalog = this.#releasedCatalog(position);
-    await this.#end("release", { span: { from: position, to }, catalog });
+    await this.#end(this.#isLossless ? "takeover" : "release", {
+      span: { from: position, to },
+      catalog,
+    });
     await this.#finish(position);
+  }
+
+  /** Above all versions that the primary of a switchover has issued; 0 unless it has reported that. */
+  get #versionCeiling(): number {
+    return this.#config.standby()?.takeover?.versionCeiling ?? 0;
+  }
+
+  /** True if every version of the old primary keeps its meaning in this cluster. */
+  get #isLossless(): boolean {
+    return this.#versionCeiling > 0 && this.#keepsHistory;
   }
 
   /** Returns a version above all commits of the old cluster, once this cluster has passed it. */
@@ -582,7 +723,7 @@ export class ArchiveFollower {
     const now = this.#versionNow;
     // No commit lies above the position, so the clocks need no margin.
     if (promotion.isSwitchover()) {
-      const last = Math.max(position, now);
+      const last = Math.max(position + 1, now, this.#versionCeiling);
       await this.#drawAbove(last);
       return last;
     }
@@ -596,8 +737,11 @@ export class ArchiveFollower {
   /** Waits until the released shards have built their indexes. Then clients may write. */
   async #finish(position: number): Promise<void> {
     const { shards, clock, signal, onAttempt, end } = this.#config;
-    const isBuilding = ({ replica: { horizons } }: FollowingShard) =>
-      horizons.catalog?.indexes.some(isBeingBuilt) === true;
+    // A build that was running during a switchover continues in the background.
+    const isBuilding = ({ replica: { horizons: { catalog = emptyCatalog } } }: FollowingShard) =>
+      (this.#versionCeiling > 0 && this.#historyFrom !== undefined
+        ? enforcedIndexes(catalog)
+        : catalog.indexes).some(isBeingBuilt);
     while (shards.some(isBuilding)) {
       onAttempt("indexes are being built");
       await pause(builtLookMs, { clock, signal });
@@ -692,6 +836,11 @@ class OwnKeys {
   close(): void {
     this.#cursor.close();
   }
+}
+
+/** Returns the deletion of a key that a full backup lacks. */
+function tombstoneOf(treeKey: string, version: number): ImportedWrite {
+  return { ...importedName(treeKey), version, kind: EntryKind.tombstone, value: buried };
 }
 
 /** Returns the term of a rule. */

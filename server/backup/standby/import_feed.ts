@@ -32,10 +32,14 @@ export interface ImportFeedConfig {
 export interface StepSpan {
   readonly from: number;
   readonly to: number;
+  /** Set if the standby keeps history. See `Following.historyFrom`. */
+  readonly historyFrom?: number;
 }
 
 const importSizeBytes = 524_288;
 const writeSizeBytes = 32;
+/** The weight of a write in each of its indexes. It bounds the entries of one import, as `load.ts` does for others. */
+const indexedSizeBytes = 512;
 const importMsMax = 5_000;
 const againMs = 50;
 /** With these, the next attempt may do better. */
@@ -72,11 +76,13 @@ export class ImportFeed {
   /**
    * Adds a write: those of a key in the order of their versions. Returns a promise if the caller has to wait.
    *
+   * @param indexCount The number of indexes that the shard has to update for it.
    * @throws {ShardError} As `end` does (rejected).
    */
-  add(write: ImportedWrite): Promise<void> | undefined {
+  add(write: ImportedWrite, indexCount: number = 0): Promise<void> | undefined {
     this.#writes.push(write);
-    this.#sizeBytes += writeSizeBytes + write.key.length + write.value.length;
+    this.#sizeBytes += writeSizeBytes + (write.entry ?? write.key).length + write.value.length +
+      indexCount * indexedSizeBytes;
     return this.#sizeBytes < importSizeBytes ? undefined : this.#send("none");
   }
 

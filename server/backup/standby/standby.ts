@@ -46,7 +46,7 @@ import {
 } from "../../../sharding/shard/rpc/group_calls.ts";
 import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import type { ReplicaView } from "../../../sharding/shard/replica/replica_view.ts";
-import { whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
+import { isInUse, whyUnavailable } from "../../../sharding/cluster/feature_gate.ts";
 import type { GateSources } from "../../../sharding/cluster/feature_table.ts";
 import { type FeatureSources, knownOlderMember } from "../../../sharding/cluster/features.ts";
 import {
@@ -277,7 +277,9 @@ export class Standby {
     const standby = this.#state;
     if (standby === undefined) return undefined;
     const { from, past, delayMs, until, end } = standby;
-    const position = replica.abandoned?.after ?? replica.closedVersion;
+    const position = replica.isFollowing
+      ? replica.closedVersion
+      : replica.abandoned?.after ?? replica.closedVersion;
     const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
     const notRestored = end === undefined ? undefined : standby.notRestored ?? notImported;
     const isPaused = end === undefined && standby.isPaused === true;
@@ -611,6 +613,12 @@ export class Standby {
       standby: () => this.role.replays ? this.#state : undefined,
       clusterId: this.#config.identity.clusterId,
       knownOlderMember: (feature) => knownOlderMember(this.#config, feature),
+      enableHistory: async () => {
+        const feature = "standbyHistory";
+        if (whyUnavailable(this.#config, feature) !== undefined) return false;
+        if (!isInUse(this.#config, feature)) await commit({ kind: "feature", feature });
+        return true;
+      },
       onStep: () => this.#stalls.set("replay", undefined),
       onPoll: (gap) => this.#stalls.set("replay", gap),
       onHold: (isHeld) => this.#isHeld = isHeld,

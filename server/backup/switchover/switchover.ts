@@ -17,6 +17,7 @@ import { endWarningsOf } from "../../../sharding/cluster/state/standby_state.ts"
 import type { SwitchoverChange } from "../../../sharding/cluster/state/switchover_state.ts";
 import { offerOf } from "../../../sharding/router/transaction_steps.ts";
 import type { WriteFence } from "../../../sharding/shard/model/write_fence.ts";
+import { unbuiltIndexes } from "../../../sharding/shard/indexes/replayed_catalog.ts";
 import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { answerMsMax, resharding } from "../../../sharding/shard/model/failures.ts";
 import type { Leader } from "../../../sharding/shard/replica/leader.ts";
@@ -138,6 +139,7 @@ export class Switchover implements SwitchoverPeer {
       requiresToken: hasRootToken || access?.isClosed === true,
       hasArchive,
       indexCount: catalog()?.indexes.length ?? 0,
+      keepsHistory: featureRefusal(this.#config, "standbyHistory") === undefined,
       hasLinks: hasLinks(catalog()),
       archivedVersion: null,
     };
@@ -264,9 +266,18 @@ export class Switchover implements SwitchoverPeer {
       throw new SwitchoverError("promoted", "The standby has been promoted");
     }
     await this.#enable(options);
-    if (step.step === "prepare") return;
+    if (step.step === "prepare") return this.#checkIndexes();
     if (step.step === "promote") await this.#reach(step.version, options);
     await this.#commit({ kind: "takeover", step: step.step, id: step.id }, options);
+  }
+
+  /** Keeps the pause from including a backfill. Below peer protocol 17, indexes are built only at the promotion. */
+  #checkIndexes(): void {
+    const catalog = this.#config.catalog();
+    if (catalog === undefined || unbuiltIndexes(catalog).length === 0) return;
+    if (featureRefusal(this.#config, "standbyHistory") !== undefined) return;
+    const message = "The standby is still building its indexes: see `ankylo index list` there";
+    throw new SwitchoverError("behind", message);
   }
 
   async #reach(version: number, options: Deadline): Promise<void> {

@@ -289,7 +289,7 @@ function warningsOf(primary: SwitchoverStatus, standby: SwitchoverStatus): strin
   if (!standby.hasArchive) {
     warnings.push("the standby has no --archive, so it will have no backups, and no standby");
   }
-  if (primary.indexCount > 0) {
+  if (primary.indexCount > 0 && standby.keepsHistory !== true) {
     warnings.push("writes stay paused until the standby has built the indexes");
   }
   if (primary.hasLinks) {

@@ -55,6 +55,8 @@ export interface SwitchoverStatus {
   /** The node has an archive of its own configured. */
   readonly hasArchive: boolean;
   readonly indexCount: number;
+  /** As a standby, it keeps history and indexes. Absent before release 0.4.0. */
+  readonly keepsHistory?: boolean;
   readonly hasLinks: boolean;
   /** The response to `check`: the archive has all writes up to this version. */
   readonly archivedVersion: number | null;

@@ -93,6 +93,7 @@ const statusFields = {
   requiresToken: "boolean",
   hasArchive: described("boolean", "The node has an archive configured"),
   indexCount: "integer",
+  keepsHistory: described("boolean", "As a standby, the cluster keeps history and indexes"),
   hasLinks: "boolean",
   archivedVersion: described("integer|null", "After `check`, the version that is archived"),
 } as const;

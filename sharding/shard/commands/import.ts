@@ -2,14 +2,17 @@
  * The command `import`: brings writes of an archive into a shard that follows it, at their own versions.
  *
  * ```
- * u64 worker | u64 number | u64 from | u64 to | u8 end: 0 none, 1 cut, 2 step, 3 release; + 128 with a catalog
+ * u64 worker | u64 number | u64 from | u64 to | u8 end: 0 none, 1 cut, 2 step, 3 release, 4 takeover;
+ * + 8 with `historyFrom`; + 128 with a catalog
  * (+ 64 if that has exact indexes, so that an older release stops instead of misreading them)
- * | [catalog] | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
+ * | [u64 historyFrom] | [catalog] | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
  * ```
  *
  * The tree key is that of a user key or of an entry of links. Kind and value are those of the tree.
- * There are no change records of these writes, so
- * no watch begins before the cluster is released. They have no entries in indexes either: builds wait until then.
+ *
+ * From the first import with `historyFrom` on, the shard maintains its indexes, and the worker also sends change
+ * records, claims and the entries of backfills. A restore, or a standby below peer protocol 17, has none of these: it
+ * builds its indexes once it is released.
  *
  * Invariants:
  *
@@ -20,10 +23,12 @@
  *
  * @module
  */
-import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import { MalformedBytesError, type Steps } from "../../../storage/env/mod.ts";
 import {
   arrayPathsFlag,
   type Catalog,
+  changeSpace,
+  claimSpace,
   compoundUniqueFlag,
   decodeCatalog,
   encodeCatalog,
@@ -32,6 +37,7 @@ import {
   hasArrayPathIndexes,
   hasCompoundUnique,
   hasExactIndexes,
+  indexSpace,
   joinedChanges,
   linkSpace,
   userSpace,
@@ -44,6 +50,8 @@ import type { Following } from "./following.ts";
 import { noKeys } from "./footprint.ts";
 import { carriedKeyOf, encodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
 import { valueBodyStart, valueExpiry } from "../model/value.ts";
+import { indexWrite, isIndexed } from "../indexes/maintenance.ts";
+import { withOwnProgress, withRestartedBuilds } from "../indexes/replayed_catalog.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** A write of an archive. */
@@ -65,6 +73,7 @@ export interface ImportedWrite {
  *    ones count from there.
  *  - `step`: the shard has everything up to `to`.
  *  - `release`: the cluster does not follow any more. It begins above the version `to`.
+ *  - `takeover`: as `release`, but nothing was written after the position. No version is abandoned, and history stays.
  */
 export type ImportEnd = typeof ends[number];
 
@@ -79,6 +88,8 @@ export interface Import {
   /** No write of the step lies above it. */
   readonly to: number;
   readonly end: ImportEnd;
+  /** Raises `Following.historyFrom`. */
+  readonly historyFrom?: number;
   /** Takes the place of the shard's own. Its drops are added to those that the shard has. */
   readonly catalog?: Catalog;
   /** Of each key in the order of versions. */
@@ -86,8 +97,11 @@ export interface Import {
 }
 
 // On disk since format 1: never renumber.
-const ends = ["none", "cut", "step", "release"] as const;
+const ends = ["none", "cut", "step", "release", "takeover"] as const;
+const historyFlag = 0x08;
 const catalogFlag = 0x80;
+/** The key spaces whose entries the worker derives from the archived writes. */
+const derivedSpaces: readonly string[] = [changeSpace, claimSpace, indexSpace];
 const noBytes = new Uint8Array(0);
 /** The shard does not take it: it does not follow, or follows a later worker. */
 const refused: AppliedResult = { outcome: "condition_failed", current: undefined };
@@ -104,14 +118,16 @@ export const importing: CommandKind<Import> = {
     isForwardedAsStep: false,
   },
 
-  encode(out, { worker, number, from, to, end, catalog, writes }) {
+  encode(out, { worker, number, from, to, end, historyFrom, catalog, writes }) {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);
     out.u8(
       ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag) |
+        (historyFrom === undefined ? 0 : historyFlag) |
         (hasExactIndexes(catalog) ? exactIndexFlag : 0) |
         (hasCompoundUnique(catalog) ? compoundUniqueFlag : 0) |
         (hasArrayPathIndexes(catalog) ? arrayPathsFlag : 0),
     );
+    if (historyFrom !== undefined) encodeVersion(out, historyFrom);
     if (catalog !== undefined) encodeCatalog(catalog, out);
     for (const { key, entry, version, kind, value } of writes) {
       if (entry === undefined) encodeUserKey(out, key);
@@ -128,12 +144,15 @@ export const importing: CommandKind<Import> = {
     const from = reader.u64();
     const to = reader.u64();
     const code = reader.u8();
-    const end = ends[code & ~catalogFlag & ~exactIndexFlag & ~compoundUniqueFlag & ~arrayPathsFlag];
+    const end = ends[code & (historyFlag - 1)];
     if (end === undefined) throw new MalformedBytesError("An import has an invalid end marker");
+    const history = (code & historyFlag) !== 0 && { historyFrom: reader.u64() };
     const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];
     while (reader.remaining > 0) {
-      const name = importedName(reader.latin1Prefixed());
+      const treeKey = reader.latin1Prefixed();
+      const isDerived = history && derivedSpaces.includes(treeKey[0]);
+      const name = isDerived ? { key: "", entry: treeKey } : importedName(treeKey);
       const version = reader.u64();
       const kind = reader.u8() === EntryKind.value ? EntryKind.value : EntryKind.tombstone;
       const value = reader.bytesPrefixed();
@@ -143,7 +162,7 @@ export const importing: CommandKind<Import> = {
       }
       writes.push({ ...name, version, kind, value });
     }
-    return { kind: "import", worker, number, from, to, end, ...given, writes };
+    return { kind: "import", worker, number, from, to, end, ...history, ...given, writes };
   },
 
   footprint: () => ({ reads: noKeys, writes: noKeys }),
@@ -157,7 +176,7 @@ export const importing: CommandKind<Import> = {
     if (command.number > lastNumber + 1) return refused;
     // Its versions are still to come, or a transaction of before holds keys.
     if (command.to >= commit.version || commit.locks.size > 0) return { outcome: "blocked" };
-    return command.end === "release"
+    return command.end === "release" || command.end === "takeover"
       ? release(command, following, commit)
       : take(command, following, commit);
   },
@@ -181,20 +200,28 @@ export function* treeKeysOfImport({ writes }: Import): Generator<string, void, u
   }
 }
 
-function take(
-  { worker, number, from, to, end, catalog, writes }: Import,
+function* take(
+  { worker, number, from, to, end, historyFrom, catalog, writes }: Import,
   following: Following,
   commit: Commit,
-): AppliedResult {
-  for (const write of writes) takeWrite(write, commit);
-  takeCatalog(catalog, commit);
+): Steps<AppliedResult> {
   commit.following = {
+    ...following,
+    // Earlier imports have left no change records.
+    ...historyFrom !== undefined &&
+      { historyFrom: Math.max(following.historyFrom ?? following.target, historyFrom) },
     whole: Math.max(following.whole, from),
     position: end === "step" ? Math.max(following.position, to) : following.position,
     target: Math.max(following.target, to),
     worker,
     importCount: number,
   };
+  if (maintainsIndexes(commit)) commit.catalog = withRestartedBuilds(commit.catalog);
+  for (const write of writes) {
+    takeWrite(write, commit);
+    if (commit.meter.isDue(write.value.length)) yield;
+  }
+  takeCatalog(catalog, commit);
   if (end === "cut") {
     const { horizons } = commit;
     const userVersion = Math.max(horizons.userVersion, to);
@@ -205,34 +232,58 @@ function take(
 }
 
 function release(
-  { to, catalog }: Import,
-  { position, target }: Following,
+  { to, end, catalog }: Import,
+  { position, target, historyFrom = position }: Following,
   commit: Commit,
 ): AppliedResult {
   // A part of a step is here: it would show.
   if (target > position) return refused;
+  if (position > 0) takeCatalog(catalog, commit);
   commit.following = undefined;
   if (position === 0) return commit.committed();
-  takeCatalog(catalog, commit);
-  commit.abandoned = { after: position, before: to + 1 };
+  const isLossless = end === "takeover";
+  commit.abandoned = { after: position, before: (isLossless ? position : to) + 1 };
   const { horizons } = commit;
-  // Watches find no change records before it.
-  commit.horizons = { ...horizons, userVersion: Math.max(horizons.userVersion, position) };
+  // No watch may begin where change records are missing, or continue across abandoned versions.
+  const oldest = isLossless ? Math.min(historyFrom, position) : position;
+  commit.horizons = { ...horizons, userVersion: Math.max(horizons.userVersion, oldest) };
   return commit.committed();
 }
 
-function takeCatalog(catalog: Catalog | undefined, commit: Commit): void {
-  if (catalog === undefined) return;
+function maintainsIndexes({ following }: Commit): boolean {
+  return following?.historyFrom !== undefined;
+}
+
+function takeCatalog(imported: Catalog | undefined, commit: Commit): void {
+  if (imported === undefined) return;
+  const catalog = maintainsIndexes(commit) ? withOwnProgress(imported, commit) : imported;
   commit.catalog = { ...catalog, drops: joinedChanges([commit.catalog, catalog])?.drops ?? [] };
 }
 
 function takeWrite({ key, entry, version, kind, value }: ImportedWrite, commit: Commit): void {
+  if (entry === undefined && maintainsIndexes(commit)) {
+    // An earlier worker has imported it and cut the history, so VACUUM may have removed it.
+    if (version <= commit.horizons.userVersion) return;
+    indexOnce({ key, version, kind, value }, commit);
+  }
   const isNew = writeOnce(entry ?? treeKeyOf(key), { version, kind, value }, commit);
   if (!isNew || entry !== undefined) return;
   const due = kind === EntryKind.value ? valueExpiry(value, 0, value.length) : Infinity;
   if (due === Infinity) return;
   writeOnce(expiryTreeKey(due, key), { version, kind, value: noBytes }, commit);
   if (due < commit.earliestDue) commit.earliestDue = due;
+}
+
+/** Changes the index entries of a key that is about to be written, unless an earlier worker has. */
+function indexOnce({ key, version, kind, value }: ImportedWrite, commit: Commit): void {
+  const { store, catalog } = commit;
+  const treeKey = treeKeyOf(key);
+  if (!isIndexed(catalog, treeKey)) return;
+  if ((store.entry(treeKey, versionMax)?.version ?? 0) >= version) return;
+  const envelope = kind === EntryKind.value ? value : undefined;
+  commit.catalog = indexWrite(store, catalog, { key, envelope, version });
+  // The work depends on the old value too.
+  commit.meter.add(Infinity);
 }
 
 /** Writes an entry unless the key has it, or a newer one, from an earlier worker. */

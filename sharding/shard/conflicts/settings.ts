@@ -100,7 +100,9 @@ function lastIn(journal: readonly Declared[], abandoned?: AbandonedSpan): Links 
     if (declaration.action !== "set_links") continue;
     const { version } = declared;
     const settings: LinkSettings = JSON.parse(declaration.settings);
-    return { ...settings, version, isRestored: isAbandoned(abandoned, version) };
+    // A switchover abandons no version, but reserves the one after its position.
+    const isRestored = isAbandoned(abandoned, version) || version - 1 === abandoned?.after;
+    return { ...settings, version, isRestored };
   }
   return undefined;
 }

@@ -111,7 +111,7 @@ export class IndexBuilder {
 
   get #unbuilt(): DeclaredIndex | undefined {
     const { replica, database } = this.#config;
-    // Imports write no entries, and come below the version of a step.
+    // Imports come below the version of a step, so a standby has its own backfill.
     if (replica.isFollowing) return undefined;
     const { indexes } = replica.catalog;
     if (indexes.length === 0 || isWriteFenced(replica.tenure)) return undefined;

@@ -15,11 +15,15 @@ import { documentForm, documentOf } from "../documents/fields.ts";
 import { firstEntries } from "../model/range_walk.ts";
 import type { Replica } from "../replica/replica.ts";
 import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
+import { isWriteFenced } from "../model/write_fence.ts";
 import { claimsIn, ownerIn } from "../indexes/claims.ts";
 
 /** Dependencies of `sweepClaims`. */
 export interface SweepConfig {
-  readonly replica: Pick<Replica, "catalog" | "store" | "lastVersion" | "isLeading" | "isServing">;
+  readonly replica: Pick<
+    Replica,
+    "catalog" | "store" | "lastVersion" | "isLeading" | "isServing" | "isFollowing" | "tenure"
+  >;
   readonly database: Pick<Database, "getMany">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -44,7 +48,7 @@ export async function sweepClaims(config: SweepConfig): Promise<void> {
     await pause(job.failure === undefined ? everyMs : Math.min(everyMs, retryMs), config);
     let start: string | undefined = claimSpace;
     try {
-      while (start !== undefined && replica.isLeading && replica.isServing && !signal.aborted) {
+      while (start !== undefined && maySweep(replica) && !signal.aborted) {
         job.advance();
         start = await untilStopped(sweepStep(start, config), signal);
         if (start !== undefined) await pause(pauseMs, config);
@@ -56,6 +60,11 @@ export async function sweepClaims(config: SweepConfig): Promise<void> {
       if (!signal.aborted) logger.log("warn", "claim_sweep_failed", { error: String(error) });
     }
   }
+}
+
+/** A removal at this cluster's own version would hide a claim that a replay later writes below it. */
+function maySweep({ isLeading, isServing, isFollowing, tenure }: SweepConfig["replica"]): boolean {
+  return isLeading && isServing && !isFollowing && !isWriteFenced(tenure);
 }
 
 /** Sweeps the claims from a tree key on. Returns the start of the next step, if there is one. */
@@ -89,6 +98,6 @@ async function sweepStep(start: string, config: SweepConfig): Promise<string | u
     // An array takes a hash for each element.
     if (held !== undefined && held.size > stepClaimCount) await clock.yield();
   }
-  if (stale.length > 0 && !config.signal.aborted) await config.claim(stale);
+  if (stale.length > 0 && maySweep(replica) && !config.signal.aborted) await config.claim(stale);
   return next;
 }

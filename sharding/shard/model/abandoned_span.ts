@@ -9,7 +9,7 @@
  */
 import { ShardError } from "./errors.ts";
 
-/** The versions above `after` and below `before`. */
+/** The versions above `after` and below `before`. After a planned switchover, there are none. */
 export interface AbandonedSpan {
   /** The version that came back. */
   readonly after: number;

@@ -29,6 +29,14 @@ export function readOnlyError(fence: { readonly successor?: string } | undefined
   return new ShardError("read_only", message);
 }
 
+/**
+ * Returns the error that ends the watches of a fenced shard. Its versions keep rising, and a watch that reported them
+ * as progress could skip the successor's first commits.
+ */
+export function watchRefusal(tenure: { readonly writeFence?: WriteFence }): ShardError | undefined {
+  return isWriteFenced(tenure) ? readOnlyError(tenure.writeFence) : undefined;
+}
+
 /** Appends a fence. */
 export function encodeWriteFence(out: ByteWriter, { id, successor }: WriteFence): void {
   out.u64(id);

@@ -101,8 +101,8 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
     }
     if (replica.closedVersion < sessionVersion) await this.reach(sessionVersion, options);
     const { closedVersion, watermark } = replica;
-    if (closedVersion >= watermark) return closedVersion;
     if (closedVersion === 0) throw nothingYet();
+    if (closedVersion >= watermark) return closedVersion;
     throw new ShardError(
       "standby",
       "Cannot read yet: the cluster is loading an archive and has reached " +

@@ -94,6 +94,8 @@ export interface WatchHubConfig {
   readonly options?: Partial<WatchOptions>;
   /** Enables the detection of stale watches. */
   readonly probes?: Pick<StalenessMonitorConfig, "shardsOf" | "onFatal">;
+  /** Returns the error for a new watch, if the replica serves none now. */
+  refusal?(): ShardError | undefined;
   /** Called when a watch begins to wait for entries. */
   onLive?(): void;
   /** Returns who reads in place of the tree; undefined while that has all keys. */
@@ -190,6 +192,8 @@ export class WatchHub {
     const { from = replica.closedVersion } = request;
     const closedVersion = this.#closedOver(request.range);
     if (this.#isClosed) throw new ShardError("stopped", "Cannot watch: the node is shutting down");
+    const refusal = this.#config.refusal?.();
+    if (refusal !== undefined) throw refusal;
     if (this.#watches.size >= this.#options.watchCountMax) {
       throw new ShardError("overloaded", "Cannot watch: too many watches are open");
     }

@@ -140,6 +140,8 @@ export async function openThree(
   const given = {
     founders: foundersOf(names),
     shardCount: 3,
+    // An import must fit in a segment.
+    segmentSizeBytes: 1_048_576,
     standby: { ...pairs.opening, follow },
   };
   const open = (name: string) => SimMember.open(world, name, undefined, given);

@@ -88,7 +88,13 @@ export class StandbyRig {
       openArchive: () => Promise.resolve({ store: this.#store }),
       follow: { url, delayMs },
     };
-    const options = { ...given, founders: foundersOf(this.#names), shardCount: 2, standby };
+    const options = {
+      ...given,
+      founders: foundersOf(this.#names),
+      shardCount: 2,
+      segmentSizeBytes: 262_144,
+      standby,
+    };
     this.members[at] = await SimMember.open(this.world, this.#names[at], image, options);
   }
 

@@ -284,6 +284,7 @@ function bareFollower(
         get abandoned() {
           return shard.abandoned;
         },
+        store: shard.applied.store,
         versionNow: 2_000,
         horizons: noHorizons,
         drawAbove: () => {},

@@ -1,0 +1,84 @@
+/**
+ * An external sort of entries with distinct keys. What does not fit in memory goes to the scratch directory.
+ *
+ * @module
+ */
+import { EntryKind, versionMax } from "../model/cursor.ts";
+import { type TreeOptions, treeOptionsDefault } from "../model/options.ts";
+import type { TableMeta } from "../sstable/table_footer.ts";
+import { removeTables } from "./fetched_piece.ts";
+import type { MergeStep } from "./piece_merge.ts";
+import { RunWriter } from "./run_writer.ts";
+import type { Scratch } from "./scratch.ts";
+
+/** An entry to sort. */
+export interface SortedEntry {
+  readonly key: string;
+  readonly value: Uint8Array;
+  readonly version: number;
+}
+
+const sortedCount = 65_536;
+const sortedSizeBytes = 16_777_216;
+
+/** Sorts entries into runs, which `PieceMerge` reads as one sequence. */
+export class EntrySorter {
+  readonly #scratch: Scratch;
+  readonly #options: TreeOptions;
+  readonly #runs: (readonly TableMeta[])[] = [];
+  readonly #entries: SortedEntry[] = [];
+  #sizeBytes = 0;
+
+  constructor(scratch: Scratch, options: TreeOptions = treeOptionsDefault) {
+    this.#scratch = scratch;
+    this.#options = options;
+  }
+
+  /** True if `writeRun` is due. */
+  get isFull(): boolean {
+    return this.#entries.length >= sortedCount || this.#sizeBytes >= sortedSizeBytes;
+  }
+
+  /** True once some entries are on disk. */
+  get hasSpilled(): boolean {
+    return this.#runs.length > 0;
+  }
+
+  add({ key, value }: Omit<SortedEntry, "version">, version: number): void {
+    this.#entries.push({ key, value, version });
+    this.#sizeBytes += key.length + value.length;
+  }
+
+  /** Removes the entries that are in memory, and returns them in order. */
+  takeBuffered(): SortedEntry[] {
+    this.#sizeBytes = 0;
+    return this.#entries.splice(0).sort((left, right) => left.key < right.key ? -1 : 1);
+  }
+
+  /** Moves the entries that are in memory to the scratch directory. */
+  async writeRun(): Promise<void> {
+    const nextNumber = (): number => this.#scratch.reserve(1);
+    const writer = new RunWriter(this.#scratch, { nextNumber, options: this.#options });
+    try {
+      for (const { key, version, value } of this.takeBuffered()) {
+        writer.add(key, version, EntryKind.value, value, 0, value.length);
+      }
+      const tables = await writer.finish();
+      if (tables.length > 0) this.#runs.push(tables);
+    } catch (error) {
+      await writer.abandon();
+      throw error;
+    }
+  }
+
+  /** Returns all entries as an input of `PieceMerge`. */
+  async finish(): Promise<MergeStep> {
+    await this.writeRun();
+    return { fetched: { runs: this.#runs }, after: -1, to: versionMax };
+  }
+
+  /** Removes its files. */
+  remove(): void {
+    removeTables(this.#scratch, this.#runs.flat());
+  }
+}
